@@ -26,7 +26,7 @@ from strongbox.roles.moves.deploy import (
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.lifecycle import decide_next_migration_phase
 from strongbox.wiring import get_host_context
-from strongbox.wiring.access import admin_connection_by_broker
+from strongbox.wiring.access import build_broker_connections
 from strongbox.wiring.takeover_status import (
     adopted_controller_ids,
     declared_controller_ids,
@@ -52,7 +52,7 @@ def adopt() -> None:
             once_per_run(
                 "wanted partitions", lambda: placement_without_broker(cluster, broker_to_replace)
             ),
-            admin_connection_by_broker(cluster),
+            build_broker_connections(cluster),
         )
         return
     may_close = cluster.any_host.adopt.finalise == cluster.name
@@ -70,9 +70,9 @@ def adopt() -> None:
     if phase is Phase.JOINED and not is_rollback:
         site(cluster)  # type: ignore[operator]
     if not is_rollback and phase < Phase.MOVED:
-        check_broker_connectivity(partitions, admin_connection_by_broker(cluster))
+        check_broker_connectivity(partitions, build_broker_connections(cluster))
     if is_rollback or phase > Phase.JOINED:
-        move_partitions_and_drain(partitions, admin_connection_by_broker(cluster))
+        move_partitions_and_drain(partitions, build_broker_connections(cluster))
 
 
 def _run_phase_after_partition_move(cluster: Cluster, phase: Phase) -> None:
@@ -104,6 +104,6 @@ def _run_phase_after_partition_move(cluster: Cluster, phase: Phase) -> None:
     elif phase is Phase.ALONE and controllers:
         unregister_removed_brokers(
             once_per_run("brokers that left", lambda: placement_after_takeover(cluster)),
-            admin_connection_by_broker(cluster),
+            build_broker_connections(cluster),
         )
     site(once_per_run("cluster after", lambda: with_takeover_phase(cluster, phase)))  # type: ignore[operator]

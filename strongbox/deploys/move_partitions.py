@@ -12,7 +12,7 @@ Examples:
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.moves.deploy import move_partitions_and_drain
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring.access import admin_connection_by_broker
+from strongbox.wiring.access import build_broker_connections
 from strongbox.wiring.desired_placement import reassignment_placement
 
 
@@ -20,6 +20,6 @@ def move_partitions() -> None:
     cluster = begin_deploy()
     move_partitions_and_drain(
         once_per_run("wanted partitions", lambda: reassignment_placement(cluster)),
-        admin_connection_by_broker(cluster),
+        build_broker_connections(cluster),
         cluster.any_host.move.cancel,
     )

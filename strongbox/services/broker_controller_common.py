@@ -1,22 +1,24 @@
-"""Configuration and commands that brokers and controllers share. Pure.
+"""Configuration and calls that brokers and controllers share. Pure.
 
 This covers password references, principal mapping, and access to ZooKeeper and the KRaft quorum.
 """
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path, PurePosixPath
-from typing import Any
+from pathlib import PurePosixPath
 
-from strongbox.engine import bundler
+from strongbox.compat.retired.quorum_commands import FormerQuorumCommands, FormerZookeeperCommands
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL as BROKER_PRINCIPAL
+from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.services.host.quorum_admin import QuorumClient
+from strongbox.services.host.storage_format import STORAGE_TOOL_LIMIT_S, NodeStorage, format_storage
+from strongbox.services.host.zookeeper_migration_state import ZookeeperClient
 from strongbox.services.java_service import (
     JavaServiceHost,
     StoreFilePaths,
-    fail_as_unmounted_command,
 )
 
 PROVIDER = "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
@@ -27,10 +29,8 @@ ADMIN_PRINCIPAL = "admin@operators"
 # A common name as Java prints it (RFC 2253), matched as a whole. No special character is let
 # through, so no name can hold a second RDN or the '@' of a super user.
 _NAME = "[A-Za-z0-9._-]+"
-
-_ASK = Path(__file__).parent / "host/quorum_admin.py"
-_ASK_ZOOKEEPER = Path(__file__).parent / "host/zookeeper_migration_state.py"
-_ASK_S, _FORMAT_S = 120, 300
+#: The time limit of a call that uses ZooKeeper or the controllers.
+ADMIN_LIMIT_S = 120
 
 
 def password_reference(store: StoreFilePaths) -> str:
@@ -60,7 +60,7 @@ def principal_mapping_rule(unit: str, cluster: str, principal: str) -> str:
 
 
 @dataclass(frozen=True)
-class ZookeeperAccess:
+class ZookeeperAccess(FormerZookeeperCommands):
     """How a client with the brokers' permissions connects to the ZooKeeper ensemble.
 
     :param servers: ``host:port`` of each.
@@ -77,22 +77,15 @@ class ZookeeperAccess:
         """The value of ``zookeeper.connect``: the servers and the chroot."""
         return ",".join(sorted(self.servers)) + self.chroot
 
-    def admin_command(self, step: str) -> str:
-        """Return the shell command, for root, that runs a subcommand of
-        `services/host/zookeeper_migration_state.py`.
-
-        It ends within two minutes.
-        """
-        question = json.dumps({
-            "servers": sorted(self.servers),
-            "chroot": self.chroot,
-            **keystore_credential_paths(self.store),
-        })  # fmt: skip
-        return bundler.bundled_program_command(_ASK_ZOOKEEPER, _ASK_S, question, step)
+    @property
+    def client(self) -> ZookeeperClient:
+        """The argument of the functions in `host.zookeeper_migration_state`."""
+        stores = keystore_credential_paths(self.store)
+        return ZookeeperClient(ServerConnection(tuple(sorted(self.servers)), **stores), self.chroot)
 
 
 @dataclass(frozen=True)
-class QuorumAccess:
+class QuorumAccess(FormerQuorumCommands):
     """How one broker or controller connects to the cluster's KRaft controllers.
 
     :param servers: ``host:port`` of each controller.
@@ -137,37 +130,27 @@ class QuorumAccess:
         )
 
     @property
-    def admin_arguments(self) -> dict[str, Any]:
-        """The JSON argument of `services/host/quorum_admin.py`."""
-        return {
-            "node": self.node,
-            "own": self.own,
-            "votes": self.votes,
-            "listeners": [*self.listeners.items()],
-            "brokers": {str(node): server for node, server in self.brokers.items()},
-            "servers": sorted(self.servers, key=lambda server: (server != self.own, server)),
-            **keystore_credential_paths(self.store if self.tls else None),
-        }
+    def client(self) -> QuorumClient:
+        """The argument of the functions in `host.quorum_admin`."""
+        servers = sorted(self.servers, key=lambda server: (server != self.own, server))
+        stores = keystore_credential_paths(self.store if self.tls else None)
+        return QuorumClient(
+            ServerConnection(tuple(servers), **stores),
+            self.node,
+            self.own,
+            self.votes,
+            [*self.listeners.items()],
+            self.brokers,
+        )
 
-    def admin_command(self, step: str) -> str:
-        """Return the shell command, for root, that runs a subcommand of
-        `services/host/quorum_admin.py`.
-
-        It ends within two minutes.
-        """
-        return bundler.bundled_program_command(_ASK, _ASK_S, json.dumps(self.admin_arguments), step)
-
-    def format_storage_command(
+    def format_storage_call(
         self,
         host: JavaServiceHost,
         properties: str,
         alone: bool = False,
         ensemble: ZookeeperAccess | None = None,
-    ) -> str:
-        """Return the shell command, for root, that formats the node's storage with Kafka's
-        StorageTool.
-
-        Formatted folders are left alone, so the next run finishes a killed one.
+    ) -> HostCall[None]:
+        """Return the call that formats the node's storage, unless it is formatted.
 
         :param properties: the path of the node's configuration.
         :param alone: it is the first controller of a new cluster, and the only voter. Any other
@@ -175,25 +158,19 @@ class QuorumAccess:
         :param ensemble: the source of the cluster ID, when a ZooKeeper cluster gets its first
             controller.
         """
-        user, folder = host.layout.service, host.layout.tmp
-        tool = (
-            f"{host.common.java} -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "
-            "-XX:-UsePerfData -XX:-CreateCoredumpOnCrash -XX:-UseBASE64Intrinsics "
-            f"-Djava.io.tmpdir={folder} "
-            f"-Dorg.apache.kafka.automatic.config.providers={PROVIDER} "
-            f"-cp '{host.software}/libs/*' kafka.tools.StorageTool"
-        )
-        as_user = (
-            f"setpriv --reuid={user} --regid={user} --init-groups --no-new-privs "
-            f"--bounding-set=-all --inh-caps=-all timeout {_FORMAT_S} {tool}"
-        )
-        kind = "--standalone" if alone else "" if self.voters else "--no-initial-controllers"
-        new = ensemble.admin_command("id") if ensemble else f"{as_user} random-uuid"
-        cluster = new if alone else self.admin_command("id")
+        folder = host.layout.tmp
+        java = [
+            host.common.java, "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+            "-XX:-UsePerfData", "-XX:-CreateCoredumpOnCrash", "-XX:-UseBASE64Intrinsics",
+            f"-Djava.io.tmpdir={folder}",
+            f"-Dorg.apache.kafka.automatic.config.providers={PROVIDER}",
+            "-cp", f"{host.software}/libs/*",
+        ]  # fmt: skip
+        voters = ["--standalone"] if alone else [] if self.voters else ["--no-initial-controllers"]
         mounts = host.guard.mounts if host.guard else ()
-        mounted = " && ".join(f"mountpoint -q {mount}" for mount in mounts) or "true"
-        return (
-            f"{mounted} || {{ {fail_as_unmounted_command(user)}; }}; "
-            f"cd {folder} && umask 077 && id=$({cluster}) && "
-            f'{as_user} format --ignore-formatted --cluster-id="$id" -c {properties} {kind}'
+        storage = NodeStorage(
+            java, host.layout.service, folder, mounts, ["-c", properties, *voters]
         )
+        id_source = (ensemble.client if ensemble else None) if alone else self.client
+        call = host_call(format_storage, storage, id_source).labelled(*storage.options)
+        return call.within(2 * STORAGE_TOOL_LIMIT_S + ADMIN_LIMIT_S)

@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 from pyinfra.api.command import StringCommand
 
-from strongbox.engine.host_calls import HostCall
+from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.engine.operations import Commands
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
-from strongbox.services.host.readiness import StartWait
+from strongbox.services.host.readiness import StartWait, wait_until_command_succeeds
 from strongbox.services.host.service_state import RENEWED, STORES
 from strongbox.services.host.service_state import ServiceState as ServiceState  # re-exported
 from strongbox.services.java_service import fail_as_unmounted_command
@@ -21,7 +21,6 @@ from strongbox.services.start_failure import Redact, StartAttempt, StartCallComm
 ReadinessCheck = str | Callable[[StartWait], HostCall[None]]
 #: Shell for the seconds since boot, a clock that cannot be set.
 UPTIME = "$(cut -d . -f 1 /proc/uptime)"
-_READ_CLOCK = "IFS=. read -r now _ </proc/uptime"  # the same, without a process
 
 
 def wait_for_keystore_reload_command(unit: str, digest: str, timeout_s: float) -> StringCommand:
@@ -61,33 +60,6 @@ def record_loaded_keystores_command(unit: str, digest: str) -> StringCommand:
         f'\'umask 077; {{ sed "/^{STORES} /d" {path}; echo "{STORES} $0"; }} >{path}.new && '
         f'mv -f {path}.new {path}\' "$stores"'
     )
-
-
-# A busy or slow host needs longer for the same start. So after the timeout, a process is still
-# waited for if it has the same PID and used a quarter of a CPU since the last check. A crash loop
-# is not, and the wait has an upper limit.
-_WAIT = """\
-{clock}; began=$now; looked=$began; asked=0; pid=; used=0; works=; why=
-until {ready}; do
-{clock}
-if [ $((now - looked)) -ge {look_s} ]; then
-before="$pid $used"; pid=$(systemctl show -P MainPID {unit}.service); used=0
-stat=; read -r stat 2>/dev/null <"/proc/$pid/stat" || :
-set -- ${{stat##*) }}; [ $# -lt 13 ] || used=$((${{12}} + ${{13}}))
-why=; [ "$1" != T ] || why=", as it is frozen (systemctl kill --signal CONT {unit})"
-works=; [ "${{before% *}}" != "$pid" ] ||
-[ $((used - ${{before#* }})) -lt $(((now - looked) * {ticks} / 4)) ] || works=1
-looked=$now; fi
-failed=; [ $((now - asked)) -lt {failed_s} ] || {{ asked=$now
-! systemctl is-failed --quiet {unit}.service || failed="has failed"; }}
-if [ -n "$failed" ] || {{ [ $((now - began)) -ge {timeout_s} ] &&
-{{ [ -z "$works" ] || [ $((now - began)) -ge {most_s} ]; }}; }}; then
-echo "$(uname -n): {unit} ${{failed:-did not come back within {timeout_s} s$why}}: {hint}" >&2
-exit 1; fi
-sleep 0.4; done"""
-_TICKS = 100  # per second: the unit of CPU time in /proc on every Linux machine
-_LONGER = 6
-_FAILED_S = 3  # between two queries to systemd, which take CPU time from the starting service
 
 
 #: The start timeout, in seconds, for a service's helper units, long enough for a busy host.
@@ -134,20 +106,14 @@ def start_unit_commands(
         condition=f"{unit} to {verb}",
         attempt=attempt,
     )
-    if not isinstance(ready, str):
-        wait = StartWait(unit, timeout_s, hint)
-        call = ready(wait).within(wait.longest_s).labelled(unit)
-        yield StartCallCommand(call, condition=f"{unit} to become ready", attempt=attempt)
-        return
-    script = _WAIT.format(
-        clock=_READ_CLOCK,
-        ready=ready,
-        unit=unit,
-        timeout_s=timeout_s,
-        most_s=timeout_s * _LONGER,
-        look_s=min(20, timeout_s // 3),
-        failed_s=_FAILED_S,
-        ticks=_TICKS,
-        hint=hint,
+    wait = StartWait(unit, timeout_s, hint)
+    call = (
+        host_call(wait_until_command_succeeds, wait, ready)
+        if isinstance(ready, str)
+        else ready(wait)
     )
-    yield StartCommand(script, condition=f"{unit} to become ready", attempt=attempt)
+    yield StartCallCommand(
+        call.within(wait.longest_s).labelled(unit),
+        condition=f"{unit} to become ready",
+        attempt=attempt,
+    )

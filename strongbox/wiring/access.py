@@ -15,7 +15,6 @@ from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
-    build_broker_connection_json,
 )
 from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
 from strongbox.wiring.host_context import get_host_context
@@ -25,14 +24,6 @@ def build_broker_connections(cluster: Cluster) -> dict[str, ServerConnection]:
     """Return, by broker name, how that broker's host connects to all brokers."""
     brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
     return {name: build_broker_connection(node) for name, node in brokers.items()}
-
-
-def admin_connection_by_broker(cluster: Cluster) -> dict[str, str]:
-    """Return, by broker name, the input that a program on that broker needs to query all
-    brokers.
-    """
-    brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
-    return {name: build_broker_connection_json(node) for name, node in brokers.items()}
 
 
 def client_usage_log_paths(cluster: Cluster) -> dict[str, str]:

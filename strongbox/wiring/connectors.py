@@ -353,7 +353,9 @@ def _fetch_or_create_signing_keys(
     for name in build_connect_workers(cluster) if writers else ():
         existing |= fetch_newest_secret(name, folder, USER, writers, SIGNING_KEY)
     keys = {
-        name: existing[name].encode() if name in existing else signing_keys.generate_signing_key()
+        name: existing[name].encode(errors="surrogateescape")
+        if name in existing
+        else signing_keys.generate_signing_key()
         for name in writers
     }
     return keys, keys.keys() - existing.keys()

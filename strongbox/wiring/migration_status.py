@@ -12,7 +12,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.engine.operations import make_properties_probe, require_fact
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration import plan
-from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.facts import fetch_migration_state
 from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
 from strongbox.roles.migration.plan import (
     MigrationPhase,
@@ -25,6 +25,7 @@ from strongbox.services.lifecycle import ServiceLifecycle
 from strongbox.services.systemd_commands import ServiceState
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.host_context import CONTROLLER, KAFKA, find_service_wiring, get_host_context
+from strongbox.wiring.irreversible_steps import require_agreement_or_confirmation
 
 Node = TypeVar("Node", bound=JavaServiceHost)
 Seen = TypeVar("Seen", bound=ServiceState)
@@ -34,33 +35,56 @@ def with_migration_phase(cluster: Cluster, without: Collection[str] = ()) -> Clu
     """Return the cluster in the migration phase that its hosts are configured for.
 
     :param without: hosts that cannot be inspected.
+    :raises OperationError: if only some hosts are finalised, and the operator has not confirmed it.
     """
     controllers = [
         name for name in cluster.controllers.keys() - without if inventory.get_host(name).connected
     ]
-    # Controllers that cannot be inspected may still be needed.
-    controller_phases = (
-        _read_hosts_migration_phases(cluster, controllers)
-        if controllers
-        else [MigrationPhase.CONTROLLERS]
-    )
+    controller_phases = _read_hosts_migration_phases(cluster, controllers)
     broker_phases = _read_hosts_migration_phases(cluster, cluster.brokers.keys() - without)
-    phase = cluster_migration_phase(controller_phases, broker_phases)
+    # Controllers that cannot be inspected may still be needed.
+    phase = cluster_migration_phase(
+        controller_phases.values() if controllers else [MigrationPhase.CONTROLLERS],
+        broker_phases.values(),
+    )
+    if phase is MigrationPhase.FINAL:
+        _require_agreed_finalisation(cluster, controller_phases, broker_phases)
     if controllers:
-        logger.info(f"{cluster.name}: {plan.describe_configured_phase(phase, broker_phases)}")
+        description = plan.describe_configured_phase(phase, broker_phases.values())
+        logger.info(f"{cluster.name}: {description}")
     return replace(cluster, migration=phase)
+
+
+def _require_agreed_finalisation(
+    cluster: Cluster,
+    controllers: Mapping[str, MigrationPhase],
+    brokers: Mapping[str, MigrationPhase],
+) -> None:
+    in_kraft_mode = {name for name, phase in brokers.items() if phase is MigrationPhase.KRAFT}
+    finalised = {name for name, phase in controllers.items() if phase is MigrationPhase.FINAL}
+    require_agreement_or_confirmation(
+        "the migration to KRaft is finalised",
+        # If no controller is configured, the brokers' mode is all that shows it.
+        ahead=finalised or in_kraft_mode,
+        behind=(controllers.keys() - finalised) | (brokers.keys() - in_kraft_mode),
+        are_brokers_ready=[name in in_kraft_mode for name in brokers],
+        confirmation=f"migrate_finalise={cluster.name}",
+        is_confirmed=cluster.any_host.migrate.finalise == cluster.name,
+    )
 
 
 def refuse_zookeeper_removal(cluster: Cluster) -> None:
     """Raise OperationError if the hosts still need ZooKeeper. Call when the inventory has none."""
-    # One broker is enough, as all brokers are configured before any of them restarts.
-    inspected = [*cluster.controllers, *list(cluster.brokers)[:1]]
+    phases = _read_hosts_migration_phases(cluster, cluster.controllers)
+    # If every controller is finalised, no broker's word decides, and one is enough.
+    is_final = all(phases.get(name) is MigrationPhase.FINAL for name in cluster.controllers)
+    phases |= _read_hosts_migration_phases(cluster, [*cluster.brokers][: 1 if is_final else None])
     # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
     can_finalise = shared_role_inputs.node_kafka_release(
         next(iter(cluster.controllers.values()))
     ).zookeeper
     is_finalising = can_finalise and cluster.any_host.migrate.finalise == cluster.name
-    if needs_zookeeper(_read_hosts_migration_phases(cluster, inspected), is_finalising):
+    if needs_zookeeper(phases.values(), is_finalising):
         raise OperationError(
             f"{cluster.name} still depends on ZooKeeper: restore the group zookeepers (or "
             "kafka_joins) and finish the migration: see `strongbox help migration`. Nothing was "
@@ -68,10 +92,23 @@ def refuse_zookeeper_removal(cluster: Cluster) -> None:
         )
 
 
-def _read_hosts_migration_phases(cluster: Cluster, names: Iterable[str]) -> list[MigrationPhase]:
-    """Return the migration phase of each named host that is reachable and has a configuration."""
+def _read_hosts_migration_phases(
+    cluster: Cluster, names: Iterable[str]
+) -> dict[str, MigrationPhase]:
+    """Return the migration phase of each named host that is reachable and has a configuration.
+
+    :raises OperationError: if a broker is configured as a controller, or the reverse.
+    """
     found = fetch_server_properties(cluster, names, plan.PROPERTIES)
-    return [plan.node_migration_phase(item) for item in found.values() if item]
+    for name, properties in found.items():
+        wrong_role = "broker" if name in cluster.controllers else "controller"
+        if properties.get("process.roles") == wrong_role:
+            raise OperationError(
+                f"{name}: {server_properties_path(cluster, name)} has process.roles={wrong_role}, "
+                "which contradicts the inventory: find out who changed that file, then delete it "
+                "and run again. Nothing was changed"
+            )
+    return {name: plan.node_migration_phase(item) for name, item in found.items() if item}
 
 
 def server_properties_path(cluster: Cluster, name: str) -> str:
@@ -109,12 +146,12 @@ def observe_migration_status(
         *_find_unready_hosts(CONTROLLER.life, host_site.controllers),
         *_find_unready_hosts(KAFKA.life, host_site.brokers),
     ]
-    ask = shared_role_inputs.build_ensemble_config(cluster, node).admin_command("look")
+    ensemble = shared_role_inputs.build_ensemble_config(cluster, node)
     return MigrationStatus(
         name=cluster.name,
         phase=cluster.migration_phase,
         known=unwrap_migration_state_or_raise(
-            inventory.get_host(name).get_fact(ZookeeperMigrationFact, ask=ask)
+            fetch_migration_state(inventory.get_host(name), ensemble)
         ),
         unsettled=unsettled,
         brokers=[node.settings.broker_id for node in host_site.brokers.values()],

@@ -44,11 +44,12 @@ from strongbox.roles.adoption.plan import (
     broker_adoption_phase,
     current_adoption_phase,
     describe_unlisted_disk_topics,
+    describe_untrusted_scram_users,
     find_durability_warnings,
 )
 from strongbox.roles.controller.operations import require_quorum_status
 from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
-from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.facts import fetch_migration_state
 from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
 from strongbox.roles.moves.admin_client import (
     BrokerRelay,
@@ -63,7 +64,6 @@ from strongbox.roles.moves.plan import TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.access import (
-    admin_connection_by_broker,
     build_broker_connections,
     client_usage_log_paths,
     declared_super_users,
@@ -71,6 +71,7 @@ from strongbox.wiring.access import (
 )
 from strongbox.wiring.desired_placement import declared_replica_placement
 from strongbox.wiring.host_context import KAFKA, get_host_context
+from strongbox.wiring.irreversible_steps import require_agreement_or_confirmation
 from strongbox.wiring.migration_status import fetch_server_properties
 
 # Phases whose next step depends on which clients use the brokers.
@@ -128,7 +129,8 @@ def infer_adoption_phase(cluster: Cluster, seen: Mapping[str, Mapping[str, str]]
         broker_adoption_phase({"zookeeper.connect": "?"} if item is None else item)
         for item in controllers.values()
     ]
-    return Phase.CLOSED if phase is Phase.OWN and Phase.CLOSED in controller_phases else phase
+    is_behind = min(phases) < phase or Phase.CLOSED in controller_phases
+    return Phase.CLOSED if phase is Phase.OWN and is_behind else phase
 
 
 def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
@@ -136,10 +138,22 @@ def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Clus
     reached on its hosts.
 
     :param without: hosts that cannot be inspected.
+    :raises OperationError: if only some brokers have closed the plaintext ports, and the operator
+        has not confirmed it.
     """
     names = {*cluster.brokers, *cluster.controllers}.difference(without)
-    phase = infer_adoption_phase(
-        cluster, fetch_server_properties(cluster, sorted(names), PROPERTIES)
+    seen = fetch_server_properties(cluster, sorted(names), PROPERTIES)
+    phase = infer_adoption_phase(cluster, seen)
+    brokers = {
+        name: broker_adoption_phase(seen[name]) for name in cluster.brokers if seen.get(name)
+    }
+    require_agreement_or_confirmation(
+        "the takeover has closed the plaintext ports",
+        ahead=[name for name, item in brokers.items() if item >= Phase.CLOSED],
+        behind=[name for name, item in brokers.items() if item < Phase.CLOSED],
+        are_brokers_ready=[item >= Phase.ALONE for item in brokers.values()],
+        confirmation=f"adopt_finalise={cluster.name}",
+        is_confirmed=cluster.any_host.adopt.finalise == cluster.name,
     )
     phased = with_takeover_phase(cluster, phase)
     if phase is not Phase.OWN:
@@ -176,7 +190,7 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
         serves, new_broker_ids, configured=phase, quorum=quorum, old_votes=assumed_voters
     )
     if serves or back:
-        name, question = next(iter(admin_connection_by_broker(cluster).items()))
+        name, question = next(iter(build_broker_connections(cluster).items()))
         try:
             ask = make_kafka_request_relay(name, question)
             observed = retry_broker_request(
@@ -273,9 +287,9 @@ def _find_brokers_outside_inventory(
     all_brokers = dict(addresses)
     if cluster.has_zookeeper:
         name, node = next(iter(cluster.brokers.items()))
-        ask = shared_role_inputs.build_ensemble_config(cluster, node).admin_command("look")
+        ensemble = shared_role_inputs.build_ensemble_config(cluster, node)
         zookeeper_state = unwrap_migration_state_or_raise(
-            inventory.get_host(name).get_fact(ZookeeperMigrationFact, ask=ask)
+            fetch_migration_state(inventory.get_host(name), ensemble)
         )
         all_brokers |= dict.fromkeys({*zookeeper_state.brokers} - addresses.keys(), "")
     declared = cluster.broker_hosts_by_id
@@ -337,14 +351,14 @@ def _find_clients_blocking_takeover(cluster: Cluster, name: str) -> dict[str, An
     acls, declared = listing.acls, desired_access_state(cluster)
     missing = find_missing_acls([use for use in recent_uses if use.who != ANONYMOUS], acls)
     undeclared_acls = format_acls(plan_undeclared_acls(ObservedAccess(acls=acls), declared))
-    users = {user for user, _ in listing.scram_users} - {
-        *(cluster.kafka.users if cluster.kafka else ())
-    }
+    users = [user for user, _ in listing.scram_users]
     return {
         "refused": _format_per_principal(missing),
         "strange": [
             *_format_per_principal(undeclared_acls),
-            *(f"user {user}" for user in sorted(users)),
+            *describe_untrusted_scram_users(
+                users, cluster.kafka.users if cluster.kafka else (), cluster.has_zookeeper
+            ),
         ],
     }
 
@@ -398,7 +412,7 @@ def placement_after_takeover(cluster: Cluster) -> DesiredPlacement:
 
     :raises OperationError: if the registered brokers cannot be read from the controllers.
     """
-    name, question = next(iter(admin_connection_by_broker(cluster).items()))
+    name, question = next(iter(build_broker_connections(cluster).items()))
     try:
         registered_ids = retry_broker_request(
             partial(fetch_registered_brokers, make_kafka_request_relay(name, question)),

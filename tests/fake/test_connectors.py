@@ -143,7 +143,7 @@ def test_connectors_are_listed(inventory, pyinfra, workers):
     as_json = pyinfra(inventory, "--json", before=LIST)
     assert json.loads(as_json.stdout) == [
         {"name": "shop-db", "class": "a.Source", "state": "RUNNING", "runs": False, "tasks": 1,
-         "workers": ["connect1:8083"], "why": why}
+         "workers": ["connect1:8083"], "why": [r"task 0 failed: no\x1b[2K"]}
     ]  # fmt: skip
 
 

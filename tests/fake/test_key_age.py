@@ -47,7 +47,7 @@ def test_a_connector_s_signing_key(inventory, pyinfra, workers, tmp_path):
 
     def deploy(name):
         answer(inventory, changes=["+ connector shop-db"])
-        held = secret_files.read_newest_secret(secrets, ["shop-db"], "writer.pem")
+        held = secret_files.probe_newest_secret(str(secrets), ["shop-db"], "writer.pem")
         for worker in ("connect1", "connect2"):
             inventory.data(worker)["fake_responses"] |= replies(probe_newest_secret=held) | stores
         ended(pyinfra(inventory, name, "-y", variables=variables), 0)

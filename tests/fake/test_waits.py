@@ -63,9 +63,9 @@ def deploy(folder, commands="()", planning=""):
             "kafka to load the new certificates",
         ),
         (
-            {"commands": "start_unit_commands('kafka', 'start', 'STUCK', 60, '')"},
+            {"commands": "[*start_unit_commands('STUCK', 'start', 'true', 60, '')][1:]"},
             "off",
-            "kafka to become ready",
+            "STUCK to become ready",
         ),
         (
             {"planning": "poll_until_no_problem(is_silent, 30)"},

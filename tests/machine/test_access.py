@@ -23,6 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -54,7 +55,7 @@ from pydantic import ValidationError
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.load import prepare, read_properties
-from strongbox.engine.host_calls import CallCommand, host_call
+from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol import kafka_api
@@ -72,9 +73,15 @@ from strongbox.roles.evidence import open_cves
 from strongbox.roles.evidence.host import collect_state, peer_tls_port_scan
 from strongbox.roles.evidence.host.host_state import BrokerQuery
 from strongbox.roles.evidence.host.port_scan_types import ScanTarget
-from strongbox.roles.kafka import config_precheck, principal_mapping, supported_releases
+from strongbox.roles.kafka import (
+    config_precheck,
+    principal_mapping,
+    shell_commands,
+    supported_releases,
+)
 from strongbox.roles.kafka.files import render_server_properties
 from strongbox.roles.kafka.host import scram_users
+from strongbox.roles.kafka.host.config_check import find_config_error
 from strongbox.roles.kafka.layout import (
     CLI,
     BrokerHost,
@@ -84,8 +91,10 @@ from strongbox.roles.kafka.layout import (
 )
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
-    build_scram_program_argument,
-    scram_users_command,
+    build_scram_target,
+    derive_scram_credentials,
+    make_in_sync_call,
+    make_partition_state_call,
 )
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.redaction.redactor_sources import Redactor
@@ -106,7 +115,9 @@ from strongbox.roles.tls.pki.keystores import (
 )
 from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.services import record_size_limit
-from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess
+from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess, ZookeeperAccess
+from strongbox.services.host import quorum_admin, zookeeper_migration_state
+from strongbox.services.host.readiness import StartWait
 from strongbox.services.java_service import AuditOptions, keystores_digest_command
 from strongbox.services.log4j_redaction import RedactedLogConfig
 from strongbox.services.systemd_commands import wait_for_keystore_reload_command
@@ -164,12 +175,15 @@ class Running:
 
     def users(self, step: str, **passwords: dict[str, str]) -> dict[str, Any]:
         """What is said of them, after they were set with ``set``."""
-        said = subprocess.run(
-            ["sh", "-c", scram_users_command(self.node, step)],
-            input=json.dumps(passwords), capture_output=True, text=True, check=False,
-        )  # fmt: skip
-        assert said.returncode == 0, said.stderr
-        return dict(json.loads(said.stdout)) if said.stdout else self.users("look", **passwords)
+        secret = {
+            name: {mechanism: Secret(text) for mechanism, text in slots.items()}
+            for name, slots in passwords.items()
+        }
+        target, wanted = build_scram_target(self.node), derive_scram_credentials(CLUSTER, secret)
+        if step == "set":
+            call_locally(host_call(scram_users.set_credentials, target, wanted))
+        diff = call_locally(host_call(scram_users.compare_credentials, target, wanted))
+        return {"due": [*map(list, diff.to_set)], "gone": [*map(list, diff.to_remove)]}
 
     def bundle(self, parent: Path, name: str, listener: str, *login: str) -> Path:
         """What `strongbox client` writes.
@@ -481,8 +495,40 @@ def test_passwords_are_set_only_where_they_are_not_in_force(broker: Running) -> 
 
 def test_who_is_not_known_yet_has_no_password_in_force(broker: Running) -> None:
     """A broker hears of a new user a moment after it was made."""
-    question = json.loads(build_scram_program_argument(broker.node))
-    assert not scram_users.can_log_in(question, ("nobody", "SCRAM-SHA-512"), canary())
+    listener = build_scram_target(broker.node).listener
+    assert not scram_users.is_login_accepted(listener, ("nobody", "SCRAM-SHA-512"), canary())
+
+
+def test_a_password_with_another_salt_is_set_once_more(broker: Running) -> None:
+    """Earlier releases chose a random salt. Clients can log in before and after."""
+    slot, password = ("salted", "SCRAM-SHA-512"), canary()
+    question = json.loads(shell_commands.users_question(broker.node))
+    scram_users.change(question | {"cluster": "other"}, {slot: password})
+    assert scram_users.look(question, {slot: password}) == ([], [])
+    assert broker.users("look", salted={slot[1]: password})["due"] == [[*slot]]
+    assert broker.users("set", salted={slot[1]: password}) == {"due": [], "gone": []}
+    assert scram_users.logs_in(question, slot, password)
+
+
+def test_the_released_command_sets_the_same_credential(broker: Running) -> None:
+    slots = {"SCRAM-SHA-256": canary()}
+    command = shell_commands.users_command(broker.node, "set")
+    subprocess.run(["sh", "-c", command], input=json.dumps({"old": slots}), text=True, check=True)
+    assert broker.users("look", old=slots) == {"due": [], "gone": []}
+
+
+def test_declared_users_stay_while_others_are_removed_in_a_takeover(broker: Running) -> None:
+    slots = {"SCRAM-SHA-512": canary()}
+    broker.users("set", kept=slots, stranger=slots)
+    target = replace(build_scram_target(broker.node), complete=True, untouched=("kept",))
+    call_locally(host_call(scram_users.set_credentials, target, {}))
+    assert broker.users("look", kept=slots, stranger=slots)["due"] == [["stranger", *slots]]
+
+
+def test_a_running_broker_is_in_sync_and_reports_its_cluster(broker: Running) -> None:
+    for node in (broker.first, broker.node):
+        until(lambda node=node: call_locally(make_in_sync_call(node)), "the broker's readiness")
+    assert call_locally(make_partition_state_call(broker.node)).racks == {1: "", 2: ""}
 
 
 def gets_in(settings: dict[str, str]) -> bool:
@@ -870,12 +916,8 @@ def test_kafka_itself_tells_what_it_refuses(
     broker: Running, libs: Path, config: dict[str, str], why: str
 ) -> None:
     node = replace(broker.declaring(config=config).node, software=str(libs.parent))
-    asked = config_precheck.make_config_check_probe(node)
-    # Here the broker's user is not there.
-    command = re.sub(r"setpriv .* sh -c", "sh -c", str(asked.fact().command(**asked.arguments)))
-    said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True)
-    found = asked.fact().process(said.stdout.splitlines())
-    assert found is not None
+    check = replace(config_precheck.build_config_check(node), user="root", folder="/")
+    found = call_locally(host_call(find_config_error, check))
     assert found.startswith(why) if why else found == ""
 
 
@@ -1549,6 +1591,44 @@ def test_a_run_that_was_killed_is_finished_by_the_next(broker: Running) -> None:
     assert access(broker, "compare", declared)["changes"]
     found = access(broker, "change", declared)
     assert (found["changes"], found["kept"]["rights"]) == ([], len(declared.acls))
+
+
+def test_new_storage_gets_the_id_of_the_running_cluster(broker, libs, tmp_path) -> None:
+    """From ZooKeeper for the first controller of a migration, and else from the controllers."""
+    (tmp_path / "libs").symlink_to(libs)
+    node = SimpleNamespace(
+        common=SimpleNamespace(java="java"), software=str(tmp_path), guard=None,
+        layout=SimpleNamespace(service="root", tmp=str(tmp_path)),
+    )  # fmt: skip
+    quorum, ensemble = broker.node.quorum or QuorumAccess([], None, 9), None
+    if broker.node.quorum:
+        port = broker.node.settings.internal_port
+        wait = StartWait("kafka", HANGS_S, "")
+        call_locally(host_call(quorum_admin.wait_until_voter, wait, port, quorum.client))
+        assert call_locally(host_call(quorum_admin.observe_quorum, quorum.client)).quorum.leader
+    else:
+        port = read_properties(next(broker.run.parent.glob("zoo.cfg")))["clientPort"]
+        ensemble = ZookeeperAccess([f"127.0.0.1:{port}"], "", None)
+        call_locally(host_call(zookeeper_migration_state.delete_migration_state, ensemble.client))
+        state = host_call(zookeeper_migration_state.probe_migration_state, ensemble.client)
+        assert (call_locally(state).left, call_locally(state).brokers) == (False, [1, 2])
+
+    def format_(name, *arguments):
+        (tmp_path / f"{name}.properties").write_text(
+            f"process.roles=controller\nnode.id=9\nlog.dirs={tmp_path}/{name}\n"
+            "controller.listener.names=CONTROLLER\nlisteners=CONTROLLER://localhost:1\n"
+            "controller.quorum.bootstrap.servers=localhost:1\n"
+        )
+        call_locally(quorum.format_storage_call(node, f"{tmp_path}/{name}.properties", *arguments))
+        assert not (tmp_path / name).stat().st_mode & 0o077
+        return read_properties(tmp_path / name / "meta.properties")["cluster.id"]
+
+    running = read_properties(next(broker.run.parent.rglob("meta.properties")))["cluster.id"]
+    for _ in range(2):  # the second finds it formatted
+        assert format_("joins", bool(ensemble), ensemble) == running
+    assert format_("new", True) != running
+    with pytest.raises(HostCallError, match=r"(?s)StorageTool exited with status 1.*missing"):
+        call_locally(quorum.format_storage_call(node, "missing", True))
 
 
 def test_all_that_alerts_and_panels_ask_for_is_measured(broker: Running, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Tests the result of a call to a host in a shell command, for former readiness checks."""
+"""Tests the result of a call to a host in a shell command, where an exit status is needed."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ from strongbox.engine.host_calls import HostCall
 
 
 def inline_test_command(call: HostCall[Any], expected: object) -> str:
-    """Return a shell command that succeeds if the call returns *expected*."""
+    """Return a shell command that succeeds if the call returns *expected*, and else prints its
+    reply as an error.
+    """
     line = shlex.quote(json.dumps({"answer": expected}))
-    return f"{{ {inline_call_command(call)}\n}} 2>/dev/null | grep -qxF {line}"
+    test = f'read -r reply; [ "$reply" = {line} ] || {{ echo "$reply" >&2; false; }}'
+    return f"{{ {inline_call_command(call)}\n}} | {{ {test}; }}"

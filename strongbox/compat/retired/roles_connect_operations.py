@@ -12,4 +12,4 @@ from strongbox.services.jvm_option_validation import port_listening_command
 def ready_command(node: ConnectHost) -> str:
     call = host_call(get_worker_health_error, node.server, [*node.rest_credential_paths])
     is_healthy = inline_test_command(call.within(30), "")
-    return f"{port_listening_command(node.worker.port)} && {is_healthy}"
+    return f"{port_listening_command(node.worker.port)} && {{ {is_healthy}; }} 2>/dev/null"

@@ -33,7 +33,8 @@ def main(step: str, folder: str, group: str) -> None:
         elif step == "write":
             store_secrets(folder, group, sent["numbers"], sent["files"])
         elif step == "held":
-            print(json.dumps(probe_newest_secret(folder, sent["names"], sent["file"])))
+            found = probe_newest_secret(folder, sent["names"], sent["file"])
+            print(json.dumps(found, default=lambda it: it.decode(errors="surrogateescape")))
         elif step == "old":
             print(json.dumps({"old": probe_unused_secrets(folder, sent["numbers"], sent["stay"])}))
         else:

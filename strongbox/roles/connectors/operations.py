@@ -113,7 +113,7 @@ def fetch_newest_secret(
     found = _query_secret_files(name, host_call(probe_newest_secret, folder, of, file))
     if not found.keys() <= {*of}:
         raise _unreadable_secrets_error(name, "the reply has secrets that were not requested")
-    return found
+    return {key: content.decode(errors="surrogateescape") for key, content in found.items()}
 
 
 @operation()

@@ -20,7 +20,7 @@ def make_controller_probe(node: ControllerHost) -> HostQuery[ObservedController]
         [*node.keystore_and_truststore_files],
         node.properties,
         node.layout.data,
-        node.quorum.admin_arguments,
+        node.quorum.client,
         blank=ObservedController(askable=False),
     )
 
@@ -30,4 +30,4 @@ def make_quorum_probe(controllers: QuorumAccess) -> HostQuery[ObservedQuorum | N
 
     :param controllers: the addresses and credentials with which the probed host reaches them.
     """
-    return make_probe_query(probe_quorum, controllers.admin_arguments, blank=None)
+    return make_probe_query(probe_quorum, controllers.client, blank=None)

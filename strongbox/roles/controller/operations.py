@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 
@@ -12,6 +11,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.file_plan import NodeRefusal
+from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.operations import Commands, report_change
 from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum
 from strongbox.roles.controller import restart_safety
@@ -25,17 +25,28 @@ from strongbox.roles.controller.files import (
     expected_start_digests,
     render_controller_files,
 )
-from strongbox.services.broker_controller_common import QuorumAccess
-from strongbox.services.jvm_option_validation import port_listening_command
+from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, QuorumAccess
+from strongbox.services.host.quorum_admin import (
+    apply_cluster_min_isr,
+    make_quorum_dynamic,
+    remove_from_voters,
+    require_kafka_4_4_controllers,
+    unregister_departed,
+    wait_until_voter,
+)
 from strongbox.services.lifecycle import ServiceLifecycle, poll_until_no_problem
+from strongbox.services.systemd_commands import ReadinessCheck
 
 Controllers = Mapping[str, ControllerHost]
 
 
-def ready_command(node: ControllerHost) -> str:
-    """Return a root shell command that succeeds once the controller is a caught-up voter."""
-    listening = port_listening_command(node.settings.port)
-    return f"{listening} && {node.quorum.admin_command('in')} 2>/dev/null"
+def make_readiness_check(node: ControllerHost) -> ReadinessCheck:
+    """Return the check that a controller is a caught-up voter."""
+    return lambda wait: host_call(wait_until_voter, wait, node.settings.port, node.quorum.client)
+
+
+def _change_quorum(call: HostCall[None], *shown: int) -> CallCommand:
+    return CallCommand(call.within(ADMIN_LIMIT_S).labelled(*map(str, shown)))
 
 
 def first_quorum_status(seen: Iterable[ObservedController]) -> ObservedQuorum | None:
@@ -140,9 +151,7 @@ def _format_controller_storage(controllers: Controllers, after_others: bool) -> 
             f"{host.name}: not started, as the first controller, which bootstraps the cluster, has "
             "no data yet: run again with all controllers, without --limit and --exclude"
         )
-    yield StringCommand(
-        node.quorum.format_storage_command(node, node.properties, is_new, node.ensemble)
-    )
+    yield CallCommand(node.quorum.format_storage_call(node, node.properties, is_new, node.ensemble))
 
 
 def is_running_enabled_or_has_data(seen: ObservedController) -> bool:
@@ -183,7 +192,7 @@ def enable_dynamic_quorum(quorum: QuorumAccess) -> Commands:
         host.noop("the quorum is already dynamic")
         return
     report_change("upgrade kraft.version, so that voters can be added")
-    yield StringCommand(quorum.admin_command("open"))
+    yield _change_quorum(host_call(make_quorum_dynamic, quorum.client))
 
 
 @operation()
@@ -219,8 +228,10 @@ def remove_voters(
         return
     report_change(f"remove {', '.join(map(str, to_remove))} from the voters")
     if not of_ours:
-        yield StringCommand(quorum.admin_command(f"upgraded {json.dumps(to_remove)}"))
-    yield StringCommand(quorum.admin_command(json.dumps(to_remove)))
+        yield _change_quorum(
+            host_call(require_kafka_4_4_controllers, quorum.client, to_remove), *to_remove
+        )
+    yield _change_quorum(host_call(remove_from_voters, quorum.client, to_remove), *to_remove)
 
 
 def require_quorum_status(name: str, quorum: QuorumAccess) -> ObservedQuorum:
@@ -251,7 +262,7 @@ def set_min_isr(controllers: Controllers) -> Commands:
         host.noop(f"{MIN_ISR} is as declared")
         return
     report_change(f"set {MIN_ISR} of all brokers to {desired}")
-    yield StringCommand(node.quorum.admin_command(str(desired)))
+    yield _change_quorum(host_call(apply_cluster_min_isr, node.quorum.client, desired), desired)
 
 
 @operation()
@@ -270,7 +281,9 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
     seen = CONTROLLER.observe_fresh_if_change_due(node, lambda seen: bool(find_departed(seen)))
     if departed := find_departed(seen):
         report_change(f"unregister controller {', '.join(map(str, departed))}")
-        yield StringCommand(node.quorum.admin_command(f"forget {json.dumps(departed)}"))
+        yield _change_quorum(
+            host_call(unregister_departed, node.quorum.client, departed), *departed
+        )
     if (
         state.is_executing
         and seen.quorum
@@ -292,7 +305,7 @@ CONTROLLER: ServiceLifecycle[ControllerHost, ObservedController] = ServiceLifecy
     wanted=render_controller_files,
     started_with=expected_start_digests,
     question=make_controller_probe,
-    ready=ready_command,
+    ready=make_readiness_check,
     refuses=_find_stop_refusal,
     leader=find_active_controller,
     prepare=_format_controller_storage,

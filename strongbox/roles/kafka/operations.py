@@ -156,7 +156,7 @@ def _prepare_empty_broker_start(brokers: Brokers, after_others: bool) -> Command
     if after_others:
         _require_out_of_isrs(node, brokers)
     if node.is_kraft_mode and node.quorum:
-        yield StringCommand(node.quorum.format_storage_command(node, node.properties))
+        yield CallCommand(node.quorum.format_storage_call(node, node.properties))
 
 
 def _require_out_of_isrs(node: BrokerHost, brokers: Brokers) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pyinfra import host, logger
 
 from strongbox.engine.operations import Commands, barrier
-from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.facts import fetch_migration_state
 from strongbox.roles.migration.operations import (
     force_zookeeper_resync,
     remove_migration_state,
@@ -57,7 +57,7 @@ def resync_zookeeper_metadata(
     :param restart: restarts the active controller; set only on its host.
     """
     if restart and ensemble:
-        observed = host.get_fact(ZookeeperMigrationFact, ask=ensemble.admin_command("look"))
+        observed = fetch_migration_state(host, ensemble)
         force_zookeeper_resync(
             name="ZooKeeper: sync metadata from the controllers",
             restart=restart,

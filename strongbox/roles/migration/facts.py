@@ -2,29 +2,17 @@
 
 from __future__ import annotations
 
-import json
+from typing import Any
 
-from pyinfra.api.command import StringCommand
-from typing_extensions import override
-
-from strongbox.engine.facts import END, SentinelFact
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.migration.plan import ZookeeperMigrationState
+from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, ZookeeperAccess
+from strongbox.services.host.zookeeper_migration_state import probe_migration_state
 
 
-class ZookeeperMigrationFact(SentinelFact[ZookeeperMigrationState | str]):
-    """The migration state stored in ZooKeeper, or an error message if it could not be read.
-
-    + ask: the shell command that runs ``ask_zookeeper.py`` with ``look``; it must not hang
-    """
-
-    @override
-    def command(self, ask: str) -> StringCommand:
-        return StringCommand(f"{ask} 2>&1; echo {END}")
-
-    def read(self, lines: list[str]) -> ZookeeperMigrationState | str:
-        last_line = lines[-1] if lines else "no answer in time"
-        return (
-            ZookeeperMigrationState(**json.loads(last_line))
-            if last_line.startswith("{")
-            else last_line
-        )
+def fetch_migration_state(of: Any, ensemble: ZookeeperAccess) -> ZookeeperMigrationState | str:
+    """Return the migration state that host *of* reads from ZooKeeper, or why it could not."""
+    try:
+        return host_call(probe_migration_state, ensemble.client).within(ADMIN_LIMIT_S).run_on(of)
+    except HostCallError as error:
+        return error.reason

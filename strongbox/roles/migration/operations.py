@@ -7,19 +7,20 @@ from collections.abc import Callable
 
 import gevent
 from pyinfra import host, state
-from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import Commands, host_error, report_change, require_fact
 from strongbox.engine.wait_status import track_wait_status
-from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.roles.migration.facts import fetch_migration_state
 from strongbox.roles.migration.plan import (
     MigrationStatus,
     ZookeeperMigrationState,
     explain_incomplete_phase,
 )
-from strongbox.services.broker_controller_common import ZookeeperAccess
+from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, ZookeeperAccess
+from strongbox.services.host.zookeeper_migration_state import delete_migration_state
 from strongbox.services.lifecycle import wait_until_migration_phase_done
 
 
@@ -43,14 +44,14 @@ def remove_migration_state(ensemble: ZookeeperAccess) -> Commands:
 
     + ensemble: the addresses and credentials with which this host reaches ZooKeeper
     """
-    observed = host.get_fact(ZookeeperMigrationFact, ask=ensemble.admin_command("look"))
+    observed = fetch_migration_state(host, ensemble)
     # A new cluster's ZooKeeper is not running yet during planning.
     if state.is_executing or isinstance(observed, ZookeeperMigrationState):
         if not unwrap_migration_state_or_raise(observed).left:
             host.noop("ZooKeeper has no migration state")
             return
         report_change("remove the KRaft migration state from ZooKeeper")
-    yield StringCommand(ensemble.admin_command("leave"))
+    yield CallCommand(host_call(delete_migration_state, ensemble.client).within(ADMIN_LIMIT_S))
 
 
 @operation()
@@ -68,7 +69,6 @@ def force_zookeeper_resync(
     if not state.is_executing:
         yield from restart()
         return
-    query = ensemble.admin_command("look")
     # A controller that had to write a missing topic fails on that write until it is restarted
     # again.
     for _ in range(2):
@@ -76,12 +76,8 @@ def force_zookeeper_resync(
         deadline = time.monotonic() + timeout_s / 2
         with track_wait_status("the active controller to write its metadata to ZooKeeper"):
             while time.monotonic() < deadline:
-                if (
-                    unwrap_migration_state_or_raise(
-                        host.get_fact(ZookeeperMigrationFact, ask=query)
-                    ).epoch
-                    > before
-                ):
+                observed = unwrap_migration_state_or_raise(fetch_migration_state(host, ensemble))
+                if observed.epoch > before:
                     return
                 gevent.sleep(1)
     raise OperationError(

@@ -6,6 +6,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from strongbox.engine import file_plan
+from strongbox.services.host.zookeeper_migration_state import (
+    ZookeeperMigrationState as ZookeeperMigrationState,
+)
 
 
 class MigrationPhase(file_plan.ProcedurePhase):
@@ -71,26 +74,6 @@ def needs_zookeeper(found: Collection[MigrationPhase], is_lost: bool = False) ->
         MigrationPhase.HYBRID,
     }
     return bool(needing & {*found})
-
-
-@dataclass(frozen=True)
-class ZookeeperMigrationState:
-    """The state of the migration to KRaft, as stored in ZooKeeper.
-
-    :param left: KRaft controllers have stored any state there.
-    :param copied: ZooKeeper's metadata has been copied to the controllers.
-    :param decides: a KRaft controller is the cluster's active controller.
-    :param brokers: the IDs of the brokers that are connected to ZooKeeper.
-    :param passwords: the brokers whose dynamic configuration contains a password.
-    :param epoch: the controller epoch of the last write; each active controller has its own.
-    """
-
-    left: bool
-    copied: bool
-    decides: bool
-    brokers: Sequence[int]
-    passwords: Sequence[str] = ()
-    epoch: int = -1
 
 
 @dataclass(frozen=True)

@@ -1,35 +1,24 @@
-"""Queries and changes the KRaft controller quorum.
-
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `engine.bundler`. QUESTION is
-JSON, see `services.broker_controller_common.QuorumAccess`. STEP is one of:
-
-- ``look``: print one line of JSON. ``answers`` says whether this host's controller, if it has one,
-  responds and takes part. ``quorum`` is the active controller's view of the nodes that follow it,
-  and of declared brokers that run but lag; null if it cannot be reached.
-- ``id``: print the cluster ID.
-- ``in``: succeed once this node has caught up and, if it is a controller, is a voter. A controller
-  that cannot join by itself is added.
-- ``open``: upgrade a static quorum to a dynamic one.
-- ``[ID, …]``: remove these controllers from the voters.
-- ``upgraded [ID, …]``: fail if one of these controllers is too old to be unregistered.
-- ``forget [ID, …]``: unregister these controllers, which have left.
-- a number: set it as the cluster-wide `MIN_ISR`.
-"""
+"""Queries and changes the KRaft controller quorum. Runs on brokers and controllers."""
 
 from __future__ import annotations
 
-import json
 import re
 import socket
-import sys
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from strongbox.protocol.any_server_query import Answer, Transport, fetch_quorum, query_any_server
+from strongbox.engine.host.probe_helpers import CallError, is_port_listening
+from strongbox.protocol.any_server_query import (
+    Answer,
+    ServerConnection,
+    Transport,
+    fetch_quorum,
+    query_any_server,
+)
 from strongbox.protocol.kafka_api import (
     ADD_VOTER,
     ALTER_CONFIGS,
@@ -50,11 +39,57 @@ from strongbox.protocol.kafka_api import (
     parse_config_entries,
     response_error,
 )
+from strongbox.services.host.readiness import StartWait, wait_until_ready
 
 _PAUSE_S, _REACH_S = 0.5, 5.0
 _PATIENCE_S, _UPGRADE = 90.0, 1
 _VOTE_MS = 20_000  # for a voter change to be committed
 _UNKNOWN_CONTROLLER_ID = 136  # the error code for a controller that is not registered
+
+
+@dataclass(frozen=True)
+class QuorumClient:
+    """How a broker or controller reaches the controllers, and its own place in the quorum.
+
+    :param connection: to the controllers, its own first.
+    :param node: its node ID.
+    :param own: its ``host:port``, if it is a controller itself.
+    :param votes: a controller becomes a voter by itself; before Kafka 4.2 it must be added.
+    :param listeners: the name and port of each of the controllers' listeners.
+    :param brokers: ``host:port`` of each declared broker, by ID.
+    """
+
+    connection: ServerConnection
+    node: int
+    own: str = ""
+    votes: bool = True
+    listeners: Sequence[tuple[str, int]] = ()
+    brokers: Mapping[int, str] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, given: QuorumClient | Mapping[str, Any]) -> QuorumClient:
+        """Return a client, also from the dict that earlier releases used."""
+        if isinstance(given, QuorumClient):
+            return given
+        return cls(
+            ServerConnection.of(given),
+            given.get("node", -1),
+            **{key: given[key] for key in ("own", "votes", "listeners") if key in given},
+            brokers={int(node): server for node, server in given.get("brokers", {}).items()},
+        )
+
+
+@dataclass(frozen=True)
+class QuorumReport:
+    """What a host learns from the controllers.
+
+    :param answers: its own controller, if it has one, responds and takes part.
+    :param quorum: the active controller's view of the nodes that follow it, and of declared brokers
+        that run but lag; None if it cannot be reached.
+    """
+
+    answers: bool = False
+    quorum: ObservedQuorum | None = None
 
 
 def fetch_quorum_details(ask: Transport) -> ObservedQuorum:
@@ -89,20 +124,23 @@ def fetch_cluster_id_and_leader(ask: Transport) -> tuple[str, str]:
     return response["cluster"], servers.get(response["controller"], "")
 
 
-def query_active_controller(question: dict[str, Any], of: Callable[[Transport], Answer]) -> Answer:
+def query_active_controller(
+    question: QuorumClient | Mapping[str, Any], of: Callable[[Transport], Answer]
+) -> Answer:
     """Run the query *of* against the active controller and return its result.
 
     If no declared controller is the active one, they are asked for its address.
 
     :raises OSError: if there is no active controller, or the query fails.
     """
+    connection = QuorumClient.of(question).connection
     try:
-        return query_any_server(question, of)
+        return query_any_server(connection, of)
     except OSError:
         with suppress(OSError):
-            _, server = query_any_server(question, fetch_cluster_id_and_leader)
-            if server and server not in question["servers"]:
-                return query_any_server(question | {"servers": [server]}, of)
+            _, server = query_any_server(connection, fetch_cluster_id_and_leader)
+            if server and server not in connection.servers:
+                return query_any_server(connection.to(server), of)
         raise
 
 
@@ -116,48 +154,47 @@ def accepts_connections(server: str) -> bool:
     return True
 
 
-def probe_quorum_state(question: dict[str, Any]) -> dict[str, Any]:
+def observe_quorum(client: QuorumClient) -> QuorumReport:
     """Return whether this host's controller responds, and the state of the quorum."""
-    report: dict[str, Any] = {"answers": False, "quorum": None}
+    answers = False
     with suppress(OSError):
-        own = {"servers": [question["own"]] if question["own"] else []}
-        report["answers"] = bool(query_any_server(question | own, fetch_cluster_id_and_leader)[0])
-    with suppress(OSError):
+        own = client.connection.to(*filter(None, [client.own]))
+        answers = bool(query_any_server(own, fetch_cluster_id_and_leader)[0])
+    try:
         # Before Kafka 4, min.insync.replicas is set on each broker and not for the cluster.
-        quorum_state = query_active_controller(
-            question, fetch_quorum_details if question["votes"] else fetch_quorum
+        quorum = query_active_controller(
+            client, fetch_quorum_details if client.votes else fetch_quorum
         )
-        if not question["votes"] and quorum_state.is_node_caught_up(question["node"], False):
-            report["answers"] = False  # it must still be added as a voter
-        # Controllers list a broker for minutes after it has stopped, even if it was removed for
-        # good.
-        brokers = question["brokers"]
-        live_observers = [
-            observer
-            for observer in quorum_state.observers
-            if quorum_state.is_caught_up(observer)
-            or accepts_connections(brokers.get(str(observer.id), ""))
-        ]
-        report["quorum"] = asdict(replace(quorum_state, observers=live_observers))
-    return report
+    except OSError:
+        return QuorumReport(answers)
+    if not client.votes and quorum.is_node_caught_up(client.node, False):
+        answers = False  # it must still be added as a voter
+    # Controllers list a broker for minutes after it has stopped, even if it was removed for good.
+    live_observers = [
+        observer
+        for observer in quorum.observers
+        if quorum.is_caught_up(observer) or accepts_connections(client.brokers.get(observer.id, ""))
+    ]
+    return QuorumReport(answers, replace(quorum, observers=live_observers))
 
 
 def add_local_controller_as_voter(
-    question: dict[str, Any], known: ObservedQuorum, ask: Transport
+    question: QuorumClient | Mapping[str, Any], known: ObservedQuorum, ask: Transport
 ) -> None:
     """Add this host's controller as a voter, replacing an earlier voter with its node ID.
 
     Kafka 4.2 and later do this by themselves. Kafka admits one voter at a time, so a controller
     that comes second must try again.
     """
-    node, name = question["node"], question["own"].rpartition(":")[0]
+    client = QuorumClient.of(question)
+    node, name = client.node, client.own.rpartition(":")[0]
     for observer in known.observers:
         if observer.id != node or not known.is_caught_up(observer):
             continue
         for former in known.voters:
             if former.id == node:
                 REMOVE_VOTER(ask, None, node, former.directory)
-        listeners = [(listener, name, number) for listener, number in question["listeners"]]
+        listeners = [(listener, name, number) for listener, number in client.listeners]
         ADD_VOTER(ask, None, _VOTE_MS, node, observer.directory, listeners)
 
 
@@ -181,16 +218,16 @@ def upgrade_kraft_version(ask: Transport, only_tries: bool = False) -> None:
 
 
 def find_controllers_before_kafka_4_4(
-    controllers: Collection[int], question: dict[str, Any], ask: Transport
+    controllers: Collection[int], question: QuorumClient | Mapping[str, Any], ask: Transport
 ) -> list[int]:
     """Return those of the controllers that are too old to be unregistered. One that is down is
     skipped.
     """
-    too_old = []
+    connection, too_old = QuorumClient.of(question).connection, []
     for controller in DESCRIBE_CLUSTER(ask, False, CONTROLLERS)["brokers"]:
         if controller["id"] in controllers:
             with suppress(OSError):
-                target = question | {"servers": [f"{controller['host']}:{controller['port']}"]}
+                target = connection.to(f"{controller['host']}:{controller['port']}")
                 if (
                     query_any_server(target, fetch_api_versions).newest.get(METADATA, 0)
                     < UNREGISTER_MIN_LEVEL
@@ -229,83 +266,86 @@ def unregister_controllers(controllers: Collection[int], ask: Transport) -> None
 
 
 def retry_quorum_change(act: Callable[[], None]) -> None:
-    """Call *act* until it raises no OSError; exit with an error after 90 seconds."""
+    """Call *act* until it raises no OSError; raise CallError after 90 seconds."""
     deadline = time.monotonic() + _PATIENCE_S
     while True:
         try:
             return act()
         except OSError as error:
             if time.monotonic() > deadline:
-                sys.exit(
+                raise CallError(
                     f"the controllers did not apply the change: {error}. If the cause is not "
                     "named here, see the active controller's server.log. Correct it, then run again"
-                )
+                ) from None
         time.sleep(_PAUSE_S)
 
 
-def poll_node_caught_up(question: dict[str, Any]) -> bool:
+def poll_node_caught_up(question: QuorumClient | Mapping[str, Any]) -> bool:
     """Return whether this node has caught up with the quorum; if not, pause briefly first.
 
     A controller that cannot become a voter by itself is added.
     """
+    client = QuorumClient.of(question)
 
     def is_caught_up(ask: Transport) -> bool:
         quorum_state = fetch_quorum(ask)
-        if quorum_state.is_node_caught_up(question["node"], bool(question["own"])):
+        if quorum_state.is_node_caught_up(client.node, bool(client.own)):
             return True
-        if question["own"] and not question["votes"]:
-            add_local_controller_as_voter(question, quorum_state, ask)
+        if client.own and not client.votes:
+            add_local_controller_as_voter(client, quorum_state, ask)
         return False
 
     with suppress(OSError):
-        if query_active_controller(question, is_caught_up):
+        if query_active_controller(client, is_caught_up):
             return True
     time.sleep(_PAUSE_S)
     return False
 
 
-def main(question: dict[str, Any], step: str) -> None:
-    if step == "look":
-        print(json.dumps(probe_quorum_state(question)))
-    elif step == "id":
-        try:
-            print(query_any_server(question, fetch_cluster_id_and_leader)[0])
-        except OSError as error:
-            sys.exit(
-                f"no controller reports the cluster ID: {error}; check that the controllers are "
-                "running, then run again"
-            )
-    elif step == "open":
-        retry_quorum_change(lambda: query_active_controller(question, upgrade_kraft_version))
-    elif step.startswith("upgraded "):
-        old = json.loads(step.partition(" ")[2])
-        if too_old := query_any_server(
-            question, partial(find_controllers_before_kafka_4_4, old, question)
-        ):
-            sys.exit(
-                f"controllers {', '.join(map(str, too_old))} run a Kafka release before 4.4, and "
-                "could never be unregistered: upgrade them first. Nothing was changed"
-            )
-    elif step.startswith("forget "):
-        gone = json.loads(step.partition(" ")[2])
-        retry_quorum_change(
-            lambda: query_active_controller(question, partial(unregister_controllers, gone))
-        )
-    elif step.startswith("["):
-        retry_quorum_change(
-            lambda: query_active_controller(question, partial(remove_next_voter, json.loads(step)))
-        )
-    elif step == "in":
-        sys.exit(not poll_node_caught_up(question))
-    else:
-        try:
-            query_active_controller(question, partial(set_cluster_min_isr, step))
-        except OSError as error:
-            sys.exit(
-                f"could not set the cluster-wide {MIN_ISR} to {step}: {error}; check the active "
-                "controller's server.log, then run again"
-            )
+def wait_until_voter(wait: StartWait, port: int, client: QuorumClient) -> None:
+    """Wait until this host's controller listens on *port*, and is a voter that has caught up."""
+    wait_until_ready(wait, lambda: is_port_listening(port) and poll_node_caught_up(client))
 
 
-if __name__ == "__main__":
-    main(json.loads(sys.argv[1]), sys.argv[2])
+def fetch_cluster_id(client: QuorumClient) -> str:
+    try:
+        return query_any_server(client.connection, fetch_cluster_id_and_leader)[0]
+    except OSError as error:
+        raise CallError(
+            f"no controller reports the cluster ID: {error}; check that the controllers are "
+            "running, then run again"
+        ) from None
+
+
+def make_quorum_dynamic(client: QuorumClient) -> None:
+    retry_quorum_change(lambda: query_active_controller(client, upgrade_kraft_version))
+
+
+def require_kafka_4_4_controllers(client: QuorumClient, controllers: Collection[int]) -> None:
+    """Raise CallError if one of these controllers is too old to be unregistered."""
+    find_too_old = partial(find_controllers_before_kafka_4_4, controllers, client)
+    if too_old := query_any_server(client.connection, find_too_old):
+        raise CallError(
+            f"controllers {', '.join(map(str, too_old))} run a Kafka release before 4.4, and "
+            "could never be unregistered: upgrade them first. Nothing was changed"
+        )
+
+
+def remove_from_voters(client: QuorumClient, controllers: Collection[int]) -> None:
+    remove = partial(remove_next_voter, controllers)
+    retry_quorum_change(lambda: query_active_controller(client, remove))
+
+
+def unregister_departed(client: QuorumClient, controllers: Collection[int]) -> None:
+    unregister = partial(unregister_controllers, controllers)
+    retry_quorum_change(lambda: query_active_controller(client, unregister))
+
+
+def apply_cluster_min_isr(client: QuorumClient, value: int) -> None:
+    try:
+        query_active_controller(client, partial(set_cluster_min_isr, str(value)))
+    except OSError as error:
+        raise CallError(
+            f"could not set the cluster-wide {MIN_ISR} to {value}: {error}; check the active "
+            "controller's server.log, then run again"
+        ) from None

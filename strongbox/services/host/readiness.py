@@ -76,6 +76,13 @@ def wait_until_ready(wait: StartWait, is_ready: Callable[[], bool]) -> None:
         time.sleep(_READY_PAUSE_S)
 
 
+def wait_until_command_succeeds(wait: StartWait, command: str) -> None:
+    """Wait like `wait_until_ready`, with a shell command as the check."""
+    wait_until_ready(
+        wait, lambda: not subprocess.run(["sh", "-c", command], check=False).returncode
+    )
+
+
 def _start_error(wait: StartWait, what: str) -> CallError:
     return CallError(f"{os.uname().nodename}: {wait.unit} {what}: {wait.hint}")
 

@@ -1,23 +1,22 @@
 """Reads the state of a cluster's migration to KRaft from ZooKeeper, and removes it for a rollback.
 
-Runs on hosts, as root: ``python3 -I -c THIS QUESTION STEP``, see `engine.bundler`. QUESTION is
-JSON, see `services.broker_controller_common.ZookeeperAccess`. STEP is one of:
-
-- ``look``: print one line of JSON. It says whether KRaft controllers have ``left`` any state in
-  ZooKeeper, whether they have ``copied`` the metadata, whether one of them ``decides`` (is the
-  brokers' controller), the KRaft ``epoch`` of the latest metadata written there, the IDs of the
-  connected ``brokers``, and which brokers have dynamically set ``passwords``.
-- ``id``: print the cluster ID for a new quorum; fail if the metadata was already migrated.
-- ``leave``: delete the KRaft controllers' state, so that a broker becomes the controller again.
+Runs on hosts, with the brokers' ZooKeeper certificate.
 """
 
 from __future__ import annotations
 
 import json
-import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
-from strongbox.protocol.any_server_query import Transport, query_any_server
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.protocol.any_server_query import (
+    Answer,
+    ServerConnection,
+    Transport,
+    query_any_server,
+)
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,
@@ -32,6 +31,37 @@ from strongbox.protocol.zookeeper_api import (
 _CONTROLLER, _MIGRATION, _SETTINGS = "controller", "migration", "config/brokers"
 # Marks a password in a broker's dynamic configuration.
 _PASSWORD = "encryptedPassword"  # noqa: S105
+
+
+@dataclass(frozen=True)
+class ZookeeperMigrationState:
+    """The state of the migration to KRaft, as stored in ZooKeeper.
+
+    :param left: KRaft controllers have stored any state there.
+    :param copied: ZooKeeper's metadata has been copied to the controllers.
+    :param decides: a KRaft controller is the cluster's active controller.
+    :param brokers: the IDs of the brokers that are connected to ZooKeeper.
+    :param passwords: the brokers whose dynamic configuration contains a password.
+    :param epoch: the controller epoch of the last write; each active controller has its own.
+    """
+
+    left: bool
+    copied: bool
+    decides: bool
+    brokers: Sequence[int]
+    passwords: Sequence[str] = ()
+    epoch: int = -1
+
+
+@dataclass(frozen=True)
+class ZookeeperClient:
+    """How a host reaches a cluster's znodes.
+
+    :param chroot: the cluster's root znode.
+    """
+
+    connection: ServerConnection
+    chroot: str
 
 
 class ClusterZnodes:
@@ -61,25 +91,25 @@ class ClusterZnodes:
         return int(self.read_json(_CONTROLLER).get("kraftControllerEpoch", -1)) >= 0
 
 
-def report_migration_state(nodes: ClusterZnodes) -> str:
-    return json.dumps({
-        "left": bool(nodes.read_json(_MIGRATION)) or nodes.has_kraft_controller,
-        "copied": nodes.is_metadata_migrated,
-        "decides": nodes.has_kraft_controller,
-        "epoch": int(nodes.read_json(_MIGRATION).get("kraft_metadata_epoch", -1)),
-        "brokers": sorted(map(int, nodes.list_children("brokers/ids"))),
-        "passwords": [
+def read_migration_state(nodes: ClusterZnodes) -> ZookeeperMigrationState:
+    return ZookeeperMigrationState(
+        left=bool(nodes.read_json(_MIGRATION)) or nodes.has_kraft_controller,
+        copied=nodes.is_metadata_migrated,
+        decides=nodes.has_kraft_controller,
+        epoch=int(nodes.read_json(_MIGRATION).get("kraft_metadata_epoch", -1)),
+        brokers=sorted(map(int, nodes.list_children("brokers/ids"))),
+        passwords=[
             name
             for name in sorted(nodes.list_children(_SETTINGS))
             if _PASSWORD in str(nodes.read_json(f"{_SETTINGS}/{name}"))
         ],
-    })  # fmt: skip
+    )
 
 
 def read_cluster_id(nodes: ClusterZnodes) -> str:
-    """Return the cluster ID for new controllers; exit if the metadata was already migrated."""
+    """Return the cluster ID for new controllers, unless the metadata was already migrated."""
     if nodes.is_metadata_migrated:
-        sys.exit(
+        raise CallError(
             "ZooKeeper's metadata was already migrated to KRaft controllers, and new controllers "
             "would erase it: restore the data of a majority of the controllers or, if the brokers "
             "are still connected to ZooKeeper, roll back first: deploys/migrate_to_kraft.py --data "
@@ -88,30 +118,37 @@ def read_cluster_id(nodes: ClusterZnodes) -> str:
     return str(nodes.read_json("cluster/id")["id"])
 
 
-def delete_kraft_znodes(nodes: ClusterZnodes) -> str:
+def delete_kraft_znodes(nodes: ClusterZnodes) -> None:
     # In this order, so that a controller that comes back finds no migration to continue.
     nodes.delete(_MIGRATION)
     if nodes.has_kraft_controller:
         nodes.delete(_CONTROLLER)
-    return ""
 
 
-def main(question: dict[str, Any], step: str) -> None:
-    def run_in_session(ask: Transport) -> str:
+def run_zookeeper_session(
+    client: ZookeeperClient, act: Callable[[ClusterZnodes], Answer]
+) -> Answer:
+    """Call *act* in a session with the first server that responds, and return its result.
+
+    :raises CallError: if none does.
+    """
+
+    def run_in_session(ask: Transport) -> Answer:
         ask(ZOOKEEPER_SESSION)
-        output = {
-            "look": report_migration_state,
-            "id": read_cluster_id,
-            "leave": delete_kraft_znodes,
-        }[step](ClusterZnodes(ask, question["chroot"]))
+        result = act(ClusterZnodes(ask, client.chroot))
         ask(END_OF_SESSION)
-        return output
+        return result
 
     try:
-        print(query_any_server(question, run_in_session))
+        return query_any_server(client.connection, run_in_session)
     except OSError as error:
-        sys.exit(str(error))
+        raise CallError(str(error)) from None
 
 
-if __name__ == "__main__":
-    main(json.loads(sys.argv[1]), sys.argv[2])
+def probe_migration_state(client: ZookeeperClient) -> ZookeeperMigrationState:
+    return run_zookeeper_session(client, read_migration_state)
+
+
+def delete_migration_state(client: ZookeeperClient) -> None:
+    """Delete the KRaft controllers' state, so that a broker becomes the controller again."""
+    run_zookeeper_session(client, delete_kraft_znodes)

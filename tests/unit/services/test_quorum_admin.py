@@ -1,16 +1,19 @@
-"""The program that asks controllers, run as on a host, against listeners that answer as they do."""
+"""The functions that query controllers, against listeners that answer as they do."""
 
-import json
 import struct
+from dataclasses import asdict
 from functools import partial
 
 import pytest
 
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.protocol import kafka_api
 from strongbox.protocol.kafka_api import ConfigEntry, QuorumReplica
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.services.broker_controller_common import QuorumAccess
 from strongbox.services.host import quorum_admin
+from strongbox.services.host.readiness import StartWait
+from tests.answers import call_locally
 from tests.unit.protocol.test_kafka_api import (
     ACTIVE,
     CONTROLLERS,
@@ -19,7 +22,8 @@ from tests.unit.protocol.test_kafka_api import (
     VERSIONS,
     settings_answer,
 )
-from tests.unit.roles.kafka.test_partition_state import at_once, broker, on_host, stores
+from tests.unit.roles.kafka.test_partition_state import broker, stores
+from tests.unit.services.test_systemd_commands import tool
 
 __all__ = ["stores"]
 APIS, CONFIGS, ALTER, QUORUM, CLUSTER, FORGET = 18, 32, 44, 55, 60, 94
@@ -29,19 +33,38 @@ KEPT = {
 }  # fmt: skip
 
 
-def ask(stores, step, *ports, node=1002, votes=True, how=at_once):
-    """As the first of them."""
+@pytest.fixture(autouse=True)
+def no_pauses(monkeypatch):
+    monkeypatch.setattr(quorum_admin, "_PAUSE_S", 0)
+
+
+def client(stores, *ports, node=1002, votes=True):
+    """On the host of the first of these controllers."""
     servers = [f"localhost:{port}" for port in ports]
-    asking = QuorumAccess(servers, stores.internal, node, servers[0] if votes else "")
-    return how(asking.admin_command(step))
+    return QuorumAccess(servers, stores.internal, node, servers[0] if votes else "").client
+
+
+def look(stores, *ports):
+    return asdict(quorum_admin.observe_quorum(client(stores, *ports)))
+
+
+def error_of(function, *arguments):
+    """Why a call fails on a host; empty if it succeeds."""
+    try:
+        call_locally(host_call(function, *arguments))
+    except HostCallError as error:
+        return error.reason
+    return ""
 
 
 @pytest.mark.parametrize("stores", StoreType, indirect=True)
 def test_a_follower_tells_what_the_active_one_knows(stores):
     follower = {QUORUM: FOLLOWER, CLUSTER: CONTROLLERS}
     with broker(stores, follower) as own, broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
-        told = json.loads(ask(stores, "look", own, active, how=on_host).stdout)
-        alone = json.loads(ask(stores, "look", own).stdout)
+        told = asdict(
+            call_locally(host_call(quorum_admin.observe_quorum, client(stores, own, active)))
+        )
+        alone = look(stores, own)
     assert told["answers"] and told["quorum"]["leader"] == 1001
     assert told["quorum"]["min_isr"] == 2
     assert (told["quorum"]["level"], told["quorum"]["newest"]) == (19, 33)
@@ -53,14 +76,14 @@ def test_the_active_one_is_asked_that_is_declared_no_more(stores):
     with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
         known = CONTROLLERS.replace(struct.pack(">i", 19091), struct.pack(">i", active))
         with broker(stores, {QUORUM: FOLLOWER, CLUSTER: known}) as own:
-            told = json.loads(ask(stores, "look", own).stdout)
-            assert ask(stores, "in", own).returncode == 0
+            told = look(stores, own)
+            assert quorum_admin.poll_node_caught_up(client(stores, own))
     assert told["answers"] and told["quorum"]["leader"] == 1001
 
 
 def test_one_that_is_silent_is_told_from_one_that_follows(stores):
     with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
-        told = json.loads(ask(stores, "look", 1, active).stdout)
+        told = look(stores, 1, active)
     assert not told["answers"] and told["quorum"]["leader"] == 1001
 
 
@@ -74,8 +97,8 @@ def test_a_broker_that_was_stopped_or_removed_has_lost_nobody(stores):
             ({1: f"localhost:{runs}"}, [1]), ({1: "localhost:1"}, []), (dict[int, str](), []),
         ):  # fmt: skip
             asking = QuorumAccess([f"localhost:{active}"], stores.internal, 9, "", brokers)
-            told = json.loads(at_once(asking.admin_command("look")).stdout)["quorum"]["observers"]
-            assert [item["id"] for item in told] == observers
+            told = call_locally(host_call(quorum_admin.observe_quorum, asking.client))
+            assert [item.id for item in told.quorum.observers] == observers
 
 
 @pytest.mark.parametrize("error", [0, 40])
@@ -84,26 +107,27 @@ def test_the_active_one_changes_what_is_kept_for_all_brokers(stores, error):
     answer = struct.pack(">iiihh", 1, 0, 1, error, len(text)) + text + b"\4\0\0"
     follower, other = {QUORUM: FOLLOWER}, {QUORUM: ACTIVE, ALTER: answer}
     with broker(stores, follower) as own, broker(stores, other) as active:
-        done = ask(stores, "1", own, active)
-    assert bool(done.returncode) is bool(error)
-    said = done.stderr.splitlines()
+        said = error_of(
+            quorum_admin.apply_cluster_min_isr, client(stores, own, active), 1
+        ).splitlines()
     assert not said if not error else len(said) == 1 and "too many" in said[0]
 
 
 def test_the_id_comes_from_whoever_serves(stores):
     with broker(stores, {CLUSTER: CONTROLLERS}) as active:
-        assert ask(stores, "id", 1, active).stdout == "yT2dNSqMQQmIXjyEIiYfBA\n"
-    nobody = ask(stores, "id", 1, how=on_host)
-    assert nobody.returncode and not nobody.stdout
+        assert quorum_admin.fetch_cluster_id(client(stores, 1, active)) == "yT2dNSqMQQmIXjyEIiYfBA"
+    assert "no controller reports" in error_of(quorum_admin.fetch_cluster_id, client(stores, 1))
 
 
 @pytest.mark.parametrize(
     ("node", "votes", "succeeds"), [(1002, True, True), (1003, True, False), (1002, False, False)]
 )
-def test_a_wait_is_over_when_the_node_follows(stores, node, votes, succeeds):
+def test_a_wait_is_over_when_the_node_follows(stores, node, votes, succeeds, tmp_path, monkeypatch):
+    tool(tmp_path, monkeypatch, "exit 1")
     with broker(stores, {QUORUM: ACTIVE}) as active:
-        said = ask(stores, "in", active, node=node, votes=votes)
-    assert (said.returncode, said.stdout, said.stderr) == (0 if succeeds else 1, "", "")
+        asking = client(stores, active, node=node, votes=votes)
+        said = error_of(quorum_admin.wait_until_voter, StartWait("unit", 0, ""), active, asking)
+    assert said == "" if succeeds else "unit did not come back" in said
 
 
 def test_a_controller_that_cannot_take_its_vote_is_given_it():
@@ -183,10 +207,10 @@ def test_controllers_that_have_left_are_told_and_forgotten(stores, answer):
     with_third = CONTROLLERS.replace(bytes.fromhex("000003ea0a"), bytes.fromhex("000000090a"))
     done = bytes.fromhex(RECORDED["4.4.0"]["UNREGISTER_CONTROLLER"][answer])
     with broker(stores, KEPT | {QUORUM: ACTIVE, CLUSTER: with_third, FORGET: done}) as active:
-        assert json.loads(ask(stores, "look", active).stdout)["quorum"]["gone"] == [9]
-        assert ask(stores, "forget [9]", active).returncode == 0
+        assert look(stores, active)["quorum"]["gone"] == [9]
+        assert not error_of(quorum_admin.unregister_departed, client(stores, active), [9])
     with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
-        assert json.loads(ask(stores, "look", active).stdout)["quorum"]["gone"] == []
+        assert look(stores, active)["quorum"]["gone"] == []
 
 
 @pytest.mark.parametrize(("level", "late"), [(29, True), (33, False)])
@@ -196,10 +220,11 @@ def test_controllers_that_could_never_be_forgotten_are_upgraded_first(stores, le
     with broker(stores, {APIS: newest}) as old:
         known = CONTROLLERS.replace(struct.pack(">i", 19091), struct.pack(">i", old))
         with broker(stores, {CLUSTER: known}) as own:
-            said = ask(stores, "upgraded [1001, 1002]", own)
-            assert ask(stores, "upgraded [9]", own).returncode == 0
-    assert bool(said.returncode) is late
-    assert ("controllers 1001 run a Kafka release before 4.4" in said.stderr) is late
+            require = quorum_admin.require_kafka_4_4_controllers
+            said = error_of(require, client(stores, own), [1001, 1002])
+            assert not error_of(require, client(stores, own), [9])
+    assert bool(said) is late
+    assert ("controllers 1001 run a Kafka release before 4.4" in said) is late
 
 
 def test_any_controller_tells_its_cluster_and_the_active_one():

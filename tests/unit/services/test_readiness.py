@@ -8,6 +8,8 @@ import pytest
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.services.host import readiness
 from strongbox.services.host.readiness import StartWait, wait_until_ready
+from strongbox.services.systemd_commands import start_unit_commands
+from tests.answers import call_locally
 
 WAIT = StartWait("kafka", 60, "look at the log")
 
@@ -96,3 +98,18 @@ def test_a_unit_without_a_process_fails_at_the_timeout(service):
     (service.folder / "systemctl").write_text('#!/bin/sh\necho 0; [ "$1" = show ]\n')
     assert "did not come back" in service.error()
     assert 60 <= service.now < 70
+
+
+def test_a_shell_command_is_repeated_until_it_succeeds(service):
+    tries = service.folder / "tries"
+    ready = f"echo x >>{tries}; [ $(wc -l <{tries}) = 3 ]"
+    _, wait = start_unit_commands("kafka", "start", ready, 60, "")
+    call_locally(*wait.calls)
+    assert tries.read_text() == "x\n" * 3
+
+
+def test_a_check_that_hangs_is_ended(service, monkeypatch):
+    monkeypatch.setattr(readiness, "_READY_TRY_S", 1)
+    (service.folder / "failed").touch()
+    with pytest.raises(CallError, match="has failed"):
+        readiness.wait_until_command_succeeds(WAIT, "exec sleep 600")

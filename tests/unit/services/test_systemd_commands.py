@@ -1,7 +1,6 @@
-"""What is told of a service, and how long it is waited for: with a clock of the test's own."""
+"""A service's state, and the commands that start it. See test_readiness.py for the wait."""
 
 import os
-import re
 import shlex
 import subprocess
 from pathlib import Path
@@ -20,94 +19,8 @@ from strongbox.services.systemd_commands import (
 )
 from tests.speed import until
 
-# Each pause takes 5 s, and the process has used so many hundredths of a second more.
-CLOCK = """\
-#!/bin/sh
-read -r now pid used <{folder}/now; now=$((now + 5)); used=$((used + {ticks}))
-{more}
-echo "$now $pid $used" >{folder}/now; mkdir -p {folder}/$pid
-echo "$pid (java (x) y) {state} 1 1 1 0 -1 0 0 0 0 0 $used 0 0 0 20" >{folder}/$pid/stat
-echo "$now.25 1.50" >{folder}/uptime
-"""
 # Somebody sets the host's other clock all the time.
 SET_CLOCK = '#!/bin/sh\nexec /bin/date --date="$(shuf -i 1-9 -n 1) years" "$@"\n'
-SYSTEMCTL = """\
-#!/bin/sh
-case "$*" in
-*MainPID*) read -r _ pid _ <{folder}/now; echo $pid ;;
-is-failed*) exit {failed} ;;
-esac
-"""
-
-
-def waited(folder, ticks, ready_after=10**9, more="", failed=1, state="S"):
-    """Exit code of the wait, seconds that it took and what it said.
-
-    :param ticks: of processor time in 5 s.
-    :param more: what else happens in them.
-    :param state: of the process, as /proc has it.
-    """
-    tools = folder / "tools"
-    tools.mkdir()
-    (folder / "now").write_text("0 7 0\n")
-    (folder / "uptime").write_text("0.25 1.50\n")
-    for name, text in (
-        ("sleep", CLOCK.format(folder=folder, ticks=ticks, more=more, state=state)),
-        ("date", SET_CLOCK),
-        ("systemctl", SYSTEMCTL.format(folder=folder, failed=failed)),
-    ):
-        (tools / name).write_text(text)
-        (tools / name).chmod(0o755)
-    ready = f'{{ read -r now _ <{folder}/now; [ "$now" -ge {ready_after} ]; }}'
-    *_, wait = start_unit_commands("kafka", "start", ready, 60, "look at the log")
-    script = str(wait).replace("/proc/", f"{folder}/")
-    environment = {"PATH": f"{tools}:/usr/bin:/bin"}
-    result = subprocess.run(
-        ["sh", "-c", script], env=environment, capture_output=True, text=True, check=False
-    )
-    return result.returncode, int((folder / "now").read_text().split()[0]), result.stderr
-
-
-def test_one_that_stands_still_is_given_up_when_its_time_is_over(tmp_path):
-    status, seconds, said = waited(tmp_path, ticks=50)
-    assert (status, 60 <= seconds < 70) == (1, True)
-    assert "kafka did not come back within 60 s: look at the log" in said
-
-
-def test_waiting_starts_no_process_to_read_the_clock():
-    *_, wait = start_unit_commands("kafka", "start", "false", 60, "")
-    assert re.findall(r"\$\((\w+)", str(wait)) == ["systemctl", "uname"]
-
-
-def test_one_that_is_frozen_is_told_with_the_remedy(tmp_path):
-    status, _, said = waited(tmp_path, ticks=0, state="T")
-    assert status == 1
-    why = "as it is frozen (systemctl kill --signal CONT kafka)"
-    assert f"kafka did not come back within 60 s, {why}: look at the log" in said
-
-
-def test_one_that_works_is_waited_for(tmp_path):
-    assert waited(tmp_path, ticks=200, ready_after=300)[0] == 0
-
-
-@pytest.mark.parametrize(
-    ("more", "least", "most"),
-    [
-        ("", 360, 370),  # it works for ever
-        ("pid=$((pid + 1)) used=300", 60, 70),  # it is started again and again
-        ('[ "$now" -lt 200 ] || used=$((used - 200))', 200, 250),  # it works no more
-    ],
-)
-def test_but_not_for_ever(tmp_path, more, least, most):
-    status, seconds, _ = waited(tmp_path, ticks=200, more=more)
-    assert status == 1
-    assert least <= seconds <= most
-
-
-def test_a_unit_that_has_failed_is_not_waited_for(tmp_path):
-    status, seconds, said = waited(tmp_path, ticks=200, failed=0)
-    assert (status, seconds <= 15) == (1, True)
-    assert said.endswith(": kafka has failed: look at the log\n")
 
 
 def test_a_service_that_restarts_while_it_is_waited_for_is_heard(tmp_path):

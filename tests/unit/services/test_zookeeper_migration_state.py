@@ -2,18 +2,23 @@
 
 import json
 import struct
+from dataclasses import asdict
+from types import SimpleNamespace
 
 import pytest
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.migration.facts import ZookeeperMigrationFact
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.roles.migration.facts import fetch_migration_state
 from strongbox.roles.migration.operations import unwrap_migration_state_or_raise
-from strongbox.services.host import zookeeper_migration_state
+from strongbox.services.broker_controller_common import ZookeeperAccess
 from strongbox.services.host.zookeeper_migration_state import (
     ClusterZnodes,
     delete_kraft_znodes,
     read_cluster_id,
+    read_migration_state,
 )
+from tests.answers import call_locally
 from tests.unit.roles.kafka.test_operations import NAMES, Run
 
 BEFORE = {
@@ -52,14 +57,13 @@ class ZooKeeper:
         return well + struct.pack(">i", len(below)) + texts if below else absent
 
 
+def local_host():
+    """The stand-in for a pyinfra host that `call_locally` uses."""
+    return call_locally(SimpleNamespace(run_on=lambda host: host))
+
+
 def look(nodes):
-    return dict(
-        json.loads(
-            zookeeper_migration_state.report_migration_state(
-                ClusterZnodes(ZooKeeper(nodes), "/kafka")
-            )
-        )
-    )
+    return asdict(read_migration_state(ClusterZnodes(ZooKeeper(nodes), "/kafka")))
 
 
 def test_each_phase_is_told_from_the_others():
@@ -85,7 +89,7 @@ def test_a_password_that_was_set_at_run_time_is_told_and_not_shown():
 
 def test_controllers_begin_only_before_the_metadata_was_copied():
     assert read_cluster_id(ClusterZnodes(ZooKeeper(WAITING), "/kafka")) == "yT2dNSqMQQmIXjyEIiYfBA"
-    with pytest.raises(SystemExit, match="would erase it: restore the data of a majority"):
+    with pytest.raises(CallError, match="would erase it: restore the data of a majority"):
         read_cluster_id(ClusterZnodes(ZooKeeper(MOVED), "/kafka"))
 
 
@@ -98,12 +102,9 @@ def test_only_what_controllers_left_is_taken_out():
 
 
 def test_why_zookeeper_does_not_answer_is_told():
-    stores = {"keystore": "/absent.pem", "truststore": "/absent.pem", "password": ""}
-    with pytest.raises(SystemExit) as ended:
-        zookeeper_migration_state.main(
-            {"servers": ["zk1:2281"], "chroot": "/kafka", **stores}, "look"
-        )
-    said = ZookeeperMigrationFact().process([str(ended.value), "--end--"])
+    store = SimpleNamespace(keystore="/absent.pem", truststore="/absent.pem", password="")
+    ensemble = ZookeeperAccess(["localhost:1"], "/kafka", store)
+    said = fetch_migration_state(local_host(), ensemble)
 
     with pytest.raises(OperationError, match="No such file"), Run({}) as run, run.on(NAMES[0]):
         unwrap_migration_state_or_raise(said)

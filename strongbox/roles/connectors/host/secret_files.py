@@ -129,9 +129,10 @@ def probe_secret_versions(folder: str, wanted: Mapping[str, Files]) -> dict[str,
     return {name: compare_secret_versions(root / name, files) for name, files in wanted.items()}
 
 
-def probe_newest_secret(folder: str, names: Sequence[str], file: str) -> dict[str, str]:
+def probe_newest_secret(folder: str, names: Sequence[str], file: str) -> dict[str, bytes]:
     """Return the secret *file* of the named connectors; see `read_newest_secret`."""
-    return read_newest_secret(_require_secrets_folder(folder), names, file)
+    found = read_newest_secret(_require_secrets_folder(folder), names, file)
+    return {name: text.encode(errors="surrogateescape") for name, text in found.items()}
 
 
 def probe_unused_secrets(folder: str, numbers: Mapping[str, int], stay: Sequence[str]) -> list[str]:

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from strongbox.engine.host.probe_helpers import call_with_timeout, read_file_lines
 from strongbox.protocol.kafka_api import ObservedQuorum
-from strongbox.services.host.quorum_admin import probe_quorum_state
+from strongbox.services.host.quorum_admin import QuorumClient, QuorumReport, observe_quorum
 from strongbox.services.host.service_state import ServiceState, read_common_service_state
 
 _QUORUM_QUERY_TIMEOUT_S = 120
-_NO_QUORUM_RESPONSE: dict[str, Any] = {"answers": False, "quorum": None}
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,11 @@ class ObservedController(ServiceState):
 
 
 def probe_controller(
-    unit: str, stores: list[str], configuration: str, data: str, quorum: dict[str, Any]
+    unit: str,
+    stores: list[str],
+    configuration: str,
+    data: str,
+    quorum: QuorumClient | Mapping[str, Any],
 ) -> ObservedController:
     """Return the state of this host's controller.
 
@@ -40,7 +44,7 @@ def probe_controller(
     :param quorum: the addresses and credentials for querying the controllers.
     """
     unit_fields = read_common_service_state(unit, [data], stores)
-    response = query_quorum_with_timeout(quorum) if unit_fields["running"] else _NO_QUORUM_RESPONSE
+    response = observe_quorum_in_time(quorum) if unit_fields["running"] else QuorumReport()
     meta_file = Path(data, "meta.properties")
     node = re.search(r"^node[.]id=(\d+)$", "\n".join(read_file_lines(meta_file)), re.MULTILINE)
     text = "\n".join(read_file_lines(configuration))
@@ -48,25 +52,21 @@ def probe_controller(
     return ObservedController(
         **unit_fields,
         has_data=meta_file.exists(),
-        silent=unit_fields["running"] and not response["answers"],
-        quorum=response["quorum"],
+        silent=unit_fields["running"] and not response.answers,
+        quorum=response.quorum,
         node_id=int(node[1]) if node else None,
         port=int(listens[2]) if listens else None,
         listener=listens[1] if listens else None,
     )
 
 
-def probe_quorum(quorum: dict[str, Any]) -> ObservedQuorum | None:
+def probe_quorum(quorum: QuorumClient | Mapping[str, Any]) -> ObservedQuorum | None:
     """Return the active controller's view of the quorum; None if no active controller answers."""
-    status: ObservedQuorum | None = query_quorum_with_timeout(quorum)["quorum"]
-    return status
+    return observe_quorum_in_time(quorum).quorum
 
 
-def query_quorum_with_timeout(quorum: dict[str, Any]) -> dict[str, Any]:
-    """Query the KRaft quorum, and return an empty response if hanging controllers cause a
-    timeout.
-    """
-    return (
-        call_with_timeout(_QUORUM_QUERY_TIMEOUT_S, lambda: probe_quorum_state(quorum))
-        or _NO_QUORUM_RESPONSE
-    )
+def observe_quorum_in_time(quorum: QuorumClient | Mapping[str, Any]) -> QuorumReport:
+    """Query the KRaft quorum, and return an empty report if hanging controllers cause a timeout."""
+    client = QuorumClient.of(quorum)
+    report = call_with_timeout(_QUORUM_QUERY_TIMEOUT_S, lambda: observe_quorum(client))
+    return report or QuorumReport()

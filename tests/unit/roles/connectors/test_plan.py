@@ -212,12 +212,12 @@ def test_secrets_are_kept_for_workers_alone(tmp_path):
 
 
 def test_a_secret_that_is_not_utf_8_survives_the_call(tmp_path):
-    folder, files = str(tmp_path), {"a": {"key": b"\xff\n".decode(errors="surrogateescape")}}
+    folder, files = str(tmp_path), {"a": {"key": b"\xff\x1b\r".decode(errors="surrogateescape")}}
     group = grp.getgrgid(os.getgid()).gr_name
     call_locally(host_call(secret_files.store_secrets, folder, group, {"a": 1}, files))
-    assert (tmp_path / "a/1/key").read_bytes() == b"\xff\n"
+    assert (tmp_path / "a/1/key").read_bytes() == b"\xff\x1b\r"
     found = call_locally(host_call(secret_files.probe_newest_secret, folder, ["a"], "key"))
-    assert found == {"a": files["a"]["key"]}
+    assert found == {"a": b"\xff\x1b\r"}
     found = call_locally(host_call(secret_files.probe_secret_versions, folder, files))
     assert found == {"a": SecretVersions([1], [1])}
 

@@ -1,12 +1,12 @@
 """What lies on a controller, and what a broker is told of it."""
 
 import re
-import subprocess
 from dataclasses import replace
 
 import pytest
 
 from strongbox.engine.file_plan import ManagedFile
+from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.settings import CommonSettings
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.controller.files import (
@@ -23,6 +23,7 @@ from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import UnitGuard
 from strongbox.wiring.controller_inputs import _inherited_broker_settings
+from tests.answers import call_locally
 from tests.unit.host_files import LOG, written
 from tests.unit.host_files import properties as parsed
 from tests.unit.roles.kafka.test_files import PEM, PKCS12, shown
@@ -167,11 +168,17 @@ def test_a_controller_writes_to_zookeeper_until_the_last_step(kind):
 
 
 def test_only_the_first_controller_begins_a_cluster():
-    first = host().quorum.format_storage_command(host(), host().properties, alone=True)
-    assert "--standalone" in first and "random-uuid" in first
-    later = host().quorum.format_storage_command(host(), host().properties)
-    assert "--no-initial-controllers" in later and "random-uuid" not in later
-    assert "--ignore-formatted" in first and "--ignore-formatted" in later
+    quorum, ensemble = host().quorum, ZookeeperAccess(["zk1:2281"], "/kafka", None)
+
+    def arguments(*more):
+        storage, id_source = quorum.format_storage_call(host(), host().properties, *more).arguments
+        return storage.options[2:], id_source
+
+    assert arguments(True) == (["--standalone"], None)
+    assert arguments(True, ensemble) == (["--standalone"], ensemble.client)
+    assert (
+        arguments() == arguments(False, ensemble) == (["--no-initial-controllers"], quorum.client)
+    )
 
 
 def test_controllers_are_told_what_they_decide_by():
@@ -217,10 +224,8 @@ def test_controllers_are_told_what_they_decide_by():
 
 def test_no_folder_is_formatted_while_its_volume_is_missing(tmp_path):
     of = replace(host(), guard=UnitGuard(("/", str(tmp_path))))
-    command = of.quorum.format_storage_command(of, of.properties)
-    said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=False)
-    assert said.returncode == 1
-    assert said.stderr.endswith("or deploys/site.py when it is new\n")
+    with pytest.raises(HostCallError, match=r"or deploys/site.py when it is new$"):
+        call_locally(of.quorum.format_storage_call(of, of.properties))
 
 
 def test_a_number_of_controllers_that_cannot_be_is_refused():

@@ -1,6 +1,6 @@
 """What is done with controllers: on recorded hosts, with pyinfra's own state."""
 
-import shlex
+import re
 from dataclasses import replace
 from importlib import import_module
 from unittest.mock import MagicMock
@@ -64,6 +64,11 @@ def impatient(monkeypatch):
     monkeypatch.setattr(lifecycle, "SETTLES_S", 0.0)
 
 
+def quorum_change(command):
+    """The function that a command calls, with its labels."""
+    return re.search(r"quorum_admin\.(\w+( \d+)*)", command)[1]
+
+
 def started(name, texts, after_others=False):
     with Run(of(texts)) as run:
         return run.commands(
@@ -122,7 +127,7 @@ def test_controllers_come_to_one_that_cannot_be_asked_yet(monkeypatch):
 
 def test_one_with_data_is_never_formatted():
     down = {name: said(name, None, running=False) for name in NAMES}
-    assert not [command for command in started(NAMES[0], down) if "StorageTool" in command]
+    assert not [command for command in started(NAMES[0], down) if "format_storage" in command]
 
 
 def test_an_empty_one_waits_for_a_majority():
@@ -143,7 +148,7 @@ def test_a_restart_that_the_others_would_not_survive_is_refused():
 def test_what_controllers_keep_for_all_brokers_follows_the_declaration(kept, sent):
     with Run(of({name: said(name, replace(WELL, min_isr=kept)) for name in NAMES})) as run:
         commands = run.commands(NAMES[0], operations.set_min_isr, controllers=CONTROLLERS)
-    assert [command.endswith(" 2") for command in commands] == [True] * sent
+    assert [*map(quorum_change, commands)] == ["apply_cluster_min_isr 2"] * sent
 
 
 OLDER = replace(WELL, level=19, newest=33, gone=[7, 1002])
@@ -154,7 +159,7 @@ OLDER = replace(WELL, level=19, newest=33, gone=[7, 1002])
     [
         (WELL, [], False),
         (OLDER, [], True),
-        (replace(OLDER, level=33), ["forget [7]"], False),
+        (replace(OLDER, level=33), ["unregister_departed 7"], False),
         (replace(OLDER, level=33, gone=[1002]), [], False),  # it is declared, and has lost its disk
     ],
 )
@@ -163,14 +168,12 @@ def test_an_upgrade_ends_when_the_operator_says_so(known, sent, warned, caplog):
         commands = run.commands(
             NAMES[0], operations.unregister_old_controllers, controllers=CONTROLLERS
         )
-    assert [command.rpartition(" 'forget")[2] for command in commands] == [
-        step.removeprefix("forget") + "'" for step in sent
-    ]
+    assert [*map(quorum_change, commands)] == sent
     upgrade = "sudo kafka-cli features upgrade --release-version 4.4"
     assert (upgrade in caplog.text) is ("`strongbox help adopt`" in caplog.text) is warned
 
 
-@pytest.mark.parametrize(("level", "sent"), [(33, ["forget [9]"]), (19, [])])
+@pytest.mark.parametrize(("level", "sent"), [(33, ["unregister_departed 9"]), (19, [])])
 def test_controllers_are_forgotten_from_which_these_took_over(level, sent, caplog):
     """Kafka does not tell of them. A later upgrade is told beside that."""
     known, node = replace(WELL, level=level, newest=34), CONTROLLERS[NAMES[0]]
@@ -179,12 +182,16 @@ def test_controllers_are_forgotten_from_which_these_took_over(level, sent, caplo
     }
     with Run(of({name: said(name, known) for name in NAMES})) as run:
         commands = run.commands(NAMES[0], operations.unregister_old_controllers, controllers=after)
-    assert [shlex.split(command)[-1] for command in commands] == sent
+    assert [*map(quorum_change, commands)] == sent
     assert "features upgrade" in caplog.text
 
 
 @pytest.mark.parametrize(
-    ("of_ours", "steps"), [(False, ["upgraded [9]", "[9]"]), (True, ["[1001, 1002, 1003]"])]
+    ("of_ours", "steps"),
+    [
+        (False, ["require_kafka_4_4_controllers 9", "remove_from_voters 9"]),
+        (True, ["remove_from_voters 1001 1002 1003"]),
+    ],
 )
 def test_old_controllers_are_upgraded_before_they_lose_their_votes(of_ours, steps):
     """There is no way back from that, and none is needed for ours."""
@@ -195,7 +202,7 @@ def test_old_controllers_are_upgraded_before_they_lose_their_votes(of_ours, step
             NAMES[0], operations.remove_voters,
             quorum=quorum, ours=[1001, 1002, 1003], old=[9], of_ours=of_ours,
         )  # fmt: skip
-    assert [shlex.split(command)[-1] for command in commands] == steps
+    assert [*map(quorum_change, commands)] == steps
 
 
 def test_brokers_are_in_sync_before_more_copies_are_asked_for(monkeypatch):
