@@ -23,5 +23,5 @@ for file in package.rglob("*.py"):
 def test_every_path_constant_names_a_file_of_the_package():
     listed = subprocess.check_output([sys.executable, "-c", LIST_PATH_CONSTANTS], text=True)
     paths = [*map(Path, listed.splitlines())]
-    assert "quorum_admin.py" in {path.name for path in paths}
+    assert "jars" in {path.name for path in paths}
     assert [path for path in paths if not path.exists()] == []
