@@ -36,6 +36,9 @@ from strongbox.roles.volumes.host.luks_keyslots import (
 
 def print_luks_headers(*devices: str) -> None:
     headers = {device: asdict(read_header(device)) for device in devices}
+    for header in headers.values():
+        for copy in filter(None, (header["first"], header["second"])):
+            copy["metadata"] = json.loads(copy.pop("metadata_json"))
     sys.stdout.write(f"{json.dumps(headers, default=list)}\n")
 
 

@@ -12,6 +12,7 @@ import json
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any
 
 from strongbox.roles.volumes.token import ObservedVolumeKeys, seen
@@ -61,14 +62,40 @@ def parse_luks_summary(head: bytes) -> LuksSummary:
     return LuksSummary(newest.uuid, newest.label, copies.keyslots_and_tokens, torn, damaged)
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, init=False)
 class HeaderCopy:
-    """One intact copy of a LUKS2 header."""
+    """One intact copy of a LUKS2 header.
+
+    It holds its metadata as JSON text, because other programs' tokens may have any structure, and a
+    host's reply may not.
+    """
 
     sequence: int
     uuid: str
     label: str
-    metadata: Mapping[str, Any]
+    metadata_json: bytes
+
+    def __init__(
+        self,
+        sequence: int,
+        uuid: str,
+        label: str,
+        metadata: Mapping[str, Any] | None = None,
+        metadata_json: bytes = b"{}",
+    ) -> None:
+        text = metadata_json if metadata is None else json.dumps(metadata, sort_keys=True).encode()
+        vars(self).update(sequence=sequence, uuid=uuid, label=label, metadata_json=text)
+
+    @cached_property
+    def metadata(self) -> Mapping[str, Any]:
+        """The metadata. If a host has sent it malformed, it is empty, and so matches no pin."""
+        try:
+            metadata: Mapping[str, Any] = json.loads(self.metadata_json)
+            seen(metadata)
+            get_mandatory_requirements(metadata)
+        except (AttributeError, TypeError, ValueError, OverflowError, RecursionError):
+            return {}
+        return metadata
 
 
 @dataclass(frozen=True)

@@ -15,6 +15,8 @@ from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.ebs import facts
 from strongbox.roles.volumes import scripts
 from strongbox.roles.volumes.boot import files, try_identity
+from strongbox.roles.volumes.host import keys
+from strongbox.roles.volumes.host.block_device import Disk
 from strongbox.roles.volumes.keys.operations import on_host
 from tests.answers import call_locally
 from tests.unit.simulated_volume import SimulatedVolume
@@ -33,6 +35,13 @@ def run_here(call, _host):
 def test_a_script_prints_a_header(runner):
     (line,) = scripts.run(runner, scripts.Script("keys-look", ("/dev/absent",)))
     assert json.loads(line)["/dev/absent"]["there"] is False
+
+
+def test_a_printed_header_has_its_metadata(tmp_path, monkeypatch, capsys):
+    volume = SimulatedVolume.formatted(tmp_path)
+    monkeypatch.setattr(Disk, "read_luks_header", lambda _: volume.header())
+    keys.look("/dev/x")
+    assert json.loads(capsys.readouterr().out)["/dev/x"]["first"]["metadata"] == volume.metadata()
 
 
 @pytest.mark.parametrize(

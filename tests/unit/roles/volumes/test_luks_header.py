@@ -12,6 +12,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
+from strongbox.engine.host.probe_dispatcher import to_json_value
 from strongbox.engine.host_calls import HostCallError
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
@@ -62,6 +63,14 @@ def replying(output):
 def test_answer_that_is_not_whole_is_refused(volume, lines):
     with pytest.raises(OperatorError, match=r"^local: (the reply is incomplete|unexpected output)"):
         fetch_luks_header(replying("\n".join(lines)), volume.keys)
+
+
+@pytest.mark.parametrize("text", [b"\xff", b"[]", b'{"keyslots": 1}', b'{"config": []}'])
+def test_malformed_metadata_from_a_host_is_not_authentic(volume, header, text):
+    copy = to_json_value(header.first) | {"metadata_json": text}
+    lines = answer(to_json_value(header) | {"first": copy, "second": copy})
+    with pytest.raises(OperatorError, match="its metadata is not that of a LUKS2 volume"):
+        replace(volume.life(), runner=replying("\n".join(lines))).fetch_header_and_keys()
 
 
 @pytest.mark.parametrize("cuts", [1, 2, 3])
