@@ -13,9 +13,6 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.former_argument_names import accepts_former_args
-from strongbox.compat.retired.roles_kafka_operations import (
-    build_in_sync_check_command as build_in_sync_check_command,
-)
 from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,

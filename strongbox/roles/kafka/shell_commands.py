@@ -35,7 +35,7 @@ def build_broker_connection(host: BrokerHost) -> ServerConnection:
 
 
 def build_broker_connection_json(host: BrokerHost) -> str:
-    """Return the JSON argument that tells host programs how to connect to the brokers."""
+    """Return the connection as the JSON text that earlier releases used."""
     return json.dumps({
         "broker": host.settings.broker_id,
         "quorum": list(host.quorum.servers) if host.quorum and host.is_kraft_mode else [],
