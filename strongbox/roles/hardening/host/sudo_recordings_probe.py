@@ -22,10 +22,9 @@ _MOST_DEPTH = 12
 _MOST_LOG_BYTES = 1 << 20  # an argument has at most 128 KiB, and log.json has it twice
 # sudo writes 20 or 25 bytes for an empty compressed stream.
 _EMPTY_GZIP_BYTES = 25
-# pyinfra runs every command with sh -c. Some scripts of early releases lack the word strongbox.
+# Earlier releases had sudo run sh -c, and some of their scripts lack the word strongbox. Sessions
+# with encrypted input begin with env: see `engine.ssh_frame`.
 _STRONGBOX = re.compile(r"\S*sh -c .*(strongbox|cryptsetup|keys-prove)", re.S)
-# In the command of every session whose input is encrypted.
-_ENCRYPTED = "exec(eval(sys.stdin.buffer.readline()))"
 _INCLUDE = re.compile(r'^\s*[@#]include(dir)?\s+"?(.+?)"?\s*$')
 _FOLDER = re.compile(r'\biolog_dir\s*=\s*(?:"(/[^"]*)|(/(?:\\.|[^\s,\\])*))')
 
@@ -148,7 +147,7 @@ def _examine_session(folder: Path, found: Recordings) -> None:
     if not _has_input(folder / "stdin"):
         return
     began, command = _read_command(folder)
-    if _ENCRYPTED not in command and _STRONGBOX.match(command):
+    if _STRONGBOX.match(command):
         found.first = min(found.first, began) if found.exposed else began
         found.last = max(found.last, began)
         found.exposed += 1

@@ -7,7 +7,8 @@ import shlex
 
 import pytest
 
-from strongbox.engine.host_calls import CallCommand, host_call
+from strongbox.engine.host_calls import host_call
+from strongbox.engine.ssh_frame import FramedCommand
 from strongbox.roles.hardening.host.sudo_recordings_probe import probe_sudo_recordings
 from strongbox.roles.hardening.sudo_recordings_check_role import evaluate_recordings
 from tests.answers import call_locally
@@ -82,10 +83,9 @@ def test_the_input_of_an_earlier_release_is_a_finding(host, how):
 
 
 def test_encrypted_empty_and_foreign_sessions_pass(host):
-    current = CallCommand(host_call(probe_sudo_recordings, 1)).get_raw_value()
-    assert "strongbox" in current
+    current = shlex.split(FramedCommand(f"sh -c '{OLD}'", reads_stdin=True).build_command_line())
     host.record(f"{DEFAULT}/1", current)
-    host.record(f"{DEFAULT}/2", f"sh -c {shlex.quote(current)}")
+    host.record(f"{DEFAULT}/2", current, logs=("log.json",))
     host.record(f"{DEFAULT}/3", stdin=b"")
     host.record(f"{DEFAULT}/4", stdin=b"", pack=bytes)
     host.record(f"{DEFAULT}/5", "cat >/etc/motd")
