@@ -19,7 +19,17 @@ from lab import fetch, image, lifecycle, network, prerequisites
 from lab.describe import describe
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.host_logs import LogSource, save_host_logs
-from lab.state import MOST_DATA_DISKS, PROJECT, USER, Host, Lab, LabError, current, environment
+from lab.state import (
+    ADMIN,
+    MOST_DATA_DISKS,
+    PROJECT,
+    USER,
+    Host,
+    Lab,
+    LabError,
+    current,
+    environment,
+)
 from strongbox.roles.custody import age_identity
 from strongbox.roles.tls.pki import issued_client_certs, keystores
 
@@ -85,6 +95,11 @@ SIZE = [
         ["--debian"], type=click.Choice(list(image.SUITES)),
         help=f"Release of new hosts; a new lab's is {image.RELEASE}, or 12.",
     ),
+    click.Option(
+        ["--corporate"], is_flag=True,
+        help="Configure a new lab's hosts as a company does: recorded sudo sessions, a noisy login,"
+        " noexec /tmp, umask 077, a German locale and more.",
+    ),
 ]  # fmt: skip
 
 
@@ -146,11 +161,13 @@ def execute(lab: Lab, command: tuple[str, ...]) -> None:
     os.execvp(words[0], words)
 
 
-def ssh_command(lab: Lab, host: str, *command: str) -> list[str]:
+def ssh_command(lab: Lab, host: str, *command: str, user: str = "") -> list[str]:
+    """Return the ssh command for a host; in a corporate lab, by default as the exempt account."""
     address = lab.host(host).address
+    user = user or (ADMIN if lab.is_corporate else USER)
     if not network.exists(lab):
         raise lab.not_up()
-    return [*network.inside(lab), *network.ssh(lab, lab.key, f"{USER}@{address}", *command)]
+    return [*network.inside(lab), *network.ssh(lab, lab.key, f"{user}@{address}", *command)]
 
 
 @main.command(context_settings={"ignore_unknown_options": True})
@@ -158,8 +175,13 @@ def ssh_command(lab: Lab, host: str, *command: str) -> list[str]:
 @click.argument("command", nargs=-1, type=click.UNPROCESSED)
 @click.pass_obj
 def ssh(lab: Lab, host: str, command: tuple[str, ...]) -> None:
-    """A shell, or one command, on a host as the user the deploys connect as."""
-    words = ssh_command(lab, host, *command)
+    """A shell, or one command, on a host. HOST may be USER@HOST.
+
+    The default user is the one that deploys connect as, or in a corporate lab labadmin, whose
+    sessions are not recorded.
+    """
+    user, _, host = host.rpartition("@")
+    words = ssh_command(lab, host, *command, user=user)
     os.execvp(words[0], words)
 
 

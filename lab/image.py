@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from lab.state import USER, USER_ID, LabError, alone
+from lab.state import ADMIN, USER, USER_ID, LabError, alone
 
 SUITE = "bookworm"
 #: Debian's releases, by number; `RELEASE` in the environment says which new hosts get.
@@ -22,6 +22,7 @@ PACKAGES = (
     # Of use only to hosts with a kernel of their own; one image for both is less to build.
     "udev", "kmod", "cryptsetup-bin", "dmsetup", "xfsprogs", "e2fsprogs", "python3",
     "python3-cryptography", "prometheus-node-exporter",
+    "locales",  # for `lab.corporate`
 )  # fmt: skip
 # What Debian 13 has instead of packages of 12.
 _IN_13 = {
@@ -36,6 +37,9 @@ useradd --uid {USER_ID} --create-home --shell /bin/bash {USER}
 install -d -m 700 -o {USER} -g {USER} /home/{USER}/.ssh
 echo '{USER} ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/{USER}
 chmod 440 /etc/sudoers.d/{USER}
+# Used only with lab.corporate: without its files, the account has no key and no sudo rule.
+useradd --create-home --shell /bin/bash {ADMIN}
+localedef --inputfile de_DE --charmap UTF-8 de_DE.UTF-8
 rm -f /etc/ssh/ssh_host_*
 cat >/etc/ssh/sshd_config.d/lab.conf <<'END'
 HostKey /etc/ssh/ssh_host_ed25519_key

@@ -46,13 +46,14 @@ def _driver(name: str, lab: Lab) -> HostDriver:
 
 def plan(
     lab: Lab, zookeepers: int | None, brokers: int, driver: str | None, data_disks: int | None,
-    debian: str | None = None, controllers: int = 0, workers: int = 0,
+    debian: str | None = None, controllers: int = 0, workers: int = 0, corporate: bool = False,
 ) -> Plan:  # fmt: skip
     """What the lab is to consist of. Driver and disks are as it has them unless it is new.
 
     :param zookeepers: None for three where there are no controllers.
     :param driver: None for what it has, for a new lab that of STRONGBOX_LAB_DRIVER or the default.
     :param debian: release of hosts that it lacks; None as for the driver. Others keep theirs.
+    :param corporate: gives a new lab the configuration of `lab.corporate`, which it keeps.
     :raises LabError: when it has others than asked for.
     """
     kept = lab.plan()
@@ -68,9 +69,10 @@ def plan(
         ),
         kept.pace if kept else None,
         debian or (kept.debian if kept else image.release()),
+        corporate or lab.is_corporate,
     )
     _driver(wanted.driver, lab)
-    if kept is not None and (kept.driver, kept.data_disks) != (wanted.driver, wanted.data_disks):
+    if kept is not None and _kind(kept) != _kind(wanted):
         raise LabError(
             f"lab {lab.name!r} has {_kind(kept)}, asked for is {_kind(wanted)}: "
             "'python -m lab down' first, or use another lab (--name)"
@@ -83,7 +85,8 @@ def plan(
 
 
 def _kind(plan: Plan) -> str:
-    return f"driver {plan.driver} (data disks: {plan.data_disks})"
+    corporate = " with --corporate" if plan.corporate else ""
+    return f"driver {plan.driver} (data disks: {plan.data_disks}){corporate}"
 
 
 def up(lab: Lab, asked: Callable[[], Plan], say: Say) -> None:

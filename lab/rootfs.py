@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from lab import corporate
 from lab.state import PREFIX_LENGTH, USER, Host, Lab
 from strongbox.operator_io import atomic_write
 
@@ -31,6 +32,13 @@ def configure(lab: Lab, host: Host, root: Path, interface: str) -> None:
     allowed, owner = home / ".ssh/authorized_keys", home.stat()
     _put(allowed, lab.key.with_suffix(".pub").read_text(), 0o600)
     os.chown(allowed, owner.st_uid, owner.st_gid, follow_symlinks=False)
+    if lab.is_corporate:
+        for name, text in corporate.files(allowed.read_text()).items():
+            for folder in reversed(Path(name).parents):
+                if not (root / folder).exists():
+                    (root / folder).mkdir()
+                    (root / folder).chmod(0o755)
+            _put(root / name, text)
 
 
 def names(lab: Lab, root: Path) -> None:

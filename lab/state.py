@@ -2,7 +2,7 @@
 
 Pure but for reading and writing ``.lab/NAME/lab.json`` and the lock on that folder.
 That file: ``{"driver": NAME, "data_disks": COUNT, "hosts": [HOST, ...], "pace": NUMBER,
-"debian": NUMBER}``.
+"debian": NUMBER, "corporate": BOOLEAN}``.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ NETWORK = "10.77.0"
 PREFIX_LENGTH = 24
 GATEWAY = f"{NETWORK}.1"  # the lab's own end of the bridge; nothing is routed beyond it
 USER, USER_ID = "deploy", 1000
+ADMIN = "labadmin"
 MOST_ZOOKEEPERS, MOST_BROKERS, MOST_WORKERS, MOST_DATA_DISKS = 9, 50, 9, 4
 #: Drivers: containers, and hosts with a kernel and disks of their own.
 NSPAWN, UML = "nspawn", "uml"
@@ -172,6 +173,8 @@ class Plan:
     pace: float | None = None
     #: Number of Debian's release that new hosts get.
     debian: str = "12"
+    #: Whether the hosts have the configuration of `lab.corporate`.
+    corporate: bool = False
 
 
 class _Own:
@@ -269,6 +272,11 @@ class Lab:
         """How many times the usual time everything here gets: 1 on an idle machine, never less."""
         plan = self.plan()
         return plan.pace or 1.0 if plan else 1.0
+
+    @property
+    def is_corporate(self) -> bool:
+        plan = self.plan()
+        return bool(plan and plan.corporate)
 
     def hosts(self) -> list[Host]:
         """The hosts it has, none when it was never up."""

@@ -41,7 +41,7 @@ _HOSTS_OF_THEIR_OWN = {
     "test_connect.py", "test_database.py", "test_debian13.py", "test_hardening_kernel.py",
     "test_key_age.py", "test_key_exchange.py", "test_kraft.py", "test_lab_hosts.py",
     "test_lab_uml.py", "test_migration.py", "test_moves.py", "test_new_host.py", "test_redhat.py",
-    "test_start_failures.py",
+    "test_recorded_hosts.py", "test_start_failures.py",
     "test_upgrade.py", "test_volumes_boot.py", "test_volumes_hosts.py", "test_volumes_key_life.py",
     "test_zookeeper_growth.py",
 }  # fmt: skip
@@ -397,9 +397,14 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> LoadScopeSch
 # Down before tests elsewhere begin, as six hosts with nothing to do still take processor time.
 @pytest.fixture(scope="package")
 def cluster(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
-    """Six containers: fast, and without volumes. Each of pytest's workers has its own."""
+    """Six containers configured as a company's (lab/corporate.py): fast, and without volumes.
+
+    Each of pytest's workers has its own.
+    """
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    yield from provisioned(lab_beside("cdefghij"[worker]), ready, "--driver", "nspawn")
+    yield from provisioned(
+        lab_beside("cdefghij"[worker]), ready, "--driver", "nspawn", "--corporate"
+    )
 
 
 @pytest.fixture(scope="module")
@@ -420,7 +425,7 @@ def leaving(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def encrypted(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
-    """Hosts with kernels of their own; everything lies on LUKS.
+    """Corporate hosts with kernels of their own; everything lies on LUKS.
 
     In a thorough run six with ZooKeeper, and a broker's data on its own disks. Otherwise a
     controller and a broker with what the containers lack: Kafka 4, which is not in their image.
@@ -430,7 +435,7 @@ def encrypted(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
         if THOROUGH
         else ("--controllers", "1", "--brokers", "1")
     )
-    yield from provisioned(lab_beside("k"), ready, "--driver", "uml", *asked)
+    yield from provisioned(lab_beside("k"), ready, "--driver", "uml", "--corporate", *asked)
 
 
 def lab_beside(kind: str) -> Lab:

@@ -10,7 +10,7 @@ from pathlib import Path
 _CHUNK = 1 << 22
 
 
-def _extents(handle: int, size: int) -> Iterator[tuple[int, int]]:
+def extents(handle: int, size: int) -> Iterator[tuple[int, int]]:
     """Begin and end of what is not a hole."""
     end = 0
     while end < size:
@@ -30,7 +30,7 @@ def found(image: Path, words: Iterable[bytes]) -> dict[bytes, int]:
     overlap = max(map(len, counts)) - 1
     handle = os.open(image, os.O_RDONLY)
     try:
-        for begin, end in _extents(handle, os.fstat(handle).st_size):
+        for begin, end in extents(handle, os.fstat(handle).st_size):
             tail = b""
             for position in range(begin, end, _CHUNK):
                 chunk = tail + os.pread(handle, min(_CHUNK, end - position), position)

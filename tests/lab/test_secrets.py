@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from tests.examples import takes_long
+from tests.lab import leaks
 from tests.lab.conftest import INVENTORY, SITE, Cluster
 from tests.lab.received import received
 from tests.speed import HANGS_S, until
@@ -200,6 +201,9 @@ def test_a_run_that_writes_every_secret_shows_none(
         assert '"commands"' in text, f"no audit records of {host}"
         assert_none(text, found, f"journal, temporary files or audit records of {host}")
     assert readable == []
+    keys = leaks.tls_secrets(cluster)
+    for host in hosts:
+        assert leaks.in_recordings(cluster, host, keys) == set()
 
 
 @takes_long
@@ -269,6 +273,20 @@ def test_the_leak_search_finds_a_leak(cluster: Cluster, tmp_path: Path) -> None:
         carried = base64.b64encode(f"{prefix}{secret} and more".encode()).decode()
         with pytest.raises(AssertionError, match="shows a secret"):
             assert_none(carried, {secret}, "base64")
+
+
+def test_the_search_of_recordings_finds_a_leak(cluster: Cluster) -> None:
+    secret = leaks.plant_in_recordings(cluster, "zk3")
+    assert leaks.in_recordings(cluster, "zk3", {secret: "planted"}) == {"planted"}
+
+
+def test_the_hosts_are_configured_as_a_companys(cluster: Cluster) -> None:
+    """Otherwise no test on them would show that strongbox copes with that."""
+    script = "umask; ls /absent; cp /bin/true /tmp/true; /tmp/true; rm /tmp/true"
+    result = cluster.python("-m", "lab", "ssh", "deploy@zk1", f"sudo sh -c '{script}'")
+    assert result.stdout.startswith("Willkommen") and result.stdout.endswith("\x1b[0m0077\n")
+    for text in ("Hinweis", "nicht gefunden", "/tmp/true: Permission denied"):
+        assert text in result.stderr
 
 
 @takes_long

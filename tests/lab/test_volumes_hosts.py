@@ -19,7 +19,7 @@ from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes import token
 from tests.examples import THOROUGH, takes_long
-from tests.lab import held, outage, raw
+from tests.lab import held, leaks, outage, raw
 from tests.lab.clients import bundles, exchange
 from tests.lab.conftest import Cluster, changed, nothing_lost, serves
 from tests.lab.deviations import on_own_kernels
@@ -95,6 +95,12 @@ def test_the_disks_show_nothing(encrypted: Cluster, tmp_path: Path) -> None:
     assert len(disks) >= len(encrypted.hosts) + THOROUGH * len(encrypted.brokers)
     for image in [*disks, *roots]:
         assert raw.found(image, words) == dict.fromkeys(words, 0), image
+
+
+def test_no_key_is_in_sudos_recordings(encrypted: Cluster) -> None:
+    keys = leaks.tls_secrets(encrypted) | leaks.volume_secrets(encrypted)
+    for host in encrypted.hosts:
+        assert leaks.in_recordings(encrypted, host, keys) == set()
 
 
 def test_every_folder_is_on_the_mapping(encrypted: Cluster) -> None:

@@ -421,3 +421,12 @@ def test_a_client_is_told_everything(
     }  # fmt: skip
     assert not clients["admin"]["exists"]
     assert clients["admin"]["listener"] == "INTERNAL"
+
+
+def test_a_lab_stays_corporate_and_a_plain_one_cannot_become_it(lab: Lab) -> None:
+    asked = (lab, 1, 1, "nspawn", None)
+    lab.write_plan(lifecycle.plan(*asked, corporate=True))
+    assert lifecycle.plan(*asked).corporate
+    lab.write_plan(replace(lifecycle.plan(*asked), corporate=False))
+    with pytest.raises(LabError, match="with --corporate: 'python -m lab down' first"):
+        lifecycle.plan(*asked, corporate=True)

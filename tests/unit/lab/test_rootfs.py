@@ -63,3 +63,14 @@ def test_a_link_on_the_host_does_not_lead_out_of_it(lab, root, tmp_path):
     rootfs.names(lab, root)
     assert outside.read_text() == "the machine's own"
     assert "kafka1.lab.test" in (root / "etc/hosts").read_text()
+
+
+def test_a_corporate_host_gets_its_files_in_folders_that_all_can_enter(lab, root):
+    lab.write_plan(Plan("uml", 0, lab.hosts(), corporate=True))
+    before = os.umask(0o077)
+    try:
+        rootfs.configure(lab, lab.host("kafka1"), root, "vec0")
+    finally:
+        os.umask(before)
+    assert (root / "etc/ssh/labadmin.pub").read_text() == "public id_ed25519\n"
+    assert (root / "etc/profile.d").stat().st_mode & 0o777 == 0o755
