@@ -7,13 +7,10 @@ same rule. All share one namespace, so no two of those modules may use a name fo
 from __future__ import annotations
 
 import ast
-import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-
-from strongbox.protocol.operator_attribution import RUN_VARIABLE, current_operator_deploy_tag
 
 _PROJECT = Path(__file__).parents[2]
 
@@ -57,19 +54,6 @@ def list_available_names(path: Path) -> frozenset[str]:
     """Return the names that a module or the project modules that it imports from define."""
     statements = (*_split_statements(path), *_imported_statements(path))
     return frozenset[str]().union(*(item.defines for item in statements if not item.imports))
-
-
-def bundled_program_command(path: Path, limit_s: int, *arguments: str) -> str:
-    """Return the shell command that runs a module as a bundled script, for at most *limit_s*
-    seconds.
-    """
-    run_env = (
-        ["env", f"{RUN_VARIABLE}={current_operator_deploy_tag()}"]
-        if current_operator_deploy_tag()
-        else []
-    )
-    argv = [*run_env, "python3", "-I", "-c", bundle_program(path), *arguments]
-    return f"timeout {limit_s} {shlex.join(argv)}"
 
 
 @cache

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import base64
 import difflib
-import json
 import secrets
 import shlex
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
@@ -16,7 +15,6 @@ from pathlib import PurePosixPath
 from typing import Any, TypeVar
 
 from gevent.lock import RLock
-from paramiko import SSHException
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import (
     FileUploadCommand,
@@ -79,39 +77,6 @@ def is_host_in_limit(name: str) -> bool:
 def host_error(reason: str) -> OperationError:
     """Return an error that names the current host. Raising it stops the whole run."""
     return OperationError(f"{host.name}: {reason}")
-
-
-def run_as_root_unlogged(of: Any, command: str, sent: str = "") -> str:
-    """Run a command as root on the host *of*, and return its output.
-
-    Neither the output nor the text *sent* to its stdin is shown to the operator.
-
-    :raises NoResponseError: if it fails, or the connection ends.
-    """
-    try:
-        succeeded, output = of.run_shell_command(
-            StringCommand(command), print_output=False, print_input=False, _sudo=True,
-            _stdin=sent or None,
-        )  # fmt: skip
-    except (OSError, EOFError, SSHException) as error:
-        raise NoResponseError(f"the host is no longer reachable: {error}") from None
-    if not succeeded:
-        raise NoResponseError(
-            output.stderr.strip().rpartition("\n")[2][-300:]
-            or "the command failed without an error message"
-        )
-    return str(output.stdout)
-
-
-def run_and_parse_json(of: Any, command: str, sent: str = "") -> dict[str, Any]:
-    """Run a program on a host like `run_as_root_unlogged`, and return its JSON output.
-
-    :raises NoResponseError: also if the output is empty or has a ``problem``.
-    """
-    reply = json.loads(run_as_root_unlogged(of, command, sent) or '{"problem": "no answer"}')
-    if "problem" in reply:
-        raise NoResponseError(reply["problem"])
-    return dict(reply)
 
 
 def require_fact(value: T | None, what: str) -> T:

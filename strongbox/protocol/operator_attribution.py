@@ -1,8 +1,8 @@
 """Holds the ``OPERATOR:DEPLOY`` tag that attributes Kafka requests and sudo commands to a run.
 
 Runs on hosts too. A run authenticates as a broker, so the tag travels in the client ID, from which
-`AuditFiles.java` copies it into audit events. Programs on hosts inherit it through
-`bundler.bundled_program_command`.
+`AuditFiles.java` copies it into audit events. Commands on hosts inherit it through
+`engine.ssh_channel`.
 """
 
 from __future__ import annotations

@@ -14,7 +14,6 @@ import gevent
 from pyinfra import inventory, state
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
-from strongbox.engine.facts import END
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic

@@ -7,8 +7,8 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from strongbox.compat.retired.engine_bundler import bundled_program_command
 from strongbox.compat.retired.inline_results import inline_test_command
-from strongbox.engine.bundler import bundled_program_command
 
 
 def _program_command(name: str, question: dict[str, Any], step: str) -> str:

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from strongbox.compat.retired import roles_access_host_reconcile as program
-from strongbox.engine.bundler import bundled_program_command
+from strongbox.compat.retired.engine_bundler import bundled_program_command
 from strongbox.protocol.any_server_query import ServerConnection
 
 

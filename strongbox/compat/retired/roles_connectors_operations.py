@@ -12,7 +12,7 @@ from pyinfra.api.operation import operation
 
 from strongbox.compat.retired import roles_connectors_host_reconcile as reconcile
 from strongbox.compat.retired import roles_connectors_host_secret_files as secret_files
-from strongbox.engine.bundler import bundled_program_command
+from strongbox.compat.retired.engine_bundler import bundled_program_command
 from strongbox.engine.operations import Commands
 from strongbox.roles.connectors import operations
 from strongbox.roles.connectors.host.reconcile import ConnectorDiff

@@ -7,8 +7,8 @@ import shlex
 from dataclasses import asdict
 from pathlib import Path
 
+from strongbox.compat.retired.engine_bundler import bundled_program_command
 from strongbox.compat.retired.inline_calls import inline_call_command
-from strongbox.engine.bundler import bundled_program_command
 from strongbox.engine.host_calls import DEFAULT_LIMIT_S, host_call
 from strongbox.roles.kafka.host.broker_readiness import are_listeners_serving
 from strongbox.roles.kafka.layout import BrokerHost

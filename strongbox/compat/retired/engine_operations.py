@@ -1,0 +1,44 @@
+"""Runs shell commands and untyped programs on a host. `engine.host_calls` has replaced this."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from paramiko import SSHException
+from pyinfra.api.command import StringCommand
+
+from strongbox.engine.host_calls import NoResponseError
+
+
+def run_as_root_unlogged(of: Any, command: str, sent: str = "") -> str:
+    """Run a command as root on the host *of*, and return its output.
+
+    Neither the output nor the text *sent* to its stdin is shown to the operator.
+
+    :raises NoResponseError: if it fails, or the connection ends.
+    """
+    try:
+        succeeded, output = of.run_shell_command(
+            StringCommand(command), print_output=False, print_input=False, _sudo=True,
+            _stdin=sent or None,
+        )  # fmt: skip
+    except (OSError, EOFError, SSHException) as error:
+        raise NoResponseError(f"the host is no longer reachable: {error}") from None
+    if not succeeded:
+        raise NoResponseError(
+            output.stderr.strip().rpartition("\n")[2][-300:]
+            or "the command failed without an error message"
+        )
+    return str(output.stdout)
+
+
+def run_and_parse_json(of: Any, command: str, sent: str = "") -> dict[str, Any]:
+    """Run a program on a host like `run_as_root_unlogged`, and return its JSON output.
+
+    :raises NoResponseError: also if the output is empty or has a ``problem``.
+    """
+    reply = json.loads(run_as_root_unlogged(of, command, sent) or '{"problem": "no answer"}')
+    if "problem" in reply:
+        raise NoResponseError(reply["problem"])
+    return dict(reply)
