@@ -14,7 +14,7 @@ import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.roles.clients.standalone import check_connection, oidc_login
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
-from strongbox.roles.volumes.boot import unlock_key_server, verify_unlock_credential
+from strongbox.roles.volumes.boot import unlock_key_server
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from tests.speed import HANGS_S
 
@@ -27,11 +27,7 @@ PROGRAMS = [
 ]
 STANDALONE = [Path(module.__file__) for module in (check_connection, oidc_login, unlock_key_server)]
 CALLED = [path for path in PACKAGE.rglob("host/*.py") if path.name != "__init__.py"]
-SENT = [*CALLED, Path(verify_unlock_credential.__file__), *STANDALONE, *PROGRAMS]
-    *(path for path in PACKAGE.rglob("host/*.py") if path.name != "__init__.py"),
-    *STANDALONE,
-    *PROGRAMS,
-]
+SENT = [*CALLED, *STANDALONE, *PROGRAMS]
 OLDEST = (3, 9)
 MOST_BYTES = 128 * 1024  # of one argument, on Linux
 
