@@ -12,13 +12,8 @@ from typing import NoReturn
 
 import click
 
-from strongbox.cli.common import (
-    CliError,
-    CommandWithAliases,
-    inventory_option,
-    load_cluster_for_cli,
-    renamed_option,
-)
+from strongbox.cli.cluster_folder import ClusterFolder
+from strongbox.cli.common import CliError, CommandWithAliases, inventory_option, renamed_option
 from strongbox.cli.messages import run_module_and_exit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
@@ -59,7 +54,7 @@ _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
 @click.command(cls=CommandWithAliases)
 @inventory_option
 @click.option("--to", "other", required=True, metavar="INVENTORY",
-              help="Inventory of the other cluster.")  # fmt: skip
+              help="Inventory of the other cluster, which may be in its own folder.")  # fmt: skip
 @click.option("--out", default="mirror", show_default=True, type=click.Path(path_type=Path),
               help="Directory for the bundles and the configuration.")  # fmt: skip
 @click.option("--location", default="",
@@ -95,7 +90,8 @@ def mirror(
       bin/connect-mirror-maker.sh mirror/mirror.properties
       strongbox mirror -i inventories/payments.py --to inventories/standby.py --lag
     """
-    clusters = [load_cluster_for_cli(inventory), load_cluster_for_cli(other)]
+    folders = [ClusterFolder.of(inventory), ClusterFolder.of(other)]
+    clusters = [folder.load() for folder in folders]
     names = [cluster.name for cluster in clusters]
     if names[0] == names[1]:
         raise CliError(
@@ -120,16 +116,33 @@ def mirror(
             clusters,
             out,
             resume,
-            _reset_resume_offset_files(clusters, (inventory, other), out) if resume else {},
+            _reset_resume_offset_files(clusters, folders, out) if resume else {},
         )
     lines: list[str] = []
-    for cluster in clusters:
-        bundle = _create_mirror_client_bundle(cluster, out, location, renew)
+    issuers, servers = {}, {}
+    for cluster, folder in zip(clusters, folders, strict=True):
+        with folder.entered():
+            if problem := principal_clash_problem(cluster, _NAME):
+                raise CliError(problem)
+            issuers[cluster.name] = ClientCertIssuer.from_settings(
+                cluster.any_host.tls, cluster.name
+            )
+            servers[cluster.name] = listener_addresses(cluster, "CLIENT")
+    for cluster, folder in zip(clusters, folders, strict=True):
+        parent = (out.absolute() if folder.other else out) / cluster.name
+        with folder.entered():
+            bundle = client_bundle.create_bundle(
+                parent,
+                BundleClient(_NAME),
+                issuers[cluster.name],
+                bootstrap=servers[cluster.name],
+                location=location and f"{location}/{cluster.name}/{_NAME}",
+                renew=renew,
+            )
         lines += _render_cluster_properties(cluster, bundle)
+    flows = _render_replication_flows(clusters, [*chain(*servers.values())])
     target_dir = bundle.place.removesuffix(f"/{cluster.name}/{_NAME}")
-    atomic_write.write_atomically(
-        out / _FILE, "\n".join([*_render_replication_flows(clusters), *lines, ""]).encode()
-    )
+    atomic_write.write_atomically(out / _FILE, "\n".join([*flows, *lines, ""]).encode())
     click.echo(f"{out}: copy it to {target_dir} on the MirrorMaker machine, and run there")
     click.echo(f"  bin/connect-mirror-maker.sh {target_dir}/{_FILE}")
     if bundle.in_doubt:
@@ -201,7 +214,7 @@ def _max_message_bytes(cluster: Cluster) -> int:
 
 
 def _reset_resume_offset_files(
-    clusters: Sequence[Cluster], inventories: Sequence[str], out: Path
+    clusters: Sequence[Cluster], folders: Sequence[ClusterFolder], out: Path
 ) -> dict[str, tuple[str, str]]:
     """Delete the files of MirrorMaker resume offsets that earlier runs wrote, and return where to
     write new ones.
@@ -210,12 +223,12 @@ def _reset_resume_offset_files(
         command that starts the mirror.
     """
     by_cluster = {}
-    for target, source, inventory in zip(clusters, reversed(clusters), inventories, strict=True):
+    for target, source, folder in zip(clusters, reversed(clusters), folders, strict=True):
         file = out / target.name / "places" / f"{mirror_connector_names(source.name)[0]}.json"
         file.unlink(missing_ok=True)
         if source.name in target.connector_settings.mirrors:
-            start = shlex.join(["pyinfra", inventory, "deploys/connectors.py"])
-            by_cluster[target.name] = str(file), start
+            start = shlex.join([*folder.pyinfra_command, "deploys/connectors.py"])
+            by_cluster[target.name] = str(file.absolute() if folder.other else file), start
     return by_cluster
 
 
@@ -237,19 +250,6 @@ def _run_mirror_progress_and_exit(
     )
 
 
-def _create_mirror_client_bundle(cluster: Cluster, out: Path, location: str, renew: bool) -> Bundle:
-    if problem := principal_clash_problem(cluster, _NAME):
-        raise CliError(problem)
-    return client_bundle.create_bundle(
-        out / cluster.name,
-        BundleClient(_NAME),
-        ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name),
-        bootstrap=listener_addresses(cluster, "CLIENT"),
-        location=location and f"{location}/{cluster.name}/{_NAME}",
-        renew=renew,
-    )
-
-
 def _render_cluster_properties(cluster: Cluster, bundle: Bundle) -> Iterator[str]:
     """Yield the lines of mirror.properties with which MirrorMaker connects to `cluster`."""
     for line in (bundle.folder / client_bundle.JAVA).read_text().splitlines():
@@ -257,9 +257,11 @@ def _render_cluster_properties(cluster: Cluster, bundle: Bundle) -> Iterator[str
     yield from (f"{cluster.name}.{name}={value}" for name, value in _PER_CLUSTER_SETTINGS.items())
 
 
-def _render_replication_flows(clusters: Sequence[Cluster]) -> Iterator[str]:
+def _render_replication_flows(clusters: Sequence[Cluster], servers: Sequence[str]) -> Iterator[str]:
     """Yield the lines of mirror.properties that hold the common settings and both replication
     flows.
+
+    :param servers: the bootstrap servers of both clusters.
     """
     yield f"clusters={','.join(cluster.name for cluster in clusters)}"
     yield from (f"{name}={value}" for name, value in _SETTINGS.items())
@@ -271,9 +273,5 @@ def _render_replication_flows(clusters: Sequence[Cluster]) -> Iterator[str]:
         # MirrorMaker starts with its stored configuration and reads this file a moment later.
         # Meanwhile a topic whose direction was reversed would be mirrored in a loop, so each
         # configuration gets its own storage topic.
-        digest_inputs = (
-            topics,
-            *(server for each in clusters for server in listener_addresses(each, "CLIENT")),
-        )
-        digest = sha256(" ".join(digest_inputs).encode()).hexdigest()[:8]
+        digest = sha256(" ".join((topics, *servers)).encode()).hexdigest()[:8]
         yield f"{target.name}.config.storage.topic=mm2-configs.{source.name}.{digest}.internal"

@@ -660,14 +660,17 @@ def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: 
             f"{target} contains files that are not part of a bundle ({', '.join(foreign[:3])}): "
             "move them away first"
         )
-    if not renew:
-        remedy = "--renew replaces it" if known else "choose another folder with --out"
-        raise BundleError(f"{target} already exists{_format_valid_until_suffix(target)}: {remedy}")
     properties = target / LIBRDKAFKA
     text = decode_text(properties.read_bytes(), "replace") if properties.exists() else ""
     found = _OWNER.search(text)
     if found and found[0] != owner:
-        raise BundleError(f"{target} is the bundle of {found[0]}: choose another folder with --out")
+        exists = "" if renew else " already exists, and"
+        raise BundleError(
+            f"{target}{exists} is the bundle of {found[0]}: choose another folder with --out"
+        )
+    if not renew:
+        remedy = "--renew replaces it" if known else "choose another folder with --out"
+        raise BundleError(f"{target} already exists{_format_valid_until_suffix(target)}: {remedy}")
 
 
 def _format_valid_until_suffix(target: Path) -> str:

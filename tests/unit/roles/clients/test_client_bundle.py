@@ -241,6 +241,13 @@ def test_existing_bundle_is_not_overwritten(tmp_path: Path) -> None:
     assert contents(tmp_path / "orders") == before
 
 
+def test_renew_is_not_advised_for_the_bundle_of_another_cluster(tmp_path: Path) -> None:
+    properties = make(tmp_path).folder / "librdkafka.properties"
+    properties.write_text(properties.read_text().replace(" of cluster ", " of cluster other-"))
+    with pytest.raises(BundleError, match=r"of cluster other-.*: choose another folder with --out"):
+        make(tmp_path)
+
+
 def test_renew_replaces_all_of_it(tmp_path: Path) -> None:
     first = make(tmp_path)
     (first.folder / LIBRDKAFKA).write_text("as an editor saves it", "utf-16")

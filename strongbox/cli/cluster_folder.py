@@ -1,0 +1,72 @@
+"""Works on a cluster in its own folder, for a command that involves two clusters."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import chdir, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from strongbox.cli.common import CliError, load_cluster_for_cli
+from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.errors import OperatorError
+
+
+@dataclass(frozen=True)
+class ClusterFolder:
+    """An inventory, and the folder that its group_data and relative paths belong to.
+
+    :param other: that folder; None if it is the current one.
+    """
+
+    inventory: str
+    other: Path | None = None
+
+    @classmethod
+    def of(cls, inventory: str) -> ClusterFolder:
+        """Find the folder by the config.py beside the inventory or one level above it."""
+        path = Path(os.path.abspath(inventory))  # noqa: PTH100  # a link belongs to where it is
+        here = Path.cwd()
+        folders = (it for it in path.parents[:2] if it == here or (it / "config.py").is_file())
+        folder = next(folders, here)
+        if folder.samefile(here):
+            return cls(inventory)
+        # pyinfra caches files by path, and both folders may use the same relative one.
+        return cls(str(path), folder)
+
+    @property
+    def pyinfra_command(self) -> list[str]:
+        """The words that precede a deploy's name on the command line."""
+        return ["pyinfra", *(["--chdir", str(self.other)] if self.other else []), self.inventory]
+
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Make it the current folder, and name it in errors, as their paths are relative."""
+        if self.other is None:
+            yield
+            return
+        try:
+            with chdir(self.other):
+                yield
+        except OperatorError as error:
+            lines = (f"in {self.other}: {line}" for line in str(error).splitlines())
+            raise CliError("\n".join(lines)) from None
+
+    def load(self) -> Cluster:
+        """Return the declared cluster. Modules that it imports from the folder are forgotten
+        afterwards, as the other folder may have some with the same names.
+        """
+        with self.entered():
+            folder, before = Path.cwd(), {name.partition(".")[0] for name in sys.modules}
+            sys.path.insert(0, str(folder))
+            try:
+                return load_cluster_for_cli(self.inventory)
+            finally:
+                sys.path.remove(str(folder))
+                for name in [*sys.modules]:
+                    top = name.partition(".")[0]
+                    is_local = (folder / f"{top}.py").is_file() or (folder / top).is_dir()
+                    if is_local and top not in before:
+                        del sys.modules[name]
