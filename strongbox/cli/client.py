@@ -49,8 +49,8 @@ from strongbox.wiring.message_encryption_config import ApplicationEncryption
 @click.option("--days", default=None, type=click.IntRange(1, 825),
               help="Validity of the certificate. Default: tls_leaf_days.")  # fmt: skip
 @click.option("--renew", is_flag=True,
-              help="Replace an existing bundle. --out, --location and --days keep their previous "
-              "values unless they are given.")  # fmt: skip
+              help="Replace an existing bundle. --out, --location, --days and --mechanism keep "
+              "their previous values unless they are given.")  # fmt: skip
 @click.option("--location", default="",
               help="Path of the bundle on the client's machine, for the paths in "
               "its files.")  # fmt: skip
@@ -118,7 +118,12 @@ def client(
     saved_options = previous.told if previous else RecordedBundleOptions()
     is_out_given, out = bool(out), out or Path(saved_options.out or "clients")
     is_location_unknown = renew and not (saved_options.out or location or (out / name).exists())
-    login = _resolve_sasl_credentials(cluster, name, listener, mechanism) if listener else None
+    kept = saved_options.mechanism or (
+        client_bundle.read_bundle_mechanism(out / name) if renew else ""
+    )
+    login = (
+        _resolve_sasl_credentials(cluster, name, listener, mechanism, kept) if listener else None
+    )
     own_key = not login and _uses_external_certificate(cluster, name, listener)
     if not (operator or login or own_key) and (problem := principal_clash_problem(cluster, name)):
         raise CliError(problem)
@@ -180,11 +185,13 @@ def client(
 
 
 def _resolve_sasl_credentials(
-    cluster: Cluster, name: str, listener: str, mechanism: str | None
+    cluster: Cluster, name: str, listener: str, mechanism: str | None, kept: str
 ) -> ScramLogin | OAuthClientConfig | None:
     """Return the SCRAM or OIDC credentials with which `name` authenticates on `listener`.
 
     Return None if the listener authenticates by certificate only.
+
+    :param kept: Kafka's name of the renewed bundle's mechanism, which is the default.
     """
     settings = cluster.kafka
     assert settings is not None
@@ -207,6 +214,7 @@ def _resolve_sasl_credentials(
             "run deploys/site.py"
         )
     user = settings.users[name]
+    mechanism = mechanism or next((it for it in user.mechanisms if MECHANISMS[it] == kept), None)
     chosen_mechanism = mechanism or user.mechanisms[0]
     if chosen_mechanism not in user.mechanisms or (not mechanism and len(user.mechanisms) > 1):
         raise CliError(

@@ -1,6 +1,7 @@
 """`strongbox client` for users who log in with a password: it opens no authority's key."""
 
 import re
+import shutil
 
 import pytest
 
@@ -81,3 +82,22 @@ def test_refused(declared, pyinfra, tmp_path, words, said):
     out = tmp_path / "out"
     ended(pyinfra(declared.inventory, *words.split(), "--out", str(out), before=CLIENT), 1, said)
     assert not out.exists()
+
+
+@pytest.mark.parametrize("kept", ["record", "bundle"])
+def test_a_renewal_keeps_the_mechanism(declared, pyinfra, tmp_path, kept):
+    """The bundle may have been deleted, and the record of an earlier release has no mechanism."""
+
+    def client(*more):
+        out = ("--out", str(tmp_path / "out"), "--listener", "PARTNERS")
+        ended(pyinfra(declared.inventory, "two", *out, *more, before=CLIENT), 0)
+        return (tmp_path / "out/two/librdkafka.properties").read_text()
+
+    client("--mechanism", "sha256")
+    if kept == "record":
+        shutil.rmtree(tmp_path / "out")
+    else:
+        (record,) = (declared.authorities.folder / "issued").iterdir()
+        record.write_text(re.sub("mechanism: .*\n", "", record.read_text()))
+    assert "=SCRAM-SHA-256\n" in client("--renew")
+    assert "=SCRAM-SHA-512\n" in client("--renew", "--mechanism", "sha512")

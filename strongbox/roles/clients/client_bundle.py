@@ -349,8 +349,9 @@ def create_bundle(
             certificate = leaf.certificate if leaf else certificate
             contents = render_bundle_files(client, leaf, trusted, used_at, bootstrap, owner)
             contents |= more(target, used_at, contents)
+            mechanism = client.login.mechanism if isinstance(client.login, ScramLogin) else ""
             options = RecordedBundleOptions(
-                str(parent), location and used_at, days, client.compression
+                str(parent), location and used_at, days, client.compression, mechanism
             )
             identity = ClientIdentity(
                 client.name, client.operator, certificate, trusted, client.listener, options
@@ -364,6 +365,14 @@ def create_bundle(
             "check permissions and free space, then run again"
         ) from None
     return Bundle(target, client.principal, certificate, used_at, in_doubt, client.login)
+
+
+def read_bundle_mechanism(folder: Path) -> str:
+    """Return the SASL mechanism of the bundle in a folder; empty if it cannot be read."""
+    try:
+        return parse_client_properties((folder / JAVA).read_bytes()).get("sasl.mechanism", "")
+    except (OSError, ValueError):
+        return ""
 
 
 def _keep_edits_from_old_bundle(

@@ -34,7 +34,7 @@ FOLDER = "issued"
 METRICS = "METRICS"
 _FILE = re.compile(rf"(client|operator)-({CLIENT_NAME.pattern})(?:@([A-Z0-9]+))?\.pem")
 _CODEC = re.compile(r"[a-z0-9]*")
-_OPTION_LINE = re.compile(r"^(out|location|days|compression): *(.+?) *$", re.MULTILINE)
+_OPTION_LINE = re.compile(r"^(out|location|days|compression|mechanism): *(.+?) *$", re.MULTILINE)
 
 
 class IssuedRecordError(OperatorError):
@@ -51,12 +51,14 @@ class RecordedBundleOptions:
     :param location: the path at which the bundle is used, if that differs.
     :param days: the certificate's lifetime, if it differs from the declared one.
     :param compression: the producer's compression codec; empty in records of earlier releases.
+    :param mechanism: the SCRAM mechanism, if any; empty in records of earlier releases.
     """
 
     out: str = ""
     location: str = ""
     days: int | None = None
     compression: str = ""
+    mechanism: str = ""
 
 
 @dataclass(frozen=True)
@@ -199,7 +201,11 @@ def _read_issued_cert_record(path: Path, name: re.Match[str]) -> ClientIdentity:
         tuple(trusts),
         name[3] or "",
         RecordedBundleOptions(
-            opts.get("out", ""), opts.get("location", ""), days, opts.get("compression", "")
+            opts.get("out", ""),
+            opts.get("location", ""),
+            days,
+            opts.get("compression", ""),
+            opts.get("mechanism", ""),
         ),
     )
 
