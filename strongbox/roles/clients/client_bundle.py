@@ -90,7 +90,7 @@ _SPRING = {
 COMPRESSION, LZ4 = "compression.type", "lz4"
 _COMPRESSED = (
     f"# {COMPRESSION} reduces the load on brokers: remove it if messages are encrypted, or if the "
-    "client has no lz4."
+    "client or any consumer of its topics has no lz4, such as KafkaJS without a codec."
 )
 
 _OWNER = re.compile(r"User:\S+ of cluster [a-z0-9-]+(?: on [A-Z0-9]+)?")
