@@ -1,6 +1,7 @@
 """The folder in which an operator keeps a cluster: to be committed, and small, as all code is here.
 
-What differs between clusters is written once; everything else is the same as in a clone.
+config.py and the deploys are links to the clone's. Inventories and settings are copies, as an
+operator who works in a clone edits those.
 """
 
 from __future__ import annotations
