@@ -170,11 +170,15 @@ class ClusterCas:
     """All generations of each of a cluster's CAs, oldest first.
 
     A KRaft cluster needs no ``zookeeper`` CA.
+
+    :param discontinued: the generations of a ``zookeeper`` CA that was retired without a successor.
+        They are not in *generations*.
     """
 
     cluster: str
     folder: Path
     generations: Mapping[CaName, tuple[CertificateAuthority, ...]]
+    discontinued: tuple[CertificateAuthority, ...] = ()
 
     def get_host_cert_issuer(self, name: CaName, now: datetime.datetime) -> CertificateAuthority:
         """Return the CA generation that issues host certificates. Raise if it is not valid at
@@ -243,7 +247,7 @@ class ClusterCas:
         return newest.generation > 1 and newest.certificate.not_valid_before_utc > moment
 
     def all_generations(self) -> Iterator[CertificateAuthority]:
-        return chain.from_iterable(self.generations.values())
+        return chain(*self.generations.values(), self.discontinued)
 
     def all_certificates(self) -> tuple[x509.Certificate, ...]:
         """Return the certificate of every generation of every CA, including expired and retired
@@ -280,7 +284,7 @@ def cluster_ca_folder(authority_dir: str | Path, cluster: str) -> Path:
 def load_cluster_cas(authority_dir: str | Path, cluster: str) -> ClusterCas:
     """Read the certificates of a cluster's CAs from the CA directory. Needs no passphrase.
 
-    A missing ``zookeeper`` CA is an error only once it is looked up.
+    A missing or retired ``zookeeper`` CA is an error only once it is looked up.
     """
     folder = cluster_ca_folder(authority_dir, cluster)
     by_name: dict[CaName, dict[int, CertificateAuthority]] = {name: {} for name in CaName}
@@ -301,8 +305,10 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str) -> ClusterCas:
         by_name[name][generation] = CertificateAuthority(
             name, generation, certificate, key_path, stage, key_reference
         )
-    if not by_name[CaName.ZOOKEEPER] and any(by_name.values()):
-        del by_name[CaName.ZOOKEEPER]
+    discontinued: tuple[CertificateAuthority, ...] = ()
+    stages = {item.stage for item in by_name[CaName.ZOOKEEPER].values()}
+    if stages <= {RotationStage.RETIRED} and any(by_name.values()):
+        discontinued = tuple(item for _, item in sorted(by_name.pop(CaName.ZOOKEEPER).items()))
     missing = [
         name
         for name, generations in by_name.items()
@@ -315,7 +321,7 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str) -> ClusterCas:
         name: tuple(generations[key] for key in sorted(generations))
         for name, generations in by_name.items()
     }
-    authorities = ClusterCas(cluster, folder, _GenerationsByCa(folder, ordered))
+    authorities = ClusterCas(cluster, folder, _GenerationsByCa(folder, ordered), discontinued)
     for name in ordered:
         for authority in (
             authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING),

@@ -44,6 +44,7 @@ from strongbox.roles.tls.rotation.hosts_and_clients import (
     RotationHosts,
     build_ca_rotation_states,
     forwards_to_siem,
+    list_unused_ca_generations,
     load_cas_and_clients,
 )
 from strongbox.roles.tls.rotation.operations import run_on_operator_machine
@@ -134,6 +135,8 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     plan_table.print_rotation_plan(
         decisions, authorities, announces, forecasts, fleet.settings.recent_certs_skipped_note
     )
+    if list_unused_ca_generations(fleet):
+        logger.warning("no host uses ZooKeeper, so the zookeeper CA is retired")
     issuing = {
         name
         for name, item in forecasts.items()
@@ -233,7 +236,7 @@ def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequ
     if fleet.settings.rotate is not CertRotationMode.CA:
         return []
     names = [name for name in fleet.settings.authority if name in authorities.generations]
-    if not names:
+    if not names and not list_unused_ca_generations(fleet):
         raise CertificateError(
             f"{fleet.settings.restore_former_keys_in_message('rotate_ca')}: {fleet.first.cluster} "
             f"has no CA named {' or '.join(fleet.settings.authority)}: choose from "
@@ -366,8 +369,9 @@ def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
     """Create a replacement key and certificate for each named CA.
 
     If a CA's private key is lost, the CA directory is verified against the CAs that the hosts trust
-    instead.
+    instead. A CA that no host uses is retired.
     """
+    operations.retire_unused_cas(list_unused_ca_generations(fleet), fleet.first.settings)
     lost, authorities = fleet.settings.lost_keys, load_cas_and_clients(fleet)[0]
     trusted = [
         certificate
@@ -387,6 +391,7 @@ def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
 
 def recover_expired_cas(fleet: RotationHosts) -> None:
     """Replace every expired CA, and warn if the SIEM must be given the new ``cluster`` CA."""
+    operations.retire_unused_cas(list_unused_ca_generations(fleet), fleet.first.settings)
     expired = load_cas_and_clients(fleet)[0].is_issuer_expired(
         CaName.CLUSTER, get_renewal_reference_time()
     )

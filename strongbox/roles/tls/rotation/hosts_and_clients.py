@@ -57,6 +57,15 @@ class RotationHosts:
         return list(self.hosts)
 
     @property
+    def uses_zookeeper_ca(self) -> bool:
+        """Whether any host, skipped or not, is declared to have a certificate of that CA."""
+        return any(
+            store.spec.authority is CaName.ZOOKEEPER
+            for item in (*self.hosts.values(), *self.absent.values())
+            for store in item.stores.values()
+        )
+
+    @property
     def is_expiry_recovery(self) -> bool:
         return self.settings.rotate is CertRotationMode.RECOVER
 
@@ -71,16 +80,32 @@ class RotationHosts:
         )
 
 
+def _load_cas(fleet: RotationHosts) -> ClusterCas:
+    return cluster_cas.load_cluster_cas(fleet.first.settings.authority_dir, fleet.first.cluster)
+
+
+def list_unused_ca_generations(fleet: RotationHosts) -> list[CertificateAuthority]:
+    """Return the generations of the ``zookeeper`` CA that remain to be retired after a migration to
+    KRaft. The issuing ones come last, so that the CA directory is valid after each.
+    """
+    found = (
+        () if fleet.uses_zookeeper_ca else _load_cas(fleet).generations.get(CaName.ZOOKEEPER, ())
+    )
+    active = (item for item in found if item.stage is not RotationStage.RETIRED)
+    return sorted(active, key=lambda item: item.stage is RotationStage.ISSUING)
+
+
 def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
     """Read the cluster's CAs and the records of issued client certificates from the CA directory.
 
     Clients named in ``rotate_cut_off`` are left out, so that the rotation does not wait for their
-    renewal.
+    renewal. So is a ``zookeeper`` CA that no host uses.
     """
-    certificates = fleet.first
-    authorities = cluster_cas.load_cluster_cas(
-        certificates.settings.authority_dir, certificates.cluster
-    )
+    authorities = _load_cas(fleet)
+    if not fleet.uses_zookeeper_ca:
+        used = dict(authorities.generations)
+        used.pop(CaName.ZOOKEEPER, None)
+        authorities = replace(authorities, generations=used)
     issued = issued_client_certs.load_issued_cert_records(authorities.folder)
     cut_off = {
         issued_client_certs.get_client_by_principal(issued, name).principal

@@ -103,6 +103,14 @@ def replace_expired_cas(load: Load, settings: TlsSettings) -> None:
                 )
 
 
+def retire_unused_cas(unused: Sequence[CertificateAuthority], settings: TlsSettings) -> None:
+    """Retire CA generations that no host uses, without a successor."""
+    for item in unused:
+        retired = ca_lifecycle.set_rotation_stage(item, RotationStage.RETIRED)
+        host.log(f"CA {item.name} g{item.generation} was retired: commit {item.path.parent}")
+        _log_key_destruction_hint(retired, settings)
+
+
 def advance_ca_rotation_stages(
     hosts: Hosts, load: Load, service: Callable[[str], ServiceState], siem_trusts: str = ""
 ) -> None:

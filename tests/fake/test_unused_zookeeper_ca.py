@@ -1,0 +1,71 @@
+"""The zookeeper CA of a cluster that has migrated to KRaft."""
+
+import pytest
+
+from strongbox.roles.tls.crypto_assets import list_ca_inventory_entries
+from strongbox.roles.tls.pki.cluster_cas import CaMissingError, load_cluster_cas
+from tests.fake.conftest import ended
+from tests.fake.recorded_certificates import Recorded
+from tests.fake.test_declaration_refused import controllers
+
+# The first step of deploys/rotate_certs.py, which recorded hosts cannot run to its end.
+CREATE_CAS = """\
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.connect_and_lock import connect_and_lock_hosts
+from strongbox.roles.tls.rotation import deploy
+from strongbox.wiring import build_rotation_hosts
+from dataclasses import replace
+from pyinfra import state
+connect_and_lock_hosts()
+hosts = replace(build_rotation_hosts(state.strongbox_cluster), former=lambda name: False)
+deploy.run_create_cas_step(hosts, deploy.plan_cert_rotation(hosts))
+"""
+
+
+@pytest.fixture
+def rotate(inventory, pyinfra, tmp_path):
+    (tmp_path / "step.py").write_text(CREATE_CAS)
+
+    def prepare(kraft):
+        if kraft:
+            controllers(11, 12, 13)(inventory)
+            inventory.archive = inventory.archive.rename(tmp_path / "kafka_2.13-4.4.0.tgz")
+            inventory.everywhere(kafka_archive=str(inventory.archive))
+        recorded = Recorded(inventory, tmp_path / "ca")
+        recorded.record()
+        variables = recorded.seal_keys()
+        return recorded.authorities.folder, lambda *words: pyinfra(
+            inventory, str(tmp_path / "step.py"), *words, variables=variables
+        )
+
+    return prepare
+
+
+def zookeeper_certificates(folder):
+    return sorted(path.name for path in folder.glob("zookeeper-*.crt"))
+
+
+@pytest.mark.parametrize(
+    "data",
+    [(), ("--data", "rotate=ca"), ("--data", "rotate=ca", "--data", "rotate_ca=zookeeper")],
+)
+def test_it_is_retired_and_not_replaced(rotate, data):
+    folder, run = rotate(kraft=True)
+    ended(run("--dry", *data), 0, "the zookeeper CA is retired")
+    assert zookeeper_certificates(folder) == ["zookeeper-g1.crt"]
+    ended(run("-y", *data), 0)
+    assert zookeeper_certificates(folder) == ["zookeeper-g1.retired.crt"]
+    authorities = load_cluster_cas(folder.parent, folder.name)
+    assert "zookeeper" not in str([*list_ca_inventory_entries(authorities)])
+    # Its key is still known, so that verification asks for its removal.
+    assert "zookeeper-g1" in [item.id for item in authorities.all_generations()]
+    assert "is retired" not in ended(run("--dry"), 0)
+
+
+def test_it_stays_while_a_host_uses_it(rotate):
+    folder, run = rotate(kraft=False)
+    ended(run("-y"), 0)
+    assert zookeeper_certificates(folder) == ["zookeeper-g1.crt"]
+    (folder / "zookeeper-g1.crt").rename(folder / "zookeeper-g1.retired.crt")
+    with pytest.raises(CaMissingError, match="no zookeeper CA"):
+        load_cluster_cas(folder.parent, folder.name).generations["zookeeper"]
