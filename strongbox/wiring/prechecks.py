@@ -11,9 +11,11 @@ from pyinfra.context import ctx_host
 
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
+from strongbox.roles.kafka.deploy import check_scram_passwords
 from strongbox.roles.volumes.operations import check_all_volumes_unlocked
 from strongbox.wiring import hybrid_key_exchange_precheck
 from strongbox.wiring.host_context import get_host_context
+from strongbox.wiring.local_inputs import find_damaged_archives
 
 _UNCHANGED = "Nothing was changed."
 
@@ -34,6 +36,10 @@ def _collect_all_failures(cluster: Cluster) -> list[str]:
     """Return the error lines of all hosts' prechecks and of the cluster-wide ones."""
     names = sorted(filter(is_host_in_limit, cluster.nodes))
     failures = [line for name in names for line in _precheck_host_once(cluster, name)]
+    failures += find_damaged_archives(cluster)
+    failures += _capture_error_lines(
+        partial(check_scram_passwords, get_host_context(cluster, host.name).brokers)
+    )
     failures += _capture_error_lines(
         partial(
             hybrid_key_exchange_precheck.refuse_key_exchange_lockouts,

@@ -23,6 +23,7 @@ from strongbox.roles.kafka.operations import (
     find_unsafe_broker_changes,
     get_cached_partition_state,
     init_new_log_dirs,
+    select_credentials_to_send,
     sync_scram_users,
 )
 from strongbox.services.lifecycle import OfHost
@@ -60,6 +61,13 @@ def warn_of_cves_and_broker_config(node: BrokerHost) -> None:
 def is_any_broker_configured(brokers: Brokers) -> bool:
     """Return whether any broker had a configuration file when the run was planned."""
     return any(item.internal_port is not None for item in KAFKA.observe_all(brokers).values())
+
+
+def check_scram_passwords(brokers: Brokers) -> None:
+    """Raise OperationError if a password that `set_scram_passwords` will need cannot be read."""
+    name = next(filter(is_host_in_limit, brokers), None)
+    if name and brokers[name].settings.scram_listeners:
+        select_credentials_to_send(brokers[name])
 
 
 def set_scram_passwords(brokers: Brokers) -> None:

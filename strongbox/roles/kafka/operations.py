@@ -390,7 +390,7 @@ def sync_scram_users(node: BrokerHost) -> Commands:
 
     + node: the broker through which the changes are made
     """
-    target, wanted = build_scram_target(node), _select_credentials_to_send(node)
+    target, wanted = build_scram_target(node), select_credentials_to_send(node)
     # During planning, the SCRAM listener may not exist yet.
     diff = ScramDiff([*wanted], [])
     if wanted or target.complete:
@@ -410,7 +410,7 @@ def sync_scram_users(node: BrokerHost) -> Commands:
     yield CallCommand(host_call(set_credentials, target, wanted))
 
 
-def _select_credentials_to_send(node: BrokerHost) -> dict[ScramUserKey, ScramCredential]:
+def select_credentials_to_send(node: BrokerHost) -> dict[ScramUserKey, ScramCredential]:
     """Return the declared users' salted passwords; none, with a warning, if Kafka would pass them
     on in plaintext.
     """
