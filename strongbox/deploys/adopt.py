@@ -16,7 +16,7 @@ from pyinfra import host
 from strongbox.deploys import site
 from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
-from strongbox.roles.adoption.plan import Phase, next_adoption_phase
+from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.moves.deploy import (
     check_broker_connectivity,
@@ -25,10 +25,12 @@ from strongbox.roles.moves.deploy import (
 )
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.lifecycle import decide_next_migration_phase
+from strongbox.services.unfinished_step import ProcedureStep
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import build_broker_connections
 from strongbox.wiring.takeover_status import (
     adopted_controller_ids,
+    choose_adoption_phase,
     declared_controller_ids,
     observe_adoption_status,
     placement_after_takeover,
@@ -56,11 +58,17 @@ def adopt() -> None:
         )
         return
     may_close = cluster.any_host.adopt.finalise == cluster.name
+    step = once_per_run("step", lambda: ProcedureStep("takeover", is_rollback, cluster.brokers))
     phase = decide_next_migration_phase(
-        lambda: next_adoption_phase(
-            observe_adoption_status(cluster, is_rollback), is_rollback, may_close
+        lambda: choose_adoption_phase(
+            observe_adoption_status(cluster, is_rollback), step, may_close
         )
     )
+    with step.recorded(phase):
+        _run_phase(cluster, phase, is_rollback)
+
+
+def _run_phase(cluster: Cluster, phase: Phase, is_rollback: bool) -> None:
     if phase >= Phase.SHARED or (is_rollback and phase is Phase.MOVED):
         _run_phase_after_partition_move(cluster, phase)
         return

@@ -21,6 +21,7 @@ from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.services.unfinished_step import ProcedureStep
 from strongbox.wiring import get_host_context
 from strongbox.wiring.migration_status import observe_migration_status
 
@@ -42,18 +43,21 @@ def migrate_to_kraft() -> None:
     brokers_serve = partial(
         kafka.is_cluster_serving, host_site.brokers, host_site.has_usable_keystores
     )
+    settings = cluster.any_host.migrate
+    step = once_per_run("step", lambda: ProcedureStep("migration", settings.back, cluster.brokers))
     phase = migration.choose_migration_phase(
-        partial(observe_migration_status, cluster, brokers_serve), cluster.any_host.migrate
+        partial(observe_migration_status, cluster, brokers_serve), settings, step
     )
     timeout_s = max(node.settings.start_timeout_s for node in host_site.brokers.values())
-    if phase < cluster.migration_phase and cluster.migration_phase >= MigrationPhase.HYBRID:
-        restart = controller.make_leader_restart_step(host_site.controllers)
-        ensemble = host_site.controller.ensemble if host_site.controller else None
-        migration.resync_zookeeper_metadata(restart, ensemble, timeout_s)
-    next_cluster = once_per_run("cluster after", lambda: replace(cluster, migration=phase))
-    site(next_cluster)  # type: ignore[operator]
-    migration.wait_for_migration_phase(
-        bool(host_site.migration_zookeeper_access),
-        partial(observe_migration_status, next_cluster),
-        timeout_s,
-    )
+    with step.recorded(phase):
+        if phase < cluster.migration_phase and cluster.migration_phase >= MigrationPhase.HYBRID:
+            restart = controller.make_leader_restart_step(host_site.controllers)
+            ensemble = host_site.controller.ensemble if host_site.controller else None
+            migration.resync_zookeeper_metadata(restart, ensemble, timeout_s)
+        next_cluster = once_per_run("cluster after", lambda: replace(cluster, migration=phase))
+        site(next_cluster)  # type: ignore[operator]
+        migration.wait_for_migration_phase(
+            bool(host_site.migration_zookeeper_access),
+            partial(observe_migration_status, next_cluster),
+            timeout_s,
+        )

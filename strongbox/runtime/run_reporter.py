@@ -332,6 +332,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
             message = self._format_abort_message(
                 [host.name for host in state.failed_hosts], "failed"
             )
+        for line in getattr(state, "strongbox_failure_note", ()):
+            print_message(line, "yellow")
         print_message(f"stopped: {self._replace_inventory_placeholder(message)}", "red")
 
     def _replace_inventory_placeholder(self, text: str) -> str:

@@ -46,6 +46,7 @@ from strongbox.roles.adoption.plan import (
     describe_unlisted_disk_topics,
     describe_untrusted_scram_users,
     find_durability_warnings,
+    next_adoption_phase,
 )
 from strongbox.roles.controller.operations import require_quorum_status
 from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
@@ -62,6 +63,7 @@ from strongbox.roles.moves.executor import FAILURE_DETECTION_S, retry_broker_req
 from strongbox.roles.moves.operations import make_kafka_request_relay
 from strongbox.roles.moves.plan import TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
+from strongbox.services.unfinished_step import ProcedureStep
 from strongbox.wiring import shared_role_inputs
 from strongbox.wiring.access import (
     build_broker_connections,
@@ -166,6 +168,26 @@ def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Clus
         if node.controller
     }
     return replace(phased, nodes={**phased.nodes, **updated})
+
+
+def choose_adoption_phase(
+    status: AdoptionStatus, step: ProcedureStep, may_close: bool
+) -> Phase | str:
+    """Return the takeover phase that this run should reach, or the reason why it cannot proceed.
+
+    A step that an earlier run has recorded as begun comes first.
+    """
+    goal = next_adoption_phase(status, step.is_rollback, may_close)
+    # A rollback inspects the partitions even while a new broker is down.
+    current = current_adoption_phase(replace(status, serves=status.serves or step.is_rollback))
+    if not step.is_rollback:
+        goal = step.choose_goal(current, goal)
+    elif status.configured < Phase.SHARED:
+        # The rollback to MOVED only configures the hosts, wherever new topics have been placed.
+        goal = step.choose_goal(Phase.MOVED, goal)
+        goal = goal if goal is Phase.MOVED else step.choose_goal(current, goal)
+    step.before = current
+    return goal
 
 
 def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:

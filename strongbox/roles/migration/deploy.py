@@ -24,13 +24,18 @@ from strongbox.roles.migration.plan import (
 from strongbox.roles.migration.settings import MigrateSettings
 from strongbox.services import lifecycle
 from strongbox.services.broker_controller_common import ZookeeperAccess
+from strongbox.services.unfinished_step import ProcedureStep
 
 
 def choose_migration_phase(
-    standing: Callable[[], MigrationStatus], settings: MigrateSettings
+    standing: Callable[[], MigrationStatus],
+    settings: MigrateSettings,
+    step: ProcedureStep | None = None,
 ) -> MigrationPhase:
     """Log the status of the ZooKeeper-to-KRaft migration, and return the migration phase that this
     run will configure on all hosts.
+
+    :param step: makes the run finish a step that an earlier run has recorded as begun.
     """
 
     def find() -> MigrationPhase | str:
@@ -41,7 +46,7 @@ def choose_migration_phase(
             f"{current.name}: "
             f"{format_migration_status(current)}{'. This run finishes it' if is_resumed else ''}"
         )
-        return target
+        return step.choose_goal(current.phase, target) if step else target
 
     return lifecycle.decide_next_migration_phase(find)
 

@@ -1,0 +1,100 @@
+"""Records on the brokers which step of a migration or takeover has begun and is not complete.
+
+The phase is read from the hosts, but they look the same after a run that failed at its very end as
+after one that succeeded. Without this record, repeating that command would take the next step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TypeVar
+
+from pyinfra import host, inventory, logger, state
+from pyinfra.api.command import StringCommand
+from pyinfra.api.operation import operation
+
+from strongbox.engine.file_plan import ProcedurePhase
+from strongbox.engine.operations import Commands, barrier, make_properties_probe, require_fact
+
+FILE = "/etc/strongbox/unfinished-step"
+Phase = TypeVar("Phase", bound=ProcedurePhase)
+
+
+@dataclass
+class ProcedureStep:
+    """One run of a migration or takeover. Share one instance between all hosts.
+
+    :param procedure: ``migration`` or ``takeover``.
+    :param brokers: the hosts that keep the record.
+    :param before: the phase in which `choose_goal` found the cluster.
+    """
+
+    procedure: str
+    is_rollback: bool
+    brokers: Collection[str]
+    before: ProcedurePhase | None = None
+
+    @property
+    def _key(self) -> str:
+        return f"{self.procedure}.{'rollback' if self.is_rollback else 'forward'}"
+
+    def choose_goal(self, current: Phase, following: Phase | str) -> Phase | str:
+        """Return *current* if an earlier run in this direction did not finish its step to that
+        phase, and *following* would go beyond it; else *following*.
+
+        So a host can make a run repeat the current phase, but cannot name another.
+
+        :param following: the next phase by the cluster's state, or the reason why there is none.
+        """
+        self.before = current
+        goes_on = isinstance(following, str) or (
+            following < current if self.is_rollback else following > current
+        )
+        if not (goes_on and any(self._read(name) == current.name for name in self.brokers)):
+            return following
+        logger.info("the last run failed or was interrupted: this run only finishes its step")
+        return current
+
+    def _read(self, name: str) -> str:
+        found = make_properties_probe(FILE, [self._key]).run_on(inventory.get_host(name))
+        return require_fact(found, f"{FILE} on {name}").get(self._key, "")
+
+    @contextmanager
+    def recorded(self, goal: ProcedurePhase) -> Iterator[None]:
+        """Keep the record while the operations in the block run. Call on every host."""
+        note = [f"before this run: {self.before.meaning}"] if self.before is not None else []
+        note += [
+            f"begun, but not complete: {goal.meaning}",
+            "The same command finishes this step, and takes no further one",
+        ]
+        is_kept_here = host.name in self.brokers and goal < max(type(goal))  # else nothing follows
+        write = f"echo {self._key}={goal.name} >{FILE}.new && sync {FILE}.new"
+        _update_record(
+            name="Record that the step has begun",
+            command=f"umask 022 && mkdir -p /etc/strongbox && {write} && mv -fT {FILE}.new {FILE}"
+            if is_kept_here
+            else "",
+            note=note,
+        )
+        barrier(name="wait for all hosts: the step has begun", label="the step has begun")
+        yield
+        barrier(name="wait for all hosts: the step is complete", label="the step is complete")
+        _update_record(
+            name="Record that the step is complete",
+            command=f"rm -f {FILE}" if is_kept_here else "",
+            note=note,
+        )
+
+
+@operation()
+def _update_record(command: str, note: list[str]) -> Commands:
+    """Run the command, if any. It is left out of the plan, as it changes nothing for good.
+
+    + note: the lines that are printed if the run fails from now on
+    """
+    if state.is_executing:
+        state.strongbox_failure_note = note  # type: ignore[attr-defined]
+        if command:
+            yield StringCommand(command)

@@ -1,0 +1,108 @@
+"""Repeating a failed migration or takeover command finishes its step, and takes no further one."""
+
+import pytest
+
+from strongbox.roles.adoption.plan import Phase
+from strongbox.roles.migration.plan import MigrationPhase
+from tests.answers import answer
+from tests.fake.conftest import ended
+
+# The real deploys, with a given status of the cluster, and one command in place of their work.
+COMMON = """\
+from importlib import import_module
+from pyinfra.operations import server
+def work(*_, **__):
+    server.shell(name="the work", commands=["do-the-work"])
+"""
+MIGRATE = """\
+from strongbox.roles.migration.plan import *
+deploy = import_module("strongbox.deploys.migrate_to_kraft")
+known = ZookeeperMigrationState(True, True, True, [1, 2, 3])
+status = MigrationStatus("fake", MigrationPhase.HYBRID, known, [], [1, 2, 3])
+deploy.observe_migration_status = lambda *_: status
+deploy.site = deploy.migration.wait_for_migration_phase = work
+deploy.migrate_to_kraft()
+"""
+ADOPT = """\
+from strongbox.roles.adoption.plan import *
+deploy = import_module("strongbox.deploys.adopt")
+deploy.observe_adoption_status = lambda *_: AdoptionStatus({status})
+deploy.require_adopted_cluster = deploy.replica_placement_for_phase = lambda *_: None
+deploy.site = deploy.move_partitions_and_drain = deploy.check_broker_connectivity = work
+deploy._run_phase_after_partition_move = work
+deploy.adopt()
+"""
+FAILS = {"success": False, "stderr": "this command ran"}
+
+
+@pytest.fixture
+def run(inventory, pyinfra, tmp_path):
+    def run(deploy, recorded, *data, failing=""):
+        script = tmp_path / "deploy.py"
+        # A file that imports a deploy by its name is refused unless the inventory suits it.
+        script.write_text(COMMON + deploy)
+        responses = {"text_file_probes.probe_properties_file": answer(recorded)}
+        inventory.everywhere(fake_responses=responses | ({failing: FAILS} if failing else {}))
+        return pyinfra(inventory, str(script), "-y", *(f"--data={item}" for item in data))
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("rollback", "recorded", "goal"),
+    [
+        (True, {}, MigrationPhase.ZOOKEEPER),
+        (True, {"migration.rollback": "HYBRID"}, MigrationPhase.HYBRID),
+        (True, {"migration.forward": "HYBRID"}, MigrationPhase.ZOOKEEPER),
+        (False, {}, MigrationPhase.KRAFT),
+        (False, {"migration.forward": "HYBRID"}, MigrationPhase.HYBRID),
+        # A record, which is outdated or forged, never leads to another phase than the current one.
+        (False, {"migration.forward": "ZOOKEEPER"}, MigrationPhase.KRAFT),
+        (False, {"migration.forward": "FINAL"}, MigrationPhase.KRAFT),
+    ],
+)
+def test_the_goal_of_a_migration(run, rollback, recorded, goal):
+    result = run(MIGRATE, recorded, f"migrate_rollback={rollback}")
+    ended(result, 0, f"after this run: {goal.meaning}")
+
+
+@pytest.mark.parametrize(
+    ("status", "rollback", "recorded", "goal"),
+    [
+        ("True, [1], [1], [1, 7]", False, "", Phase.MOVED),
+        ("True, [1], [1], [1, 7]", False, "LEAD", Phase.LEAD),
+        ("True, [1], [7], [1, 7]", True, "", Phase.JOINED),
+        ("True, [1], [7], [1, 7]", True, "FOLLOW", Phase.FOLLOW),
+        ("False, [1], [1], [1]", True, "", Phase.FOLLOW),
+        ("False, [1], [1], [1]", True, "MOVED", Phase.MOVED),
+        ("True, [1], [1, 7], [1, 7]", True, "MOVED", Phase.MOVED),
+        ("True, [1], [7], [7]", False, "CLOSED", Phase.LEAD),
+    ],
+)
+def test_the_goal_of_a_takeover(run, status, rollback, recorded, goal):
+    record = {f"takeover.{'rollback' if rollback else 'forward'}": recorded}
+    result = run(ADOPT.format(status=status), record, f"adopt_rollback={rollback}")
+    ended(result, 0, f"after this run: {goal.meaning}")
+
+
+@pytest.mark.parametrize("deploy", [MIGRATE, ADOPT.format(status="True, [1], [1], [1, 7]")])
+def test_the_step_is_recorded_before_the_work_and_cleared_after_it(run, deploy):
+    write, clear = "/etc/strongbox/unfinished-step.new", "rm -f /etc/strongbox/unfinished-step"
+    assert "the work" not in ended(run(deploy, {}, failing=write), 1, FAILS["stderr"])
+    ended(run(deploy, {}, failing=clear), 1, "the work", FAILS["stderr"])
+
+
+def test_a_record_does_not_permit_a_rollback_that_is_no_longer_possible(run):
+    status = "True, [1], [1, 7], [1, 7], configured=Phase.SHARED, quorum=(True, True)"
+    record = {"takeover.rollback": "FOLLOW"}
+    result = run(ADOPT.format(status=status), record, "adopt_rollback=True")
+    ended(result, 1, "rollback is no longer possible")
+
+
+def test_a_failure_names_the_phases(run):
+    ended(
+        run(MIGRATE, {}, failing="do-the-work"), 1,
+        f"before this run: {MigrationPhase.HYBRID.meaning}",
+        f"not complete: {MigrationPhase.KRAFT.meaning}",
+        "The same command finishes this step, and takes no further one",
+    )  # fmt: skip
