@@ -40,6 +40,7 @@ from strongbox.cli.messages import messages as messages_commands
 from strongbox.cli.metrics import metrics
 from strongbox.cli.mirror_setup import mirror
 from strongbox.cli.new_project import new
+from strongbox.cli.status import status
 from strongbox.operator_io.text import count_with_noun
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.roles.tls.pki import ca_lifecycle, ca_passphrase, cluster_cas, keystores
@@ -87,7 +88,7 @@ def main() -> None:
 
 for _command in (new, show_manual, access, adopt, audit, certs_command, client, connectors,
                  revoke, custody_commands, evidence_command, messages_commands, metrics,
-                 mirror):  # fmt: skip
+                 mirror, status):  # fmt: skip
     main.add_command(_command)
 
 

@@ -92,18 +92,7 @@ class HostCall(Generic[T]):
 
         :raises HostCallError: if the function failed, or no valid reply arrived.
         """
-        command = CallCommand(self)
-        try:
-            succeeded, output = host.run_shell_command(
-                command, print_output=False, print_input=False, _sudo=True, _stdin=command.payload
-            )
-        except (OSError, EOFError, SSHException) as error:
-            why = str(error) or "closed by the host or the network"
-            raise HostCallError(f"the host is no longer reachable: {why}", "", host.name) from None
-        (result,) = command.parse_output(succeeded, output)
-        if isinstance(result, HostCallError):
-            raise HostCallError(result.reason, result.kind, host.name)
-        answer: T = result
+        answer: T = run_calls(host, self)[0]
         return answer
 
     def parse_result(self, line: str) -> T | HostCallError:
@@ -121,6 +110,23 @@ def host_call(function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
     if keywords:
         raise TypeError("a call to a host takes positional arguments only")
     return HostCall(function, arguments)
+
+
+def run_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
+    """Make calls in one process, as `HostCall.run_on` makes one, and return their results."""
+    command = CallCommand(*calls)
+    try:
+        succeeded, output = host.run_shell_command(
+            command, print_output=False, print_input=False, _sudo=True, _stdin=command.payload
+        )
+    except (OSError, EOFError, SSHException) as error:
+        why = str(error) or "closed by the host or the network"
+        raise HostCallError(f"the host is no longer reachable: {why}", "", host.name) from None
+    results = command.parse_output(succeeded, output)
+    for result in results:
+        if isinstance(result, HostCallError):
+            raise HostCallError(result.reason, result.kind, host.name)
+    return results
 
 
 @dataclass(frozen=True)

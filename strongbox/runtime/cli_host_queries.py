@@ -124,10 +124,13 @@ def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:
 
 
 @contextmanager
-def open_inventory_connections(path: str) -> Iterator[HostConnections]:
+def open_inventory_connections(
+    path: str, connect_s: int | None = None
+) -> Iterator[HostConnections]:
     """Yield connections to the hosts of an inventory file, with the SSH settings of the folder's
     config.py.
 
+    :param connect_s: how long a host may take to accept a connection, in place of config.py's.
     :raises SettingsError: if the inventory is refused.
     """
     if not Path("config.py").is_file():
@@ -135,6 +138,7 @@ def open_inventory_connections(path: str) -> Iterator[HostConnections]:
     state, config = State(), Config()  # type: ignore[no-untyped-call]
     with ctx_state.use(state), ctx_config.use(config):
         pyinfra_cli.exec_file("config.py")
+        config.CONNECT_TIMEOUT = connect_s or config.CONNECT_TIMEOUT
         cluster, inventory = read_cluster_and_inventory(path, config)
         remove_passphrase_from_env(cluster)
         state.init(inventory, config)

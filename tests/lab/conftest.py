@@ -41,7 +41,7 @@ _HOSTS_OF_THEIR_OWN = {
     "test_connect.py", "test_database.py", "test_debian13.py", "test_hardening_kernel.py",
     "test_key_age.py", "test_key_exchange.py", "test_kraft.py", "test_lab_hosts.py",
     "test_lab_uml.py", "test_migration.py", "test_moves.py", "test_new_host.py", "test_redhat.py",
-    "test_recorded_hosts.py", "test_start_failures.py",
+    "test_recorded_hosts.py", "test_start_failures.py", "test_status.py",
     "test_upgrade.py", "test_volumes_boot.py", "test_volumes_hosts.py", "test_volumes_key_life.py",
     "test_zookeeper_growth.py",
 }  # fmt: skip

@@ -30,7 +30,7 @@ from strongbox.roles.volumes.keys.operations import find_header_deviations, plan
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.luks2_header import AREA, HEADER
-from strongbox.roles.volumes.operations import _plan_or_refuse_volumes
+from strongbox.roles.volumes.operations import plan_or_refuse_volumes
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
 from strongbox.roles.volumes.token import Purpose, Token
 from tests.aws import KEY, FakeAws
@@ -107,7 +107,7 @@ class Host(LocalVolume):
         (wanted,) = declared.desired_volumes
         seen = probe_volumes([("main", self.device, wanted.mapping, wanted.mount)]).get_disk("main")
         seen = replace(seen, header=fetch_luks_header(local, self.keys))
-        answer = _plan_or_refuse_volumes(declared, ObservedVolumes({"main": seen}))["main"]
+        answer = plan_or_refuse_volumes(declared, ObservedVolumes({"main": seen}))["main"]
         return answer if isinstance(answer, str) else [step.action.name for step in answer]
 
     def stored(self):

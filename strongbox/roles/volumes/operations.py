@@ -89,7 +89,7 @@ def observe_volumes(volumes: VolumesHost) -> ObservedVolumes:
     )
 
 
-def _plan_or_refuse_volumes(
+def plan_or_refuse_volumes(
     volumes: VolumesHost, looked: ObservedVolumes
 ) -> dict[str, StepsOrRefusal]:
     """Return the actions that get each volume of a host mounted, or the reason to leave it
@@ -142,7 +142,7 @@ def plan_volume_steps_or_abort(
     """Return the actions (such as format, open, mount) that each volume needs, by name. Stop the
     run if any volume cannot be used safely.
     """
-    results = _plan_or_refuse_volumes(volumes, looked)
+    results = plan_or_refuse_volumes(volumes, looked)
     refusals = [result for result in results.values() if isinstance(result, str)]
     if refusals:
         raise host_error("; ".join(refusals))
@@ -218,7 +218,7 @@ def _get_cached_volume_plans(name: str, hosts: Hosts) -> dict[str, StepsOrRefusa
             get_cached_or_query(make_volume_state_probe(volumes), name),
             f"the state of the volumes of {name}",
         )
-        return _plan_or_refuse_volumes(volumes, observed)
+        return plan_or_refuse_volumes(volumes, observed)
 
     return once_per_run(f"volumes of {name}", probe_and_plan)
 

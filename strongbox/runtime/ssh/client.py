@@ -128,6 +128,7 @@ class OpenSshClient(ssh_client.SSHClient):
                     ) from None
             name, port = resolved["hostname"], int(resolved["port"])
             config: dict[str, Any] = {"username": resolved["user"], "port": port}
+            config["banner_timeout"] = timeout  # a host that hangs still accepts connections
             if command := resolved.build_proxy_command():
                 config["sock"] = _connect_through_proxy(command, timeout, self.usual_agent)
         if alias := resolved["hostkeyalias"]:

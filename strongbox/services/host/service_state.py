@@ -143,15 +143,17 @@ def compute_keystores_digest(stores: list[str]) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
+def measure_disk_usage(folders: list[str]) -> dict[str, int]:
+    """Return the percentage used of each mount point that holds one of the existing folders."""
+    percent = {}
+    for path in (Path(folder).resolve() for folder in folders if Path(folder).exists()):
+        usage = os.statvfs(path)
+        used = usage.f_blocks - usage.f_bfree
+        mount = next(parent for parent in (path, *path.parents) if os.path.ismount(parent))
+        percent[str(mount)] = -(-100 * used // ((used + usage.f_bavail) or 1))  # rounded up, as df
+    return percent
+
+
 def find_nearly_full_mount(folder: str) -> tuple[str, int] | None:
     """Return a folder's mount point and the percentage used, or None if that is below 85%."""
-    path = Path(folder)
-    if not path.exists():
-        return None
-    usage = os.statvfs(folder)
-    used = usage.f_blocks - usage.f_bfree
-    percent = -(-100 * used // ((used + usage.f_bavail) or 1))  # rounded up, as df does it
-    mount = next(
-        parent for parent in (path.resolve(), *path.resolve().parents) if os.path.ismount(parent)
-    )
-    return (str(mount), percent) if percent >= _FULL else None
+    return next((item for item in measure_disk_usage([folder]).items() if item[1] >= _FULL), None)

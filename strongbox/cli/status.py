@@ -1,0 +1,127 @@
+"""The command ``strongbox status``."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, replace
+from typing import Any
+
+import click
+
+from strongbox.cli.common import (
+    EXIT_FINDINGS,
+    EXIT_OK,
+    EXIT_UNKNOWN,
+    InventoryFirstCommand,
+    inventory_argument,
+    replace_inventory_placeholder,
+)
+from strongbox.cli.status_findings import ClusterStatus, Finding, HostStatus, list_findings
+from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unprintable
+
+
+@click.command(cls=InventoryFirstCommand)
+@inventory_argument
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@click.option("--timeout", default=5, show_default=True, type=click.IntRange(1), metavar="SECONDS",
+              help="How long a host may take to accept a connection.")  # fmt: skip
+def status(inventory: str, as_json: bool, timeout: int) -> None:
+    """Show the cluster's health, and the command that fixes each problem.
+
+    Causes come before their effects. Changes nothing, takes no lock and needs no passphrase or key.
+    INVENTORY can also be given with -i.
+
+    \b
+    Exit codes:
+      0  nothing needs attention
+      1  unknown: something could not be read, or the inventory was refused
+      2  something needs attention, such as a host that is down; takes precedence over 1
+
+    \b
+    Example:
+      strongbox status inventories/prod.py
+    """
+    from strongbox.cli.status_query import collect_status
+
+    observed = collect_status(inventory, datetime.datetime.now(datetime.UTC), timeout)
+    findings = [
+        replace(
+            item,
+            problem=replace_inventory_placeholder(item.problem),
+            fix=replace_inventory_placeholder(item.fix),
+        )
+        for item in list_findings(observed)
+    ]
+    if as_json:
+        click.echo(json.dumps(build_status_json(observed, findings), indent=2))
+    else:
+        click.echo("\n".join(map(escape_unprintable, format_status(observed, findings))))
+    severities = {item.severity for item in findings}
+    sys.exit(EXIT_FINDINGS if severities - {"unknown"} else EXIT_UNKNOWN if findings else EXIT_OK)
+
+
+def _find_next_expiry(observed: ClusterStatus) -> tuple[datetime.datetime, str] | None:
+    return min(
+        (
+            (item.certificate.not_valid_after_utc, f"{item.host} {item.name}".strip())
+            for item in observed.certificates
+            if item.certificate
+        ),
+        default=None,
+    )
+
+
+def build_status_json(observed: ClusterStatus, findings: Sequence[Finding]) -> dict[str, Any]:
+    counts = {state: len(items) for state, items in observed.list_partitions().items()}
+    expiry = _find_next_expiry(observed)
+    return {
+        "cluster": observed.name,
+        "at": observed.at.isoformat(timespec="seconds"),
+        "findings": [*map(asdict, findings)],
+        "hosts": [*map(asdict, observed.hosts)],
+        "quorums": [*map(asdict, observed.quorums)],
+        "partitions": None
+        if observed.partitions is None
+        else {"total": len(observed.partitions), **counts},
+        "next_expiry": expiry and {"at": expiry[0].isoformat(), "certificate": expiry[1]},
+    }
+
+
+def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Iterator[str]:
+    """Yield the lines of the findings, of a table of hosts, and of the cluster's totals."""
+    for item in findings:
+        hosts = f"{abbreviate(item.hosts)}: " if item.hosts else ""
+        yield f"{item.severity}: {hosts}{item.problem}"
+        if item.fix:
+            yield f"    fix: {item.fix}"
+    if not findings:
+        yield f"{observed.name}: healthy"
+    yield ""
+    rows = [("host", "service", "state", "fullest disk"), *map(_format_host, observed.hosts)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        yield "  ".join(map(str.ljust, row, widths)).rstrip()
+    yield ""
+    for quorum in observed.quorums:
+        in_sync = f"{len(quorum.in_sync)} of {len(quorum.members)} in sync"
+        yield f"{quorum.kind}: {in_sync if quorum.leader else 'no quorum'}"
+    if observed.partitions is None:
+        yield "Partitions: unknown"
+    else:
+        counts = (f"{len(items)} {state}" for state, items in observed.list_partitions().items())
+        yield f"Partitions: {len(observed.partitions)}; {', '.join(counts)}"
+    if expiry := _find_next_expiry(observed):
+        days = (expiry[0] - observed.at).days
+        when = f"in {count_with_noun(days, 'day')}" if days >= 0 else "expired"
+        yield f"Next expiry: {expiry[0]:%Y-%m-%d} ({when}), {expiry[1]}"
+
+
+def _format_host(host: HostStatus) -> tuple[str, str, str, str]:
+    state = ", ".join(filter(None, (host.service or "unknown", host.role)))
+    if host.unreachable or host.locked_volumes:
+        state = "unreachable" if host.unreachable else "volume locked"
+    fullest = max(((used, mount) for mount, used in host.disk_percent.items()), default=None)
+    return host.name, host.unit, state, f"{fullest[0]}% {fullest[1]}" if fullest else ""

@@ -1,0 +1,235 @@
+"""Turns what ``strongbox status`` has observed into findings, causes before their effects. Pure."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.roles.kafka.restart_safety import PartitionStatus
+from strongbox.roles.tls.expiry_report import RECOVER, RENEW, SITE, CertificateStatus
+
+UNLOCK = "pyinfra INVENTORY deploys/unlock.py"
+_FULL_DISK_PAGE = "'When a disk is full' in `strongbox help operations`"
+NEARLY_FULL, FULL = 85, 99  # percent
+
+
+@dataclass(frozen=True)
+class HostStatus:
+    """The state of one host. ``unreachable`` and ``unknown`` give the reason if it was not read.
+
+    :param service: ``running``, ``stopped``, ``restarting``, ``not responding``, ``not installed``,
+        or ``idle`` for a controller that waits for a migration.
+    :param role: in the quorum, if the host is part of it.
+    :param volume_problems: what keeps a volume from being unlocked.
+    :param key_problems: unfinished or missing work on volume keys.
+    :param disk_percent: the space used, by mount point.
+    """
+
+    name: str
+    unit: str
+    unreachable: str = ""
+    unknown: str = ""
+    service: str = ""
+    role: str = ""
+    locked_volumes: Sequence[str] = ()
+    volume_problems: Sequence[str] = ()
+    key_problems: Sequence[str] = ()
+    disk_percent: Mapping[str, int] = field(default_factory=dict)
+    has_old_keystores: bool = False
+
+
+@dataclass(frozen=True)
+class QuorumStatus:
+    """A ZooKeeper ensemble or KRaft quorum. ``leader`` is a host's name, or empty without one."""
+
+    kind: str
+    members: Sequence[str]
+    in_sync: Sequence[str]
+    leader: str
+
+
+@dataclass(frozen=True)
+class ClusterStatus:
+    """All that was observed. ``partitions`` is None if no broker reported them.
+
+    :param rotating_cas: the CAs with an unfinished rotation.
+    :param unfinished: a migration or takeover, as a description and a command.
+    """
+
+    name: str
+    at: datetime.datetime
+    hosts: Sequence[HostStatus]
+    quorums: Sequence[QuorumStatus] = ()
+    partitions: Sequence[PartitionStatus] | None = None
+    partitions_problem: str = ""
+    certificates: Sequence[CertificateStatus] = ()
+    rotating_cas: Sequence[str] = ()
+    unfinished: Sequence[tuple[str, str]] = ()
+
+    def list_partitions(self) -> dict[str, list[PartitionStatus]]:
+        """Return the unhealthy partitions, each under the worst state that it is in."""
+        states: dict[str, list[PartitionStatus]] = {
+            "offline": [], "below min.insync.replicas": [], "under-replicated": [],
+        }  # fmt: skip
+        for item in self.partitions or ():
+            if item.leader is None:
+                states["offline"].append(item)
+            elif len(item.isr) < len(item.replicas):
+                is_below = len(item.isr) < (item.min_isr or item.brokers_min_isr)
+                states["below min.insync.replicas" if is_below else "under-replicated"].append(item)
+        return states
+
+
+@dataclass(frozen=True)
+class Finding:
+    """One thing that is wrong. ``fix`` is empty if it is an effect of an earlier finding.
+
+    :param severity: ``critical``, ``warning``, or ``unknown`` for what could not be read.
+    """
+
+    id: str
+    severity: str
+    hosts: Sequence[str]
+    problem: str
+    fix: str = ""
+
+
+def list_findings(status: ClusterStatus) -> list[Finding]:
+    """Return what is wrong: causes, then their effects, then what can wait."""
+    causes = _merge_hosts([*_find_host_faults(status), *_find_expired_certificates(status)])
+    causes += _merge_hosts([*_find_stopped_services(status, causes)])
+    effects = [*_find_cluster_faults(status, bool(causes))]
+    return [*causes, *effects, *_merge_hosts([*_find_pending_work(status)])]
+
+
+def _merge_hosts(findings: Sequence[Finding]) -> list[Finding]:
+    """Join findings that differ only in their host, in the order of their first."""
+    hosts: dict[tuple[str, str, str, str], list[str]] = {}
+    for item in findings:
+        hosts.setdefault((item.id, item.severity, item.problem, item.fix), []).extend(item.hosts)
+    return [Finding(*key[:2], [*dict.fromkeys(names)], *key[2:]) for key, names in hosts.items()]
+
+
+def _without_dead_hosts(status: ClusterStatus, command: str, setting: str) -> str:
+    dead = [host.name for host in status.hosts if host.unreachable]
+    return f"{command} --data {setting}={','.join(dead)}" if dead else command
+
+
+def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
+    for host in status.hosts:
+        if host.unreachable:
+            fix = f"bring the host back, then: {UNLOCK}"
+            problem = f"cannot be reached ({host.unreachable})"
+            yield Finding("host.unreachable", "critical", [host.name], problem, fix)
+    unlock = _without_dead_hosts(status, UNLOCK, "volumes_without")
+    for host in status.hosts:
+        for problem in host.volume_problems:
+            yield Finding("volume.unusable", "critical", [host.name], problem)
+        if host.locked_volumes:
+            problem = f"locked: volume {', '.join(host.locked_volumes)}"
+            yield Finding("volume.locked", "critical", [host.name], problem, unlock)
+        for mount, percent in host.disk_percent.items():
+            if percent >= FULL:
+                fix = f"free space there ({_FULL_DISK_PAGE}), then: {unlock}"
+                yield Finding("disk.full", "critical", [host.name], f"{mount} is full", fix)
+
+
+def _find_expired_certificates(status: ClusterStatus) -> Iterator[Finding]:
+    expired = [
+        it for it in status.certificates if it.problem == "expired" and it.kind != "identity"
+    ]
+    hosts = {item.host for item in expired}
+    # Renewal needs the other hosts to work. Recovery restarts everything.
+    fix = _without_dead_hosts(
+        status, RECOVER if len(hosts) > 1 or "" in hosts else RENEW, "rotate_without"
+    )
+    for item in expired:
+        problem = "a certificate has expired" if item.host else f"the CA {item.name} has expired"
+        yield Finding(
+            "certificate.expired", "critical", [item.host] * bool(item.host), problem, fix
+        )
+
+
+def _find_stopped_services(status: ClusterStatus, causes: Sequence[Finding]) -> Iterator[Finding]:
+    """Yield the services that do not work, unless an earlier finding explains that."""
+    explained = {name for item in causes for name in item.hosts}
+    unlock = _without_dead_hosts(status, UNLOCK, "volumes_without")
+    has_quorum = all(quorum.leader for quorum in status.quorums)
+    voters = {name for quorum in status.quorums for name in quorum.members}
+    is_quorum_explained = not has_quorum and any(
+        host.name in explained or host.service != "running"
+        for host in status.hosts
+        if host.name in voters
+    )
+    for host in sorted(status.hosts, key=lambda host: host.name not in voters):
+        if host.name in explained:
+            continue
+        fix = f"see why on the host: sudo journalctl -u {host.unit} -n 50"
+        if host.unknown:
+            yield Finding("host.unknown", "unknown", [host.name], host.unknown)
+        elif host.service == "not installed":
+            problem = f"{host.unit} is not installed"
+            yield Finding("service.absent", "critical", [host.name], problem, SITE)
+        elif host.service == "stopped":
+            problem = f"{host.unit} is stopped"
+            yield Finding("service.stopped", "critical", [host.name], problem, unlock)
+        # Without a quorum, brokers can neither start nor respond.
+        elif host.service in ("restarting", "not responding") and (
+            host.name in voters or not is_quorum_explained
+        ):
+            problem = f"{host.unit} is {host.service}"
+            yield Finding("service.failing", "critical", [host.name], problem, fix)
+
+
+def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[Finding]:
+    for quorum in status.quorums:
+        fix = "" if is_explained else "check that these hosts reach each other, and their logs"
+        if not quorum.leader:
+            problem = f"{quorum.kind} has no quorum, so no partition can change its leader"
+            yield Finding("quorum.lost", "critical", quorum.members, problem, fix)
+        elif behind := [name for name in quorum.members if name not in quorum.in_sync]:
+            problem = f"not in sync with the leader of {quorum.kind}"
+            yield Finding("quorum.degraded", "warning", behind, problem, fix)
+    if status.partitions is None:
+        if not is_explained and all(quorum.leader for quorum in status.quorums):
+            problem = f"no broker reported the partitions: {status.partitions_problem}"
+            yield Finding("partitions.unknown", "unknown", [], problem)
+        return
+    fix = (
+        "" if is_explained else "wait if replicas are catching up; otherwise read the brokers' logs"
+    )
+    for state, partitions in status.list_partitions().items():
+        if partitions:
+            count = count_with_noun(len(partitions), "partition")
+            problem = f"{count} {state}: {abbreviate(partitions, 3)}"
+            severity = "warning" if state == "under-replicated" else "critical"
+            yield Finding(f"partitions.{state.split()[0]}", severity, [], problem, fix)
+
+
+def _find_pending_work(status: ClusterStatus) -> Iterator[Finding]:
+    renew = _without_dead_hosts(status, RENEW, "rotate_without")
+    if status.rotating_cas:
+        problem = f"the rotation of the CA {', '.join(status.rotating_cas)} is not finished"
+        yield Finding("rotation.unfinished", "warning", [], problem, renew)
+    for problem, fix in status.unfinished:
+        yield Finding("migration.unfinished", "warning", [], problem, fix)
+    for host in status.hosts:
+        if host.has_old_keystores:
+            problem = "has not loaded its new certificates"
+            yield Finding("rotation.unloaded", "warning", [host.name], problem, renew)
+        for problem in host.key_problems:
+            fix = "" if "deploys/" in problem else SITE
+            yield Finding("volume.keys", "warning", [host.name], problem, fix)
+        for mount, percent in host.disk_percent.items():
+            if NEARLY_FULL <= percent < FULL:
+                fix = f"see {_FULL_DISK_PAGE}"
+                problem = f"{mount} is {percent}% full"
+                yield Finding("disk.low", "warning", [host.name], problem, fix)
+    for item in status.certificates:
+        if item.problem and (item.problem != "expired" or item.kind == "identity"):
+            problem = f"certificate {item.name}: {item.problem}"
+            hosts = [item.host] * bool(item.host)
+            fix = renew if item.remedy == RENEW else item.remedy
+            yield Finding("certificate.due", "warning", hosts, problem, fix)

@@ -1,0 +1,261 @@
+"""Observes a cluster for ``strongbox status``: one call to each host, and one more to a broker.
+
+Hosts query only those that answered over SSH, so that a dead one delays nothing else.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+# Import first: it monkey-patches the standard library for gevent, which must precede any module
+# that opens connections.
+import pyinfra_cli  # noqa: F401
+
+from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus
+from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_calls import HostCall, host_call, run_calls
+from strongbox.engine.operations import make_properties_probe
+from strongbox.inventory.cluster import Cluster
+from strongbox.roles.controller.facts import ObservedController
+from strongbox.roles.kafka.facts import ClusterReport, build_cluster_report
+from strongbox.roles.kafka.host.partition_state import read_partition_state
+from strongbox.roles.kafka.shell_commands import build_broker_access
+from strongbox.roles.migration import plan as migration
+from strongbox.roles.tls import expiry_report
+from strongbox.roles.tls.expiry_report import CertificateStatus
+from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
+from strongbox.roles.tls.host.keystore_probe import HostStoresReport
+from strongbox.roles.tls.keystore_planning import (
+    find_ca_directory_mismatches,
+    jitter_renew_fraction,
+)
+from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.volumes.facts import make_volumes_probe
+from strongbox.roles.volumes.host.block_device import ObservedVolumes
+from strongbox.roles.volumes.keys.operations import find_header_deviations
+from strongbox.roles.volumes.operations import plan_or_refuse_volumes
+from strongbox.roles.volumes.plan import needs_unlocking
+from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.roles.zookeeper.restart_safety import ServerMode, parse_server_state
+from strongbox.runtime.cli_host_queries import (
+    HostConnections,
+    NoResponseError,
+    open_inventory_connections,
+)
+from strongbox.services.host.service_state import ServiceState, measure_disk_usage
+from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring.migration_status import server_properties_path
+
+_LIMIT_S = 30
+
+
+@dataclass(frozen=True)
+class _Observed:
+    volumes: ObservedVolumes
+    service: ServiceState
+    stores: HostStoresReport
+    disk_percent: Mapping[str, int]
+
+
+def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> ClusterStatus:
+    """Return the state of the hosts, the quorum, the partitions and the certificates.
+
+    :param connect_s: how long a host may take to accept a connection.
+    """
+    with open_inventory_connections(inventory, connect_s) as hosts:
+        connected = hosts.query_all(hosts.cluster.nodes, lambda _: None)
+        dead = {name: str(error) for name, error in connected.items() if error}
+        cluster, unfinished = _read_migration(hosts, dead)
+        contexts = {name: get_host_context(cluster, name) for name in cluster.nodes}
+        dead_names = {contexts[name].node.common.hostname for name in dead}
+        replies = hosts.query_all(
+            cluster.nodes.keys() - dead, lambda it: _observe(it, contexts[it.name], dead_names)
+        )
+        observed = {name: it for name, it in replies.items() if isinstance(it, _Observed)}
+        states = [
+            _describe_host(here, observed[name])
+            if name in observed
+            else HostStatus(name, here.node.unit, dead.get(name, ""), str(replies.get(name, "")))
+            for name, here in contexts.items()
+        ]
+        quorums = _describe_quorums(cluster, observed)
+        report = ClusterReport(None)
+        if all(quorum.leader for quorum in quorums):
+            report = _read_partitions(hosts, contexts, states)
+    settings = cluster.any_host.tls
+    cas = cluster_cas.load_cluster_cas(settings.authority_dir, cluster.name)
+    issued = issued_client_certs.load_issued_cert_records(cas.folder)
+    certificates = [
+        *expiry_report.report_ca_certificates(cas, settings, now),
+        *expiry_report.report_client_certificates(issued, cas, settings.renew_fraction, now),
+    ]
+    for state in states:
+        if state.name in observed and _is_mounted_and_installed(state):
+            stores = observed[state.name].stores
+            certificates += _list_host_certificates(contexts[state.name], stores, cas, now)
+    roles = {name: "follower" for quorum in quorums for name in quorum.in_sync}
+    roles |= {quorum.leader: "leader" for quorum in quorums}
+    return ClusterStatus(
+        cluster.name, now, [replace(it, role=roles.get(it.name, "")) for it in states], quorums,
+        report.partitions, report.problem, certificates,
+        [str(name) for name in cas.generations if cas.is_rotating(name)], unfinished,
+    )  # fmt: skip
+
+
+def _is_mounted_and_installed(host: HostStatus) -> bool:
+    return not (host.locked_volumes or host.volume_problems or host.service == "not installed")
+
+
+def _read_migration(
+    hosts: HostConnections, dead: Collection[str]
+) -> tuple[Cluster, list[tuple[str, str]]]:
+    """Return the cluster in the phase that its hosts are in, and what is unfinished."""
+    cluster, unfinished = hosts.cluster, []
+    if cluster.joins:
+        unfinished.append(("the takeover is not finished", "see `strongbox help adopt`"))
+    if not cluster.is_migrating_to_kraft:
+        return cluster, unfinished
+    replies = hosts.query_all(
+        {*cluster.controllers, *cluster.brokers} - {*dead},
+        lambda host: _as_call(
+            make_properties_probe(server_properties_path(cluster, host.name), migration.PROPERTIES)
+        ).run_on(host),
+    )
+    phases = {
+        name: migration.node_migration_phase(found)
+        for name, found in replies.items()
+        if found and isinstance(found, dict)
+    }
+    controllers, brokers = (
+        [phases[name] for name in group if name in phases]
+        for group in (cluster.controllers, cluster.brokers)
+    )
+    phase = migration.cluster_migration_phase(controllers, brokers)
+    reached = migration.describe_configured_phase(phase, brokers)
+    problem = f"the migration to KRaft is not finished: {reached}"
+    return replace(cluster, migration=phase), [
+        *unfinished,
+        (problem, "see `strongbox help migration`"),
+    ]
+
+
+def _as_call(query: HostQuery[Any]) -> HostCall[Any]:
+    call: HostCall[Any] = query.arguments["asked"]
+    return call.within(_LIMIT_S)
+
+
+def _exclude(servers: Collection[str], hostnames: Collection[str]) -> tuple[str, ...]:
+    return tuple(server for server in servers if server.rpartition(":")[0] not in hostnames)
+
+
+def _observe(host: Any, here: HostContext, dead: Collection[str]) -> _Observed:
+    node = here.service_role_input
+    if here.controller:
+        brokers = {key: it for key, it in node.quorum.brokers.items() if _exclude([it], dead)}
+        quorum = replace(node.quorum, servers=_exclude(node.quorum.servers, dead), brokers=brokers)
+        node = replace(node, quorum=quorum)
+    folders = ["/", here.root, *(here.broker.log_dirs if here.broker else ())]
+    queries = (
+        make_volumes_probe(here.volumes),
+        here.service.life.question(node),
+        make_keystores_probe(here.certificates),
+    )
+    usage = host_call(measure_disk_usage, folders).within(_LIMIT_S)
+    return _Observed(*run_calls(host, *map(_as_call, queries), usage))
+
+
+def _describe_host(here: HostContext, observed: _Observed) -> HostStatus:
+    plans, state = plan_or_refuse_volumes(here.volumes, observed.volumes), observed.service
+    steps = {name: plan for name, plan in plans.items() if not isinstance(plan, str)}
+    service = "running" if state.running else "restarting" if state.under_way else "stopped"
+    if state.silent:
+        service = "not responding"
+    elif here.name in here.idle_controllers:
+        service = "idle"
+    elif service == "stopped" and not state.enabled and not state.has_data:
+        service = "not installed"
+    key_problems = [
+        f"volume {volume.volume!r}: {problem}"
+        for volume in here.volumes.luks_volumes
+        if steps.get(volume.volume) == []
+        for problem in find_header_deviations(
+            volume, observed.volumes.get_disk(volume.volume).header, here.volumes
+        )[:1]
+    ]
+    return HostStatus(
+        here.name, here.node.unit, service=service,
+        locked_volumes=[name for name, plan in steps.items() if needs_unlocking(plan)],
+        volume_problems=[plan for plan in plans.values() if isinstance(plan, str)],
+        key_problems=key_problems, disk_percent=observed.disk_percent,
+        has_old_keystores=not state.has_current_keystores,
+    )  # fmt: skip
+
+
+def _describe_quorums(cluster: Cluster, observed: Mapping[str, _Observed]) -> list[QuorumStatus]:
+    services = {name: item.service for name, item in observed.items()}
+    quorums = []
+    if cluster.zookeepers:
+        servers = {
+            name: parse_server_state(state.answer)
+            for name, state in services.items()
+            if isinstance(state, ObservedZookeeper)
+        }
+        leading = (ServerMode.LEADER, ServerMode.STANDALONE)
+        leader = next((name for name, it in servers.items() if it.role in leading), "")
+        synced = [name for name, it in servers.items() if it.synced]
+        quorums.append(QuorumStatus("ZooKeeper", [*cluster.zookeepers], synced, leader))
+    if cluster.controllers and not cluster.are_controllers_idle:
+        names = {node.settings.id: name for name, node in _controllers(cluster).items()}
+        views = (it.quorum for it in services.values() if isinstance(it, ObservedController))
+        synced, leader = [], ""
+        if view := next(filter(None, views), None):
+            synced = [name for node, name in names.items() if view.is_node_caught_up(node, True)]
+            leader = names.get(view.leader, f"node {view.leader}")
+        quorums.append(QuorumStatus("KRaft", [*cluster.controllers], synced, leader))
+    return quorums
+
+
+def _controllers(cluster: Cluster) -> Mapping[str, Any]:
+    return get_host_context(cluster, next(iter(cluster.controllers))).controllers
+
+
+def _read_partitions(
+    hosts: HostConnections, contexts: Mapping[str, HostContext], states: Collection[HostStatus]
+) -> ClusterReport:
+    failed = {contexts[it.name].node.common.hostname for it in states if it.service != "running"}
+    brokers = {
+        name: here.broker
+        for name, here in contexts.items()
+        if here.broker and here.node.common.hostname not in failed
+    }
+
+    def read(host: Any) -> ClusterReport:
+        access = build_broker_access(brokers[host.name])
+        access = replace(
+            access, connection=access.connection.to(*_exclude(access.connection.servers, failed)),
+            controllers=_exclude(access.controllers, failed),
+        )  # fmt: skip
+        call = host_call(read_partition_state, access).within(_LIMIT_S)
+        return build_cluster_report(call.run_on(host))
+
+    try:
+        return hosts.query_first_available([*brokers][:2], read)[1]
+    except NoResponseError as error:
+        return ClusterReport(None, problem=str(error).partition("\n")[0])
+
+
+def _list_host_certificates(
+    here: HostContext, report: HostStoresReport, cas: ClusterCas, now: datetime.datetime
+) -> list[CertificateStatus]:
+    declared, stores = here.certificates, parse_host_keystore_report(report).stores
+    fraction = jitter_renew_fraction(declared.settings.renew_fraction, declared.hostname)
+    foreign = find_ca_directory_mismatches(declared, stores, cas, now)
+    return [
+        *expiry_report.report_keystore_certificates(
+            here.name, stores, fraction, now, foreign, cas.retired_certificates()
+        )
+    ]

@@ -1,0 +1,122 @@
+"""`strongbox status` names the true cause first, and its fix works as printed."""
+
+import datetime
+import json
+import shlex
+
+import pytest
+
+from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, keystores
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
+from tests.examples import takes_long
+from tests.lab.conftest import INVENTORY, lab_beside, provisioned, serves
+from tests.lab.test_rotation import _write, renew_identities
+from tests.speed import until
+
+pytestmark = takes_long
+HOSTS = ("--driver", "uml", "--controllers", "1", "--brokers", "3")
+
+
+@pytest.fixture(scope="module")
+def small(ready):
+    yield from provisioned(lab_beside("s"), ready, *HOSTS)
+
+
+def status(cluster, *options):
+    return cluster.python("-m", "strongbox", "status", INVENTORY, *options)
+
+
+def findings(cluster):
+    return json.loads(status(cluster, "--json").stdout)["findings"]
+
+
+def first_finding(cluster, begins):
+    """Check the first line and the exit code, and return the first fix."""
+    result = status(cluster)
+    print(result.stdout)
+    assert result.returncode == 2, result.stdout + result.stderr
+    problem, fix, *_ = result.stdout.splitlines()
+    assert problem.startswith(begins), result.stdout
+    return fix
+
+
+def run_fix(cluster, fix):
+    words = shlex.split(fix[fix.index("pyinfra ") :])
+    result = cluster.python("-m", *words, "-y")
+    assert result.returncode == 0, (result.stdout + result.stderr)[-3000:]
+
+
+def assert_healthy(cluster):
+    until(lambda: not [it for it in findings(cluster) if not it["fix"].startswith("wait")], "a fix")
+    until(lambda: status(cluster).returncode == 0, "replicas that have caught up")
+    serves(cluster)
+
+
+def test_a_healthy_cluster(small):
+    result = status(small)
+    assert (result.returncode, result.stderr) == (0, ""), result.stdout
+    assert result.stdout.startswith("lab: healthy\n")
+    assert "KRaft: 1 of 1 in sync" in result.stdout and "0 offline" in result.stdout
+
+
+def test_a_dead_host_and_then_its_locked_volume(small):
+    small.tool("cut", "kafka3")
+    until(lambda: len(findings(small)) > 1, "the broker's removal from the ISRs")
+    assert [it["id"] for it in findings(small)] == [
+        "host.unreachable",
+        "partitions.under-replicated",
+    ]
+    after_return = first_finding(small, "critical: kafka3: cannot be reached")
+    small.tool("start", "kafka3")
+    fix = first_finding(small, "critical: kafka3: locked: volume main")
+    assert after_return.endswith(fix.partition("fix: ")[2])
+    run_fix(small, fix)
+    assert_healthy(small)
+
+
+def test_a_lost_quorum(small):
+    small.ssh("controller1", "systemctl stop kafka-controller")
+    fix = first_finding(small, "critical: controller1: kafka-controller is stopped")
+    assert findings(small)[1]["id"] == "quorum.lost"
+    run_fix(small, fix)
+    assert_healthy(small)
+
+
+def test_a_full_disk(small):
+    filler = "/srv/strongbox/filler"
+    free = "$(df -B1 --output=avail /srv/strongbox | tail -1)"
+    small.ssh("kafka2", f"fallocate -l $(({free} - 1000000)) {filler}")
+    small.ssh("kafka2", "systemctl kill -s KILL kafka; systemctl stop kafka")
+    fix = first_finding(small, "critical: kafka2: /srv/strongbox is full")
+    small.ssh("kafka2", f"rm {filler}")
+    run_fix(small, fix)
+    assert_healthy(small)
+
+
+def test_an_expired_certificate(small):
+    now = datetime.datetime.now(datetime.UTC)
+    spec = certificate_profiles.broker_internal("lab", "kafka1.lab.test", [small.address("kafka1")])
+    cas = cluster_cas.load_cluster_cas(small.lab.authority_dir, "lab")
+    issuer = cas.get_host_cert_issuer(spec.authority, now)
+    ring = cluster_cas.CaKeyring(lambda: Passphrase(small.lab.passphrase.read_text().strip()))
+    leaf = certificate_profiles.issue_leaf_certificate(
+        spec, issuer.certificate, ring.get_private_key(issuer), datetime.timedelta(seconds=1), now
+    )
+    _write(
+        small,
+        "kafka1",
+        "/srv/strongbox/kafka/tls/internal.pem",
+        keystores.encode_pem_keystore(leaf),
+    )
+    small.ssh("kafka1", "systemctl restart kafka || :")
+    run_fix(small, first_finding(small, "critical: kafka1: a certificate has expired"))
+    assert_healthy(small)
+
+
+def test_an_interrupted_rotation(small):
+    options = ("-y", "--data", "rotate=ca", "--data", "rotate_ca=clients")
+    assert small.pyinfra(*options, deploy="deploys/rotate_certs.py").returncode == 1
+    fix = first_finding(small, "warning: the rotation of the CA clients is not finished")
+    renew_identities(small)
+    run_fix(small, fix)
+    assert_healthy(small)

@@ -1,0 +1,112 @@
+"""The order of the findings of `strongbox status`, and their fixes."""
+
+import datetime
+from dataclasses import replace
+
+import pytest
+
+from strongbox.cli.status import build_status_json, format_status
+from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus, list_findings
+from strongbox.roles.kafka.restart_safety import PartitionStatus
+from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateStatus
+
+VOTERS = ["zk1", "zk2", "zk3"]
+HOSTS = [
+    HostStatus(name, unit, service="running", disk_percent={"/": 40})
+    for unit, names in (("kafka", ["kafka1", "kafka2"]), ("zookeeper", VOTERS))
+    for name in names
+]
+IN_SYNC = PartitionStatus("orders", 0, 1, (1, 2, 3), frozenset({1, 2, 3}), None, 2)
+HEALTHY = ClusterStatus(
+    "pay", datetime.datetime(2027, 1, 1, tzinfo=datetime.UTC), HOSTS,
+    [QuorumStatus("ZooKeeper", VOTERS, VOTERS, "zk1")], [IN_SYNC],
+)  # fmt: skip
+NO_QUORUM = {"quorums": [QuorumStatus("ZooKeeper", VOTERS, [], "")], "partitions": None}
+DEAD = {"unreachable": "timed out", "service": ""}
+
+
+def cluster(hosts, **changes):
+    states = [replace(host, **hosts.get(host.name, {})) for host in HOSTS]
+    return replace(HEALTHY, hosts=states, **changes)
+
+
+def summary(status):
+    return [(item.id, " ".join(item.hosts)) for item in list_findings(status)]
+
+
+def expired(host):
+    return CertificateStatus(CertificateLocation.STORE, host, "internal", None, None, "expired")
+
+
+def test_a_healthy_cluster_has_no_finding():
+    assert next(format_status(HEALTHY, list_findings(HEALTHY))) == "pay: healthy"
+
+
+def test_a_locked_volume_is_one_finding_before_its_effects():
+    locked = {"locked_volumes": ["main"], "service": "stopped"}
+    status = cluster({"kafka2": locked}, partitions=[replace(IN_SYNC, isr=frozenset({1, 3}))])
+    assert [*format_status(status, list_findings(status))][:4] == [
+        "critical: kafka2: locked: volume main",
+        "    fix: pyinfra INVENTORY deploys/unlock.py",
+        "warning: 1 partition under-replicated: orders-0",
+        "",
+    ]
+
+
+def test_fixes_skip_the_hosts_that_are_down():
+    status = cluster({"zk3": DEAD, "kafka1": {"service": "stopped"}}, rotating_cas=["clients"])
+    assert [item.fix.partition("deploys/")[2] for item in list_findings(status)] == [
+        "unlock.py",
+        "unlock.py --data volumes_without=zk3",
+        "rotate_certs.py --data rotate_without=zk3",
+    ]
+
+
+def test_services_that_fail_for_lack_of_a_quorum_are_not_causes():
+    hosts = {"zk2": DEAD, "zk3": {"service": "stopped"}, "kafka1": {"service": "restarting"}}
+    assert summary(cluster(hosts, **NO_QUORUM)) == [
+        ("host.unreachable", "zk2"),
+        ("service.stopped", "zk3"),
+        ("quorum.lost", "zk1 zk2 zk3"),
+    ]
+
+
+def test_stopped_voters_explain_brokers_that_restart():
+    hosts = {name: {"service": "stopped"} for name in VOTERS}
+    hosts["kafka1"] = {"service": "restarting"}
+    assert [id_ for id_, _ in summary(cluster(hosts, **NO_QUORUM))] == [
+        "service.stopped",
+        "quorum.lost",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("percent", "found"),
+    [(84, ["service.failing"]), (85, ["service.failing", "disk.low"]), (99, ["disk.full"])],
+)
+def test_only_a_full_disk_explains_a_crash_loop(percent, found):
+    status = cluster({"kafka1": {"service": "restarting", "disk_percent": {"/data": percent}}})
+    assert summary(status) == [(id_, "kafka1") for id_ in found]
+
+
+@pytest.mark.parametrize(("hosts", "recovers"), [(["kafka1"], False), (["kafka1", "zk1"], True)])
+def test_everything_is_restarted_only_if_several_hosts_have_expired(hosts, recovers):
+    (finding,) = list_findings(cluster({}, certificates=[*map(expired, hosts)]))
+    assert (finding.hosts, "rotate=recover" in finding.fix) == (hosts, recovers)
+
+
+def test_each_partition_counts_in_its_worst_state():
+    partitions = [
+        IN_SYNC,
+        replace(IN_SYNC, leader=None, isr=frozenset({1})),
+        replace(IN_SYNC, isr=frozenset({1})),
+        replace(IN_SYNC, isr=frozenset({1}), min_isr=1),
+    ]
+    assert build_status_json(cluster({}, partitions=partitions), [])["partitions"] == {
+        "total": 4, "offline": 1, "below min.insync.replicas": 1, "under-replicated": 1,
+    }  # fmt: skip
+
+
+def test_what_could_not_be_read_is_not_healthy():
+    assert summary(cluster({}, partitions=None)) == [("partitions.unknown", "")]
+    assert summary(cluster({"kafka1": {"unknown": "no reply"}})) == [("host.unknown", "kafka1")]
