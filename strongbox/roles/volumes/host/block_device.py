@@ -517,7 +517,7 @@ class Disk:
     def run_command(self, *command: str, given: bytes = b"") -> int:
         """Run a command on the disk, with *given* on stdin, and return its exit status.
 
-        Its stderr is kept for `exit_with_failure`. It inherits this process's locks, so they last
+        Its stderr is kept for `raise_failure`. It inherits this process's locks, so they last
         until it ends, even if this process is killed.
         """
         # In a file, as a pipe would end the command with SIGPIPE once this process is gone.
@@ -531,21 +531,21 @@ class Disk:
         self._last_error = text or f"exit status {result.returncode}"
         return result.returncode
 
-    def run_or_exit(self, doing: str, *command: str, given: bytes = b"") -> None:
+    def run_checked(self, doing: str, *command: str, given: bytes = b"") -> None:
         """Run a command that changes the disk, and raise `CallError` if it fails.
 
         :param doing: describes the action in the error, such as ``formatting it``.
         """
         if self.run_command(*command, given=given):
-            self.exit_with_failure(doing)
+            self.raise_failure(doing)
 
-    def write_or_exit(self, doing: str, content: bytes, at: int = 0) -> None:
+    def write_checked(self, doing: str, content: bytes, at: int = 0) -> None:
         try:
             write_and_sync(self.path, content, at)
         except OSError as error:
-            self.exit_with_failure(doing, str(error))
+            self.raise_failure(doing, str(error))
 
-    def exit_with_failure(self, doing: str, cause: str = "") -> NoReturn:
+    def raise_failure(self, doing: str, cause: str = "") -> NoReturn:
         """Raise a `CallError` that the action *doing* failed, or that the disk disappeared during
         it.
 
@@ -556,9 +556,9 @@ class Disk:
             Disk(self.name).read_exactly(0, 4096)
         except OSError:
             why = f"the disk disappeared while {doing} (see dmesg): reattach it, then run again"
-        self.exit_with_refusal(why)
+        self.raise_refusal(why)
 
-    def exit_with_refusal(self, why: str, kind: type[CallError] = CallError) -> NoReturn:
+    def raise_refusal(self, why: str, kind: type[CallError] = CallError) -> NoReturn:
         raise kind(f"{self.name}: {why}")
 
 
@@ -581,14 +581,14 @@ def lock_disk(device: str) -> Disk:
     """
     disk = Disk(device)
     if not disk.exists:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "the disk is gone (see dmesg); nothing was changed: reattach it, then run again",
             DiskBusyError,
         )
     os.set_inheritable(disk.read_only_fd, True)
     if disk.run_command("flock", "-x", "-w", "60", str(disk.read_only_fd)):
         why = "another process holds its lock, such as a re-encryption from an interrupted run"
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"{why}: run again when that process has ended; nothing was changed", DiskBusyError
         )
     return disk

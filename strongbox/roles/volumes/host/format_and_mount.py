@@ -96,7 +96,7 @@ def inspect_and_require_unused_disk(disk: Disk) -> ObservedDisk:
         (observed.swap or observed.holders or not observed.exclusive, "it is in use"),
     ):
         if applies:
-            disk.exit_with_refusal(
+            disk.raise_refusal(
                 f"{problem}; not formatted: inspect the disk with lsblk, then run again"
             )
     return observed
@@ -110,7 +110,7 @@ def zero_sampled_blocks(device: str, serial: str) -> None:
     disk = lock_disk(device)
     observed = disk.inspect(PLAN_SAMPLES)
     if observed.serial != serial:
-        disk.exit_with_refusal(f"its serial number is not {serial}; nothing was changed: run again")
+        disk.raise_refusal(f"its serial number is not {serial}; nothing was changed: run again")
     if not observed.has_no_signature or not observed.exclusive:
         return
     blocks = {
@@ -156,31 +156,31 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
         (why == "wipe" and observed.uuid == uuid, "it already holds this volume"),
     ):
         if applies:
-            disk.exit_with_refusal(
+            disk.raise_refusal(
                 f"{problem}; not formatted: inspect the disk with lsblk, then run again"
             )
     write_header_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
     if why == "wipe":
         for path in (*(f"/dev/{name}" for name in observed.children), disk.path):
-            disk.run_or_exit("wiping it", "wipefs", "--all", "--quiet", "--", path)
+            disk.run_checked("wiping it", "wipefs", "--all", "--quiet", "--", path)
         if shutil.which("udevadm"):
             subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
         after_wipe = inspect_and_require_unused_disk(disk)
         if after_wipe.blkid != BLKID_NOTHING or after_wipe.children or after_wipe.signatures:
-            disk.exit_with_refusal(
+            disk.raise_refusal(
                 "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
                 "then run again"
             )
     # Until there is a file system, this marker shows that strongbox may format the disk again.
-    disk.write_or_exit(
+    disk.write_checked(
         "marking it", f"{FORMAT_MARKER}{uuid}".encode().ljust(4096, b"\0"), at=LUKS_DATA_OFFSET
     )
     write_setup_record(uuid, serial, FORMAT_BEGUN)
     # a partition's size need not be a multiple of 4096
     sector = 512 if observed.size % 4096 else 4096
     options = ("--sector-size", str(sector), "--label", label, "--uuid", uuid)
-    disk.run_or_exit("formatting it", *FORMAT, *options, "--", disk.path, given=key)
-    disk.run_or_exit("storing its token", *STORE_TOKEN, "--", disk.path, given=token.encode())
+    disk.run_checked("formatting it", *FORMAT, *options, "--", disk.path, given=key)
+    disk.run_checked("storing its token", *STORE_TOKEN, "--", disk.path, given=token.encode())
     test_command = (
         "cryptsetup",
         "open",
@@ -191,7 +191,7 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
         "0",
         *KEY,
     )
-    disk.run_or_exit("testing its key", *test_command, "--", disk.path, given=key)
+    disk.run_checked("testing its key", *test_command, "--", disk.path, given=key)
     pin = pin_of(disk.dump_luks_metadata())
     write_header_pin(
         uuid,
@@ -208,12 +208,12 @@ def flock_disk_with_luks_uuid(device: str, uuid: str, label: str = "") -> Disk:
     disk = lock_disk(device)
     _, tags = disk.run_blkid()
     if (tags.get("TYPE"), tags.get("UUID")) != ("crypto_LUKS", uuid):
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "it does not have the LUKS header of this volume: check which disk is attached and its "
             "device in volumes_layout, then run again"
         )
     if label and tags.get("LABEL") != label:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "it is not a volume that is being set up (its LUKS label changed during the run): "
             "check that no other run is active, then run again"
         )
@@ -226,14 +226,14 @@ def get_decrypted_device(disk: Disk, uuid: str, mapping: str) -> Disk:
     """
     open_mapping = find_open_dm_mapping(mapping)
     if not open_mapping:
-        disk.exit_with_refusal(f"/dev/mapper/{mapping} is not open: run again, which opens it")
+        disk.raise_refusal(f"/dev/mapper/{mapping} is not open: run again, which opens it")
     if not open_mapping.has_luks_uuid(uuid):
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
     if open_mapping.on != (disk.kernel,):
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"/dev/mapper/{mapping} is open on another disk: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
@@ -245,7 +245,7 @@ def repair_luks_header_copy(device: str, uuid: str) -> None:
     copy.
     """
     disk = flock_disk_with_luks_uuid(device, uuid)
-    disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
+    disk.run_checked("repairing its header", "cryptsetup", "luksDump", "--", disk.path)
     log_step("repair", device, uuid)
 
 
@@ -258,11 +258,11 @@ def close_half_provisioned_volume(device: str, uuid: str, label: str, mapping: s
         find_open_dm_mapping(mapping),
     )
     if open_mapping and open_mapping.mounted:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"/dev/mapper/{mapping} is mounted; not closed: unmount it, then run again"
         )
     if open_mapping:
-        disk.run_or_exit("closing it", "cryptsetup", "close", "--", mapping)
+        disk.run_checked("closing it", "cryptsetup", "close", "--", mapping)
     log_step("close", device, uuid, label, mapping)
 
 
@@ -278,7 +278,7 @@ def open_luks_volume(
         try:
             check_header(disk.dump_luks_metadata(), Pin.from_json(read_header_pins().get(uuid, "")))
         except HeaderMismatchError as error:
-            disk.exit_with_refusal(
+            disk.raise_refusal(
                 f"its LUKS header is not authentic: {error}; it stays closed (strongbox help "
                 "volume-keys)"
             )
@@ -296,15 +296,15 @@ def open_luks_volume(
         )
         status = disk.run_command(*argv, given=key)
         if status == WRONG_KEY:
-            disk.exit_with_refusal(
+            disk.raise_refusal(
                 "the machine key in its LUKS token does not open it; restore the header or use the "
                 "recovery key (strongbox help volume-keys)"
             )
         if status and not find_open_dm_mapping(mapping):  # systemd may open it at the same time
-            disk.exit_with_failure("opening it")
+            disk.raise_failure("opening it")
     open_mapping = find_open_dm_mapping(mapping)
     if not open_mapping or not open_mapping.has_luks_uuid(uuid):
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
@@ -316,10 +316,10 @@ def make_filesystem_on_ebs(device: str, uuid: str, kind: str) -> None:
     disk = lock_disk(device)
     observed, serial = inspect_and_require_unused_disk(disk), disk.serial_number
     if not observed.is_blank() and observed.unfinished_filesystem != uuid:
-        disk.exit_with_refusal(_NOT_EMPTY)
+        disk.raise_refusal(_NOT_EMPTY)
     write_setup_record(uuid, serial, MKFS_BEGUN)
     # mkfs.xfs would refuse the signature that an interrupted run left.
-    disk.write_or_exit("creating its file system", bytes(MIB))
+    disk.write_checked("creating its file system", bytes(MIB))
     _run_mkfs(disk, kind, *{"xfs": ("-m", f"uuid={uuid}"), "ext4": ("-U", uuid)}[kind])
     write_setup_record(uuid, serial, MKFS_DONE)
     log_step("mkfs", device, uuid, kind)
@@ -330,26 +330,26 @@ def make_filesystem_on_luks(device: str, uuid: str, label: str, mapping: str, ki
     outer = flock_disk_with_luks_uuid(device, uuid, label)
     disk, serial = get_decrypted_device(outer, uuid, mapping), outer.serial_number
     if not disk.can_open_exclusively():
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "it is in use; no file system was created: stop whatever uses it, then run again"
         )
     # Unwritten blocks decrypt to random bytes, in which blkid occasionally detects a file system.
-    disk.write_or_exit("creating its file system", bytes(MIB))
+    disk.write_checked("creating its file system", bytes(MIB))
     # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
     if (
         disk.run_blkid()[0] != BLKID_NOTHING
         or disk.list_wipefs_signatures()
         or not disk.can_open_exclusively()
     ):
-        disk.exit_with_refusal(_NOT_EMPTY)
+        disk.raise_refusal(_NOT_EMPTY)
     _run_mkfs(disk, kind)
     write_setup_record(uuid, serial, MKFS_DONE)
     log_step("mkfs", device, uuid, label, mapping, kind)
 
 
 def _run_mkfs(disk: Disk, kind: str, *options: str) -> None:
-    disk.run_or_exit("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
-    disk.run_or_exit("writing its file system", "sync", disk.path)
+    disk.run_checked("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
+    disk.run_checked("writing its file system", "sync", disk.path)
 
 
 def label_volume_as_provisioned(
@@ -363,12 +363,12 @@ def label_volume_as_provisioned(
     disk = flock_disk_with_luks_uuid(device, uuid)
     inner = get_decrypted_device(disk, uuid, mapping)
     if inner.run_blkid()[1].get("TYPE") != kind:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"/dev/mapper/{mapping} holds no {kind} file system: inspect it with blkid, then run "
             "again"
         )
-    disk.run_or_exit("writing its file system", "sync", inner.path)
-    disk.run_or_exit("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
+    disk.run_checked("writing its file system", "sync", inner.path)
+    disk.run_checked("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
     log_step("finish", device, uuid, label, mapping, kind)
 
 
@@ -384,7 +384,7 @@ def mount_volume(name: str, source: str, path: str, kind: str, uuid: str = "") -
 def _mount_or_remount(name: str, source: str, path: str, kind: str) -> None:
     disk, point = Disk(source), inspect_mount_point(path)
     if point.state == "mounted" and point.source == disk.kernel:
-        disk.run_or_exit("changing its mount options", "mount", "-o", f"remount,{OPTIONS}", path)
+        disk.run_checked("changing its mount options", "mount", "-o", f"remount,{OPTIONS}", path)
         return
     if point.state not in ("absent", "empty") or point.conflict:
         details = ", ".join((point.state, *point.conflict))
@@ -407,7 +407,7 @@ def _mount_or_remount(name: str, source: str, path: str, kind: str) -> None:
         os.environ["LIBMOUNT_FORCE_MOUNT2"] = "always"
         disk.run_command("mount", "-t", kind, "-o", OPTIONS, "--", disk.path, path)
     if inspect_mount_point(path).source != disk.kernel:
-        disk.exit_with_failure("mounting it")
+        disk.raise_failure("mounting it")
 
 
 def make_unmounted_dir_unwritable(folder: int) -> None:

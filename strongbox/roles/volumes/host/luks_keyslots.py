@@ -63,7 +63,7 @@ def lock_disk_if_header_matches(device: str, digest: str) -> Disk:
 def check_header_unchanged(disk: Disk, digest: str) -> None:
     if disk.compute_header_digest() != digest:
         why = "its LUKS header changed after this step was planned; nothing was changed: run again"
-        disk.exit_with_refusal(why, DiskChangedError)
+        disk.raise_refusal(why, DiskChangedError)
 
 
 def check_cryptsetup_sees_same_header(disk: Disk) -> None:
@@ -76,7 +76,7 @@ def check_cryptsetup_sees_same_header(disk: Disk) -> None:
             return
     except subprocess.CalledProcessError:
         pass
-    disk.exit_with_refusal(
+    disk.raise_refusal(
         "cryptsetup reads its LUKS header differently: run deploys/restore_header.py"
     )
 
@@ -88,7 +88,7 @@ def can_key_open_keyslot(disk: Disk, key: bytes, slot: int | None) -> bool:
     argv = ("cryptsetup", "open", "--test-passphrase", *options, "--key-file", "-", disk.path)
     status = disk.run_command(*argv, given=key)
     if status not in (0, WRONG_KEY):  # such as lack of memory, which does not mean a wrong key
-        disk.exit_with_failure("testing its key")
+        disk.raise_failure("testing its key")
     return not status
 
 
@@ -96,7 +96,7 @@ def require_key_opens(disk: Disk, key: bytes, slot: int | None) -> None:
     """Raise `WrongKeyError` unless the key opens the keyslot, or any keyslot if *slot* is None."""
     if not can_key_open_keyslot(disk, key, slot):
         what = "it" if slot is None else f"keyslot {slot}"
-        disk.exit_with_refusal(f"the key does not open {what}", WrongKeyError)
+        disk.raise_refusal(f"the key does not open {what}", WrongKeyError)
 
 
 def list_keyslots_opened_by_key(
@@ -156,7 +156,7 @@ def add_key(
     if read_file_lines("/proc/sys/crypto/fips_enabled") == ["1"]:  # FIPS mode allows no other KDF
         kdf = "pbkdf2"
     slots = ("--key-slot", str(slot), "--new-key-slot", str(new_slot))
-    disk.run_or_exit(
+    disk.run_checked(
         "adding a key", "cryptsetup", "luksAddKey", "--batch-mode", *_KDF[kdf],
         *(slots if has_cryptsetup_option("--new-key-slot") else ("--key-slot", str(new_slot))),
         "--key-file", "-",
@@ -172,13 +172,13 @@ def remove_key(device: str, digest: str, slot: int, kept: int, key: bytes) -> Lu
     """Remove keyslot *slot*. *key* is that of keyslot *kept*, which is tested before and after."""
     disk = lock_disk_if_header_matches(device, digest)
     if slot == kept:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"keyslot {slot} cannot be removed and kept at once; this is a bug in strongbox: "
             "report it"
         )
     # cryptsetup removes any keyslot, the last one too, without asking for a key.
     require_key_opens(disk, key, kept)
-    disk.run_or_exit(
+    disk.run_checked(
         "removing a key", "cryptsetup", "luksKillSlot", "--batch-mode", disk.path, str(slot)
     )
     require_key_opens(disk, key, kept)
@@ -189,7 +189,7 @@ def remove_key(device: str, digest: str, slot: int, kept: int, key: bytes) -> Lu
 def remove_token(device: str, digest: str, number: int) -> LuksHeader:
     disk = lock_disk_if_header_matches(device, digest)
     arguments = ("remove", "--token-id", str(number), disk.path)
-    disk.run_or_exit("changing a token", "cryptsetup", "token", *arguments)
+    disk.run_checked("changing a token", "cryptsetup", "token", *arguments)
     log_step("keys-token", device, digest, "remove", number)
     return read_header(device)
 
@@ -205,7 +205,7 @@ def write_token(
     disk = lock_disk_if_header_matches(device, digest)
     require_key_opens(disk, key, slot)
     if has_cryptsetup_option("--token-replace"):
-        disk.run_or_exit(
+        disk.run_checked(
             "changing a token", "cryptsetup", "token", "import", "--token-id", str(number),
             "--token-replace", "--json-file", "-", disk.path, given=text.encode(),
         )  # fmt: skip
@@ -228,7 +228,7 @@ def replace_token_atomically(disk: Disk, number: int, text: bytes) -> None:
     )
     library.crypt_free(device)
     if failed:
-        disk.exit_with_failure("changing a token", "libcryptsetup could not write it")
+        disk.raise_failure("changing a token", "libcryptsetup could not write it")
 
 
 def begin_reencryption(device: str, digest: str, slot: int, uuid: str, key: bytes) -> None:
@@ -240,7 +240,7 @@ def begin_reencryption(device: str, digest: str, slot: int, uuid: str, key: byte
     disk = lock_disk_if_header_matches(device, digest)
     require_key_opens(disk, key, slot)
     options = ("--init-only", "--key-slot", str(slot), "--resilience", "checksum", *_KDF["pbkdf2"])
-    disk.run_or_exit("re-encrypting it", *_REENCRYPT, *options, disk.path, given=key)
+    disk.run_checked("re-encrypting it", *_REENCRYPT, *options, disk.path, given=key)
     # Pin the new key at once: a pin that waited for any next key would accept a planted one.
     pin = replace(Pin.from_json(read_header_pins().get(uuid, "")), next_volume_key=ANY_KEY)
     pin = check_header(disk.dump_luks_metadata(), pin)
@@ -252,7 +252,7 @@ def resume_reencryption(device: str, digest: str, key: bytes) -> None:
     """Re-encrypt the volume to the end. This may be killed at any time."""
     disk = lock_disk_if_header_matches(device, digest)
     require_key_opens(disk, key, None)
-    disk.run_or_exit("re-encrypting it", *_REENCRYPT, "--resume-only", disk.path, given=key)
+    disk.run_checked("re-encrypting it", *_REENCRYPT, "--resume-only", disk.path, given=key)
     log_step("keys-reencrypt", device, digest, "go-on")
 
 
@@ -280,13 +280,13 @@ def require_disk_safe_to_overwrite(disk: Disk, uuid: str = "") -> None:
     ]
     if any(obstacles):
         details = ", ".join(filter(None, obstacles))
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             f"the disk is in use or holds other data ({details}); nothing was changed: check the "
             "device in volumes_layout, and inspect the disk with lsblk",
             DiskBusyError,
         )
     if not state.holders and not state.exclusive:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "another process has it open, or it is read-only; nothing was changed: stop that "
             "process or make the disk writable, then run again",
             DiskBusyError,
@@ -300,7 +300,7 @@ def repair_header(device: str, digest: str, uuid: str) -> None:
     disk = lock_disk_if_header_matches(device, digest)
     require_disk_safe_to_overwrite(disk, uuid)
     # cryptsetup repairs a damaged copy whenever it reads the header.
-    disk.run_or_exit("repairing its header", "cryptsetup", "luksDump", disk.path)
+    disk.run_checked("repairing its header", "cryptsetup", "luksDump", disk.path)
     log_step("keys-restore", device, digest, uuid, "repair")
 
 
@@ -310,7 +310,7 @@ def restore_header(device: str, digest: str, uuid: str, sha256: str, packed: byt
     require_disk_safe_to_overwrite(disk, uuid)
     image = gzip.decompress(packed)
     if hashlib.sha256(image).hexdigest() != sha256:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "the header backup does not match its digest; nothing was changed: restore the key "
             "backups from version control"
         )
@@ -324,7 +324,7 @@ def restore_header(device: str, digest: str, uuid: str, sha256: str, packed: byt
             file.name,
             disk.path,
         )
-        disk.run_or_exit("restoring its header", *WITH_FILES, "cryptsetup", *arguments)
+        disk.run_checked("restoring its header", *WITH_FILES, "cryptsetup", *arguments)
     log_step("keys-restore", device, digest, uuid, "restore", sha256)
 
 
@@ -332,7 +332,7 @@ def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> 
     """Overwrite the LUKS header and all keyslots, so that no key can open the volume again."""
     disk = lock_disk_if_header_matches(device, digest)
     if disk.serial_number != serial:
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "its serial number changed after this step was planned; nothing was changed: check "
             "which disk is attached, then run again",
             DiskChangedError,
@@ -342,14 +342,14 @@ def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> 
     disk.run_command("cryptsetup", "luksErase", "--batch-mode", disk.path)
     # Overwrite both copies of the header and the whole keyslot area, including any remnants.
     for source in ("urandom", "zero"):
-        disk.run_or_exit(
+        disk.run_checked(
             "overwriting its header", "dd", f"if=/dev/{source}", f"of={disk.path}", "bs=1M",
             f"count={LUKS_DATA_OFFSET // MIB}", "iflag=fullblock", "oflag=direct",
             "conv=notrunc,fsync",
             "status=none",
         )  # fmt: skip
     if disk.read_exactly(0, LUKS_DATA_OFFSET).strip(b"\0"):
-        disk.exit_with_refusal(
+        disk.raise_refusal(
             "its LUKS header is still present after overwriting: the disk does not store writes "
             "(see dmesg); treat it as not erased, and destroy it or sanitize it with another tool"
         )
