@@ -83,6 +83,7 @@ def test_all_that_stands_in_the_way_is_said_in_one_go(inventory, pyinfra):
     right = inventory.data("kafka2")["fake_responses"]
     installs = {"dpkg-query": ["missing curl", END], "--print-uris": [END]}
     inventory.everywhere(fake_responses=right | installs)
+    inventory.data("kafka2")["common_packages"] = ["openssl", "python3", "curl", "a|b"]
     inventory.data("kafka2")["fake_responses"] = right | {
         "dpkg-query": ["missing curl", "missing a|b", END],
         "--print-uris": ["unknown a|b", END],
