@@ -16,6 +16,7 @@ from rich.table import Table
 from strongbox.cli import common
 from strongbox.cli.common import CliError, inventory_option
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.access.client_usage_log import format_utc_minute, suggest_acl_entry
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ def print_acl_usage(inventory: str, plaintext: bool = False) -> None:
         *([common.build_table(heads, rows)] if rows else ["nobody"]),
     )
     for line in usage.locked_out:
-        click.echo(line, err=True)
+        click.echo(escape_unprintable(line), err=True)
     lines = (
         f"    {json.dumps(name)}: {json.dumps(suggest_acl_entry(name, uses))},\n"
         for name, uses in usage.applications.items()

@@ -14,7 +14,7 @@ from strongbox.engine.setting_aliases import alias_conflict_message
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import escape_unprintable
+from strongbox.operator_io.text import escape_controls, escape_unprintable
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.runtime.core_dump_and_env_protection import remove_passphrase_from_env
 
@@ -64,7 +64,7 @@ class CliError(click.ClickException):
 
     def show(self, file: object = None) -> None:
         for line in self.message.splitlines():
-            click.echo(f"strongbox: {line}", err=True)
+            click.echo(f"strongbox: {escape_controls(line)}", err=True)
 
 
 @contextmanager

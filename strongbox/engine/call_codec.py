@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import base64
 import json
-import math
 import re
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum
-from functools import cache
+from functools import cache, partial
 from typing import Any, TypeVar, get_type_hints
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import ConfigDict, TypeAdapter, ValidationError
 
 from strongbox.operator_io.text import escape_unprintable
 
@@ -26,7 +25,9 @@ INCOMPLETE = "the reply is incomplete"
 _EXCERPT = 100
 # In JSON text: the characters that move a terminal's cursor or begin an escape sequence. An escaped
 # backslash is matched too, so that what follows it is not taken for an escape.
-_TERMINAL_CONTROL = re.compile(r"\\\\|(\\b|\\r(?!\\n)|\\u00(?i:08|0d|1b|[89][0-9a-f])|[\x80-\x9f])")
+_TERMINAL_CONTROL = re.compile(
+    r"\\\\|(\\b|\\r(?!\\n)|\\u00(?i:0[78def]|1b|[89][0-9a-f])|[\x80-\x9f])"
+)
 
 
 class ReplyError(ValueError):
@@ -78,9 +79,12 @@ def encode_argument(value: Any, available: Container[str], used: set[str]) -> An
 
 
 @cache
-def get_reply_adapter(function: Callable[..., T]) -> TypeAdapter[T]:
-    """Return the validator of a function's return type."""
-    return TypeAdapter(get_type_hints(function)["return"])
+def get_reply_adapter(function: Callable[..., T]) -> TypeAdapter[tuple[T]]:
+    """Return the validator of a 1-tuple of a function's return type."""
+    # In a tuple, as a dataclass by itself takes no configuration. NaN would pass every comparison
+    # with a limit.
+    hint = get_type_hints(function)["return"]
+    return TypeAdapter(tuple[hint], config=ConfigDict(allow_inf_nan=False))  # type: ignore[valid-type]
 
 
 def decode_reply(function: Callable[..., T], line: str) -> T:
@@ -92,9 +96,12 @@ def decode_reply(function: Callable[..., T], line: str) -> T:
     """
     if len(line) > MAX_REPLY_BYTES:
         raise ReplyError(f"the reply is larger than {MAX_REPLY_BYTES >> 20} MiB")
+    blobs: list[bytes] = []
     try:
         escaped = _TERMINAL_CONTROL.sub(_escape_control, line)
-        reply = json.loads(escaped, object_hook=_decode_bytes, parse_constant=_parse_constant)
+        reply = json.loads(
+            escaped, object_hook=partial(_decode_bytes, blobs), parse_constant=_refuse_constant
+        )
     except (ValueError, TypeError, RecursionError):
         raise _unexpected(_excerpt(line), "Invalid JSON") from None
     if isinstance(reply, dict) and isinstance(reply.get("problem"), str):
@@ -102,15 +109,18 @@ def decode_reply(function: Callable[..., T], line: str) -> T:
         raise ReplyError(reply["problem"], kind if isinstance(kind, str) else "")
     if not isinstance(reply, dict) or "answer" not in reply:
         raise _unexpected(_excerpt(line), "neither a result nor an error")
-    adapter: TypeAdapter[T] = get_reply_adapter(function)
+    adapter: TypeAdapter[tuple[T]] = get_reply_adapter(function)
     try:
-        return adapter.validate_python(reply["answer"])
+        (result,) = adapter.validate_python([reply["answer"]])
+        if blobs and _has_terminal_control(result):  # pydantic accepts bytes for a string
+            raise ValueError("control characters in a string")
     except ValidationError as error:
         first = error.errors(include_url=False, include_input=False)[0]
-        where = ".".join(map(str, first["loc"]))[:_EXCERPT] or "the result"
+        where = ".".join(map(str, first["loc"][1:]))[:_EXCERPT] or "the result"
         raise _unexpected(where, first["msg"]) from None
     except (ValueError, TypeError, OverflowError, RecursionError) as error:  # in __post_init__
         raise _unexpected("the result", str(error)) from None
+    return result
 
 
 def _excerpt(line: str) -> str:
@@ -128,11 +138,22 @@ def _escape_control(found: re.Match[str]) -> str:
     )
 
 
-def _decode_bytes(item: dict[str, Any]) -> Any:
-    return base64.b64decode(item["$bytes"], validate=True) if [*item] == ["$bytes"] else item
+def _decode_bytes(blobs: list[bytes], item: dict[str, Any]) -> Any:
+    if [*item] != ["$bytes"]:
+        return item
+    blobs.append(base64.b64decode(item["$bytes"], validate=True))
+    return blobs[-1]
 
 
-def _parse_constant(name: str) -> float:
-    if math.isnan(value := float(name)):  # it would pass every comparison with a limit
-        raise ValueError(name)
-    return value
+def _has_terminal_control(value: Any) -> bool:
+    if isinstance(value, str):
+        return any(found[1] for found in _TERMINAL_CONTROL.finditer(json.dumps(value)))
+    if is_dataclass(value):
+        value = vars(value)
+    parts = value.items() if isinstance(value, Mapping) else value
+    is_container = isinstance(parts, Collection) and not isinstance(parts, bytes)
+    return is_container and any(map(_has_terminal_control, parts))
+
+
+def _refuse_constant(name: str) -> float:
+    raise ValueError(name)

@@ -136,6 +136,12 @@ for a; do
   getent passwd "$a" | cut -d: -f3,4,7 | sed "s/^/$a user /"
   getent group "$a" | cut -d: -f3,4 | sed "s/^/$a group /"
   ! grep -q "^$a:" /etc/passwd || echo "$a local"
+  uid=$(getent passwd "$a" | cut -d: -f3) gid=$(getent group "$a" | cut -d: -f3)
+  cut -d: -f1,3,4 /etc/passwd | while IFS=: read -r name u g; do
+    [ "$name" != "$a" ] && [ -n "$u" ] || continue
+    [ "$u" != "$uid" ] || echo "$a same-uid $name"
+    [ "$g" != "$gid" ] || echo "$a primary-of $name"
+  done
   unit=/etc/systemd/system/$a.service
   if grep -qs strongbox "$unit" && grep -qx "User=$a" "$unit"; then
     echo "$a installed"
@@ -165,4 +171,9 @@ def _parse_account(name: str, lines: Sequence[str]) -> Account:
     for entry in lines_with_prefix(lines, "group")[:1]:
         gid, members = entry.split(":")
         group = Group(int(gid), tuple(_printable(it) for it in members.split(",") if it))
-    return Account(name, user, group, "installed" in lines, "running" in lines)
+    same_uid, primary_of = (
+        tuple(map(_printable, lines_with_prefix(lines, key))) for key in ("same-uid", "primary-of")
+    )
+    return Account(
+        name, user, group, "installed" in lines, "running" in lines, same_uid, primary_of
+    )

@@ -22,6 +22,7 @@ from typing import Any, Generic, ParamSpec, Self, TypeVar
 from paramiko import SSHException
 from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
+from pyinfra.connectors.fake import FakeConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine
 from typing_extensions import override
 
@@ -112,8 +113,16 @@ def host_call(function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
     return HostCall(function, arguments)
 
 
+def _use_ssh_channel(host: Any) -> None:
+    """Make sure of encryption, also in a deploy that has not called ``begin_deploy()``."""
+    from strongbox.engine.ssh_channel import use_ssh_channel  # it is built on calls
+
+    use_ssh_channel(host)
+
+
 def run_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
     """Make calls in one process, as `HostCall.run_on` makes one, and return their results."""
+    _use_ssh_channel(host)
     command = CallCommand(*calls)
     try:
         succeeded, output = host.run_shell_command(
@@ -190,11 +199,12 @@ class CallCommand(StringCommand):
     @override
     def execute(self, state: Any, host: Any, connector_arguments: Any) -> Any:
         """Make the calls. The output has only their errors, as results may be secret."""
+        _use_ssh_channel(host)
         succeeded, output = host.run_shell_command(
             self, print_output=False, print_input=state.print_input,
             **connector_arguments | self.connector_arguments,
         )  # fmt: skip
-        if succeeded and not output.output:  # pyinfra's @fake connector
+        if succeeded and not output.output and isinstance(host.connector, FakeConnector):
             return True, output
         errors = [
             it for it in self.parse_output(succeeded, output) if isinstance(it, HostCallError)

@@ -38,6 +38,8 @@ class Account:
 
     :param is_installed: strongbox has installed a unit that runs as this account.
     :param is_running: that unit is active.
+    :param same_uid: other local users with this user's ID.
+    :param primary_of: other local users whose primary group is this group.
     """
 
     name: str
@@ -45,6 +47,8 @@ class Account:
     group: Group | None = None
     is_installed: bool = False
     is_running: bool = False
+    same_uid: tuple[str, ...] = ()
+    primary_of: tuple[str, ...] = ()
 
 
 def explain_refusals(account: Account) -> list[str]:
@@ -78,13 +82,18 @@ def explain_warnings(account: Account) -> list[str]:
 
 
 def explain_wrong_ids(account: Account) -> list[str]:
-    """Return a line if the account has an ID of root's, or a primary group other than its own."""
+    """Return a line if the account has root's ID or another user's, or a foreign primary group."""
     name, user, group = account.name, account.user, account.group
     roots = "user" if user and not user.uid else "group" if group and not group.gid else ""
     if roots:
         return [
             f"the {roots} {name} has ID 0, which is root's: give it an ID of its own, or remove it "
             "so that strongbox creates it"
+        ]
+    if account.same_uid:
+        return [
+            f"the user {account.same_uid[0]} has the ID of {name}, and so can read the service's "
+            "keys: give it another with sudo usermod --uid, or remove it"
         ]
     if user and group and user.gid != group.gid:
         fix = _describe_fix(name, user, f"--gid {name}")
@@ -107,8 +116,13 @@ def explain_login(account: Account) -> list[str]:
 
 
 def explain_group_members(account: Account) -> list[str]:
-    """Return a line if the account's group lists other users."""
+    """Return a line if other users are in the account's group."""
     name = account.name
+    if account.primary_of and account.group and account.group.gid:
+        return [
+            f"the group {name} can read the service's keys, and is the primary group of "
+            f"{account.primary_of[0]}: give that user another with sudo usermod --gid"
+        ]
     others = [it for it in account.group.members if it != name] if account.group else []
     if not others:
         return []

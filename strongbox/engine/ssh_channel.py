@@ -82,7 +82,12 @@ def _run_command(
     **options: Any,
 ) -> tuple[bool, CommandOutput]:  # fmt: skip
     """Run a command as ``SSHConnector.run_shell_command`` does."""
-    if not options.get("_stdin") and any(map(options.get, _UNFRAMED_OPTIONS)):
+    # Calls never need these options, which a folder's config.py may set for all commands.
+    unframed = [] if isinstance(command, CallCommand) else [*filter(options.get, _UNFRAMED_OPTIONS)]
+    if unframed and (options.get("_stdin") or (options.get("_sudo") and sudo.uses_password(host))):
+        reason = f"{unframed[0]} cannot be used with stdin or a sudo password: leave it out"
+        return False, CommandOutput([OutputLine("stderr", reason)])
+    if unframed:
         return SSHConnector.run_shell_command(
             host.connector, StringCommand(command), print_output, print_input, **options
         )
@@ -95,7 +100,7 @@ def _run_command(
     ).get_raw_value()  # fmt: skip
     try:
         if isinstance(command, CallCommand):
-            status, output = _make_calls(host, command, options)
+            status, output = _make_calls(host, command, script, options)
         elif options.get("_stdin"):
             status, output = _run_shell_as_call(host, script, options)
         else:
@@ -123,7 +128,7 @@ def _run_shell_as_call(
     write_stdin(options["_stdin"], SimpleNamespace(write=stdin.write, close=lambda: None))  # type: ignore[no-untyped-call]
     call = host_call(run_shell, script, stdin.getvalue().decode()).labelled(script)
     command = CallCommand(call.within(options.get("_timeout") or _SHELL_LIMIT_S))
-    status, output = _make_calls(host, command, options)
+    status, output = _make_calls(host, command, command.get_raw_value(), options)
     (result,) = command.parse_output(status == 0, output)
     if isinstance(result, HostCallError):
         raise FrameError(result.reason)
@@ -135,11 +140,11 @@ def _run_shell_as_call(
 
 
 def _make_calls(
-    host: Any, calls: CallCommand, options: Mapping[str, Any]
+    host: Any, calls: CallCommand, script: str, options: Mapping[str, Any]
 ) -> tuple[int, CommandOutput]:
     sources, arguments = calls.payload.sources_and_calls
     program = ascii(bundler.bundle_program(Path(tls_tunnel.__file__)))
-    with closing(FramedCommand(calls.get_raw_value(), reads_stdin=True)) as command:
+    with closing(FramedCommand(script, reads_stdin=True)) as command:
         start_command(host, command, options)
         command.seconds_left = calls.limit_s + GRACE_S
         last_line = b""

@@ -9,7 +9,7 @@ import getpass
 import re
 import secrets
 import signal
-from contextlib import closing, nullcontext, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, cast
@@ -36,6 +36,7 @@ _SETTINGS = "common_sudo_password_file or common_sudo_password_command"
 class _Password:
     """One source's password, and what hosts have said to it in this process.
 
+    :param accepted_by: the hosts that have asked for it and accepted it.
     :param problem: why it must not be used again.
     """
 
@@ -79,16 +80,24 @@ def start_with_sudo(host: Any, transport: Any, command: FramedCommand, command_l
                 if not _NEEDS_PASSWORD.search(error.printed):
                     raise
             command.reset()
-        # One host at a time until each has accepted it: a directory service counts the failures of
-        # all hosts towards one lockout.
-        with nullcontext() if host.name in password.accepted_by else password.lock:
-            _start_with_password(host, transport, command, command_line, password)
+        with ExitStack() as turn:
+            _start_with_password(host, transport, command, command_line, password, turn)
     except NotStartedError as error:
         raise FrameError(_explain_failure(error, user)) from None
 
 
+def uses_password(host: Any) -> bool:
+    """Return whether a host's sudo has asked for a password in this process."""
+    return any(host.name in password.accepted_by for password in _passwords.values())
+
+
 def _start_with_password(
-    host: Any, transport: Any, command: FramedCommand, command_line: str, password: _Password
+    host: Any,
+    transport: Any,
+    command: FramedCommand,
+    command_line: str,
+    password: _Password,
+    turn: ExitStack,
 ) -> None:
     user = transport.get_username()
     secret, is_sent = password.get(host, user), False
@@ -99,6 +108,10 @@ def _start_with_password(
 
     def answer_prompt() -> bytes:
         nonlocal is_sent
+        # One host at a time until each has accepted it: a directory service counts the failures of
+        # all hosts towards one lockout.
+        if host.name not in password.accepted_by:
+            turn.enter_context(password.lock)
         if is_sent:
             password.problem = rejection
         if password.problem:
@@ -117,7 +130,8 @@ def _start_with_password(
         if is_sent and not password.problem:  # with passwd_tries=1 there is no second prompt
             password.problem = f"the sudo password was not tried again after {host.name}: {error}"
         raise
-    password.accepted_by.add(host.name)
+    if is_sent:
+        password.accepted_by.add(host.name)
 
 
 def _kill_waiting_sudo(transport: Any, pid: str) -> None:
@@ -137,8 +151,9 @@ def _get_password_source(host: Any) -> SecretSource:
 def _read_password(source: SecretSource, host: Any, user: str) -> Secret:
     if source.file or source.command:
         text = read_secret_text("sudo password", source.file, source.command)
-    else:  # pyinfra's --same-sudo-password sets this
-        text = host.state.config.SUDO_PASSWORD or _ask_on_terminal(user)
+    else:  # pyinfra's own settings, which --same-sudo-password sets too
+        given = host.data.get("_sudo_password") or host.state.config.SUDO_PASSWORD
+        text = given or _ask_on_terminal(user)
     if not text or any(ord(character) < 32 for character in text):
         raise SecretError(
             "the sudo password is empty, or has more than one line: give only the password"

@@ -48,10 +48,10 @@ def evaluate_recordings(found: Recordings, is_reviewed: bool) -> CheckResult:
     findings = []
     if found.exposed:
         findings.append(
-            f"sudo recorded the input of {count_with_noun(found.exposed, 'command')} of an earlier "
-            f"release from {_format_day(found.first)} to {_format_day(found.last)}, such as in "
-            f"{_join(found.examples)}, which may hold keys and passwords: rotate them and remove "
-            f"the recordings, {_HELP}"
+            f"sudo recorded the input or output of {count_with_noun(found.exposed, 'command')} of "
+            f"an earlier release from {_format_day(found.first)} to {_format_day(found.last)}, "
+            f"such as in {_join(found.examples)}, which may hold keys and passwords: rotate them "
+            f"and remove the recordings, {_HELP}"
         )
     gaps = []
     if found.unreadable:

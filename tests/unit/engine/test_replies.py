@@ -3,13 +3,14 @@
 The functions are found in the source, and their replies are generated from their return types.
 """
 
-import ast
 import json
+import subprocess
+import sys
 from collections.abc import Mapping
-from dataclasses import fields, is_dataclass
+from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
-from importlib import import_module
 from pathlib import Path
+from pkgutil import resolve_name
 from types import NoneType, SimpleNamespace, UnionType
 from typing import Annotated, Literal, Union, get_args, get_origin, get_type_hints, is_typeddict
 
@@ -18,14 +19,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
-import strongbox
 from strongbox.engine.call_codec import MAX_REPLY_BYTES
 from strongbox.engine.facts import END
 from strongbox.engine.host_calls import HostCall, HostCallError
 from tests.examples import examples
 
-PACKAGE = Path(strongbox.__file__).parent
-CALLERS = {"host_call", "make_probe_query", "HostCall", "Probe"}
+PROJECT = Path(__file__).parents[3]
 #: No reply type has such a value anywhere.
 MISFIT = [[[[[[{"misfit": [{}]}]]]]]]
 SCALARS = {
@@ -38,31 +37,8 @@ SCALARS = {
 }
 
 
-def find_called_functions():
-    """Return the host functions that calls name. If a module calls a variable, all host functions
-    that it passes as arguments count."""
-    found = set()
-    for path in PACKAGE.rglob("*.py"):
-        if not any(f"{caller}(" in path.read_text() for caller in CALLERS):
-            continue
-        name = ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts)
-        namespace = vars(import_module(name.removesuffix(".__init__")))
-        nodes = [*ast.walk(ast.parse(path.read_text()))]
-        calls = [it for it in nodes if isinstance(it, ast.Call)]
-        firsts = [it.args[0] for it in calls if it.args and ast.unparse(it.func) in CALLERS]
-        if any(ast.unparse(it).partition(".")[0] not in namespace for it in firsts):
-            firsts += [argument for call in calls for argument in call.args]
-        for node in firsts:
-            first, *rest = ast.unparse(node).split(".")
-            value = namespace.get(first)
-            for attribute in rest:
-                value = getattr(value, attribute, None)
-            if ".host." in getattr(value, "__module__", "") and hasattr(value, "__code__"):
-                found.add(value)
-    return sorted(found, key=lambda it: (it.__module__, it.__name__))
-
-
-FUNCTIONS = find_called_functions()
+_FIND = [sys.executable, "-m", "tests.called_functions"]
+FUNCTIONS = [*map(resolve_name, subprocess.check_output(_FIND, cwd=PROJECT, text=True).split())]
 every_function = pytest.mark.parametrize("function", FUNCTIONS, ids=lambda it: it.__name__)
 
 
@@ -172,3 +148,24 @@ def text() -> str: ...
 )
 def test_terminal_controls_in_a_result_are_escaped(sent, received):
     assert receive(text, f'{{"answer": {sent}}}\n{END}') == received
+
+
+@dataclass
+class Estimate:
+    names: dict[str, list[str]]
+    seconds: float
+
+
+def estimate() -> Estimate: ...
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        {"names": {"a": [{"$bytes": "G1sySg=="}]}, "seconds": 1},
+        {"names": {}, "seconds": "NaN"},
+        {"names": {}, "seconds": "inf"},
+    ],
+)
+def test_a_conversion_brings_in_no_control_character_or_nan(value):
+    assert_refused(estimate, reply(value), "unexpected output")

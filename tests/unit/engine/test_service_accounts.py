@@ -119,6 +119,8 @@ def test_an_unfit_account_is_refused_by_name(host, existing, reason):
         ({"group": "kafka:x:990:kafka,a,b,c,d,e,f,g"}, "(a, b, c, d, e and 2 more)"),
         ({"group": "kafka:x:991:", "service": "running"}, "not the group kafka (991)"),
         ({"user": USER.replace("990", "0", 1), "service": "stopped"}, "has ID 0"),
+        ({"user": f"{USER}\nbob:x:990:5::/:", "service": "stopped"}, "bob has the ID of kafka"),
+        ({"user": f"{USER}\nbob:x:5:990::/:"}, "is the primary group of bob"),
     ],
 )
 def test_an_exposed_account_is_a_warning_and_a_finding(host, existing, reason):

@@ -5,11 +5,13 @@ import io
 import os
 import re
 
+import gevent
 import pytest
 
 from strongbox.engine import connect_and_lock, ssh_channel, ssh_frame, sudo
 from strongbox.engine.connect_and_lock import SessionError
-from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host.shell_command import run_shell
+from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from tests.ssh_host import SshHost
 from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, repeat
@@ -253,3 +255,38 @@ def test_an_unusable_password_is_not_sent(connect, command, message):
     with pytest.raises(SessionError, match=f"^kafka1: {message}"):
         begin(server)
     assert server.read("attempts") == b""
+
+
+def test_hosts_that_begin_to_ask_get_a_wrong_password_one_at_a_time(connect, password):
+    """As when sudo's cached credentials expire."""
+    servers = [connect(name, **password) for name in "abc"]
+    begin(*servers)
+    for server in servers:
+        (server.folder / "password").write_text("other")
+    gevent.joinall([gevent.spawn(run, server, "true") for server in servers], raise_error=True)
+    assert sum(server.read("attempts").count(SECRET.encode()) for server in servers) == 1
+
+
+@pytest.mark.parametrize("option", ["_get_pty", "_use_sudo_login"])
+def test_options_that_would_expose_a_password_or_stdin_are_refused(connect, password, option):
+    refusal = (False, [], [f"{option} cannot be used with stdin or a sudo password: leave it out"])
+    assert run(connect("a"), "cat", _stdin=SECRET, **{option: True}) == refusal
+    begin(server := connect("b", password=SECRET, **password))
+    assert run(server, "true", **{option: True}) == refusal
+
+
+@pytest.mark.parametrize("in_operation", [False, True])
+def test_a_call_is_encrypted_without_begin_deploy(connect, in_operation):
+    server, call = connect(), host_call(echo, ORDER)
+    del server.host.connector.run_shell_command
+    if in_operation:
+        assert CallCommand(call).execute(server.host.state, server.host, {"_sudo": True})[0]
+    else:
+        call.run_on(server.host)
+    assert server.read("recording") and not is_readable(SECRET, server.read("recording"))
+
+
+def test_a_call_gets_the_environment_of_its_operation(connect):
+    server, command = connect(), CallCommand(host_call(run_shell, "touch $A", ""))
+    assert command.execute(server.host.state, server.host, {"_env": {"A": "made"}})[0]
+    assert (server.folder / "made").exists()

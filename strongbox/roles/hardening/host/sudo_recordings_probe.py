@@ -1,6 +1,6 @@
-"""Finds sudo's I/O recordings of earlier releases, which sent secrets to a host unencrypted.
+"""Finds sudo's I/O recordings of earlier releases, which exchanged secrets with a host unencrypted.
 
-A session is recognized by its recorded command and the size of its input. No input is read.
+A session is recognized by its recorded command. Its input and output are measured, not read.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _MOST_LOG_BYTES = 1 << 20  # an argument has at most 128 KiB, and log.json has i
 _EMPTY_GZIP_BYTES = 25
 # Earlier releases had sudo run sh -c, and some of their scripts lack the word strongbox. Sessions
 # with encrypted input begin with env: see `engine.ssh_frame`.
-_STRONGBOX = re.compile(r"\S*sh -c .*(strongbox|cryptsetup|keys-prove)", re.S)
+_STRONGBOX = re.compile(r"\S*sh -c .*(strongbox|cryptsetup|python3 -I -c)", re.S)
 _INCLUDE = re.compile(r'^\s*[@#]include(dir)?\s+"?(.+?)"?\s*$')
 _FOLDER = re.compile(r'\biolog_dir\s*=\s*(?:"(/[^"]*)|(/(?:\\.|[^\s,\\])*))')
 
@@ -35,7 +35,7 @@ class Recordings:
 
     :param folders: the folders that exist and were searched.
     :param sessions: the number of sessions that were examined.
-    :param exposed: the number of those that recorded the input of an earlier release.
+    :param exposed: the number of those that recorded the input or output of an earlier release.
     :param examples: the folders of a few of those.
     :param first: the time of the earliest of those, in seconds since 1970; *last* likewise.
     :param unreadable: the first few files that could not be read, each with the reason.
@@ -66,7 +66,7 @@ def probe_sudo_recordings(limit_s: float) -> Recordings:
     active = "\n".join(line for line in lines if not line.lstrip().startswith("#"))
     found.is_remote = bool(
         re.search(r'\blog_servers\s*\+?=\s*"?[^\s",]', active)
-        and re.search("log_input|log_stdin", active, re.I)
+        and re.search("log_(input|output|stdin|stdout)", active, re.I)
     )
     # A line that is commented out may name the folder of earlier recordings.
     for folder in _list_folders("\n".join(lines)):
@@ -133,7 +133,10 @@ def _search(folder: str, deadline: float, found: Recordings, depth: int = 0) -> 
                 if time.monotonic() >= deadline:
                     found.is_complete = False
                     return
-                if not entry.is_dir(follow_symlinks=False):
+                if not entry.is_dir():
+                    continue
+                if entry.is_symlink():
+                    found.add_unreadable(entry.path, OSError(0, "a link, which is not followed"))
                     continue
                 if depth == _MOST_DEPTH:
                     raise OSError(0, "folders are nested too deeply")
@@ -144,7 +147,7 @@ def _search(folder: str, deadline: float, found: Recordings, depth: int = 0) -> 
 
 
 def _examine_session(folder: Path, found: Recordings) -> None:
-    if not _has_input(folder / "stdin"):
+    if not (_has_data(folder / "stdin") or _has_data(folder / "stdout")):
         return
     began, command = _read_command(folder)
     if _STRONGBOX.match(command):
@@ -154,7 +157,7 @@ def _examine_session(folder: Path, found: Recordings) -> None:
         found.examples = sorted([*found.examples, str(folder)])[:_MOST_NAMED]
 
 
-def _has_input(path: Path) -> bool:
+def _has_data(path: Path) -> bool:
     size = path.stat().st_size if path.is_file() else 0
     if size > _EMPTY_GZIP_BYTES or not size:
         return bool(size)

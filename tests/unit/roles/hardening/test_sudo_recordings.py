@@ -147,3 +147,17 @@ def test_a_review_does_not_hide_a_finding(host):
 def test_a_log_server_for_commands_alone_passes(host):
     host.write("/etc/rules.d/remote", "Defaults log_servers=logs.test\n#Defaults log_input")
     assert passes(host.check())
+
+
+def test_recorded_output_is_found_without_input(host):
+    """A worker printed connectors' signing keys, in a command that need not name strongbox."""
+    host.record(f"{DEFAULT}/1", "timeout 60 python3 -I -c '…' held /var/lib/secrets", stdin=b"")
+    assert passes(host.check())
+    host.write(f"{DEFAULT}/1/stdout", gzip.compress(b"a signing key"))
+    assert "input or output of 1 command" in host.check().wrong[0]
+
+
+def test_a_link_to_other_recordings_is_not_passed(host):
+    host.record("/var/moved/1")
+    host.write(f"{DEFAULT}/seq", "1").with_name("00").symlink_to("/var/moved")
+    assert f"{DEFAULT}/00: a link" in host.check().unclear[0]
