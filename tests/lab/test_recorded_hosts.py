@@ -1,0 +1,117 @@
+"""No key or password reaches a root disk, although sudo records every session there."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import os
+
+import pytest
+
+from tests.examples import takes_long
+from tests.lab import leaks
+from tests.lab.conftest import lab_beside, lab_with, provisioned, said
+from tests.lab.test_rotation import AT_ONCE, renew_identities
+from tests.lab.test_verify import answers, verify
+from tests.machine import workers
+
+pytestmark = [pytest.mark.own_kernel, takes_long]
+
+
+@pytest.fixture
+def cluster(ready):
+    hosts = ("--zookeepers", "1", "--brokers", "1", "--workers", "1")
+    yield from provisioned(lab_beside("s"), ready, "--driver", "uml", "--corporate", *hosts)
+
+
+def test_installation_unlock_and_rotations_leave_no_secret(cluster, libs, tmp_path):
+    workers.sources(libs, tmp_path / "plugin")
+    jar = tmp_path / "plugin/numbers.jar"
+    jar.with_suffix(".jar.sha512").write_text(hashlib.sha512(jar.read_bytes()).hexdigest())
+    scram_file, connector_file = tmp_path / "scram", tmp_path / "connector"
+    connector = {
+        "plugin": "numbers",
+        "class": workers.NUMBERS,
+        "produces": ["numbers"],
+        "settings": {"topic": "numbers"},
+        "secrets": {"password": {"file": str(connector_file)}},
+    }
+    inventory = lab_with(
+        tmp_path,
+        kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
+        kafka_users={"billing": {"sha512_file": str(scram_file)}},
+        connect_plugins={"numbers": {"archive": str(jar)}},
+        connectors={"numbers": connector},
+        access_topics={"numbers": {"partitions": 1}},
+    )
+    secrets = {}
+
+    def run(deploy, *options):
+        return cluster.python("-m", "pyinfra", "-y", inventory.as_posix(), deploy, *options)
+
+    def deploy(name, *options):
+        result = run(f"deploys/{name}.py", *options)
+        assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
+        return result.stdout + result.stderr
+
+    def collect_new_keys():
+        """Remember the keys that the hosts have now; return the names of those that are new."""
+        current = leaks.tls_secrets(cluster) | leaks.volume_secrets(cluster)
+        new = {name for key, name in current.items() if key not in secrets}
+        secrets.update(current)
+        return new
+
+    def set_new_passwords():
+        for file in (scram_file, connector_file):
+            file.touch(0o600)
+            file.write_text(os.urandom(16).hex())
+            secrets[file.read_bytes()] = f"{file.name} password"
+        assert "billing" in deploy("site")
+        deploy("access")
+        deploy("connectors")
+        stored = cluster.ssh("connect1", "cat $(find /srv/strongbox -path '*/secrets/*' -type f)")
+        assert connector_file.read_text() in stored
+
+    collect_new_keys()
+    set_new_passwords()
+    collect_new_keys()
+    tls_keys = {name for name in secrets.values() if name.endswith(".pem")}
+    assert {name.partition(":")[0] for name in tls_keys} == {*cluster.hosts}
+
+    cluster.tool("reboot", "kafka1")
+    deploy("unlock")
+    assert cluster.active("kafka1") == "active"
+
+    deploy("rotate_certs", "--data", "rotate=leaf", *AT_ONCE)
+    renewed = collect_new_keys()
+    assert "--renew" in said(run("deploys/rotate_certs.py", "--data", "rotate=ca", *AT_ONCE))
+    collect_new_keys()
+    renew_identities(cluster)
+    deploy("rotate_certs")
+    reissued = collect_new_keys()
+
+    deploy("rotate_volume_keys", "--data", "volumes_rotate=all")
+    rotated = collect_new_keys()
+    deploy("reencrypt_volumes", "--data", "volumes_reencrypt_confirm=zk1.lab.test/main")
+    reencrypted = collect_new_keys()
+    set_new_passwords()
+
+    # No session of this release is taken for one of an earlier release.
+    passed = answers(verify(cluster)[0], "holds")
+    assert {host for check, host in passed if check == "host.recordings"} == {*cluster.hosts}
+
+    # The controls: one secret in a recording, and one in the blocks of a deleted file.
+    secrets[leaks.plant_in_recordings(cluster, "zk1")] = "recorded control"
+    secrets[deleted := os.urandom(32)] = "deleted control"
+    script = "cat >/root/control; sync; rm /root/control"
+    cluster.ssh("zk1", script, stdin=base64.b64encode(b"x" + deleted).decode())
+    found = {host: leaks.on_root_disk(cluster, host, secrets) for host in cluster.hosts}
+    controls = {"recorded control", "deleted control"}
+    assert found == {"zk1": controls, "kafka1": set(), "connect1": set()}
+
+    # Each rotation did replace keys, which the search has therefore covered.
+    print(f"searched for {len(secrets)} secrets")
+    assert renewed >= tls_keys and reissued
+    kinds = ("machine key", "recovery key")
+    assert rotated == {f"{host}: {kind}" for host in cluster.hosts for kind in kinds}
+    assert reencrypted == {"zk1: volume key"}
