@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Container, Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum
 from functools import cache, partial
+from types import GenericAlias
 from typing import Any, TypeVar, get_type_hints
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
@@ -83,8 +84,8 @@ def get_reply_adapter(function: Callable[..., T]) -> TypeAdapter[tuple[T]]:
     """Return the validator of a 1-tuple of a function's return type."""
     # In a tuple, as a dataclass by itself takes no configuration. NaN would pass every comparison
     # with a limit.
-    hint = get_type_hints(function)["return"]
-    return TypeAdapter(tuple[hint], config=ConfigDict(allow_inf_nan=False))  # type: ignore[valid-type]
+    hint: Any = GenericAlias(tuple, get_type_hints(function)["return"])
+    return TypeAdapter(hint, config=ConfigDict(allow_inf_nan=False))
 
 
 def decode_reply(function: Callable[..., T], line: str) -> T:

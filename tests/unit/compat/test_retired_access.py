@@ -4,12 +4,12 @@ results.
 
 import json
 import subprocess
+import sys
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
-from strongbox.cli import access_query, connectors_rest_calls
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import operations as access
 from strongbox.roles.access import shell_commands
@@ -93,15 +93,12 @@ def test_the_program_and_readiness_check_for_workers(asked, tmp_path, monkeypatc
         assert (done.returncode, done.stdout + done.stderr) == (code, "")
 
 
-def test_connector_results_are_dictionaries(monkeypatch):
+def test_connector_results_are_dictionaries():
     rest, wanted = Rest(a=(CONFIG, "PAUSED")), plan.DesiredConnectors({"a": CONFIG})
     assert reconcile.diff_and_validate_connectors(rest, wanted, {})["rest"] == ["a"]
     (summary,) = reconcile.summarize_connectors({"a": plan.ObservedConnector(CONFIG)}, [])
     assert (summary["class"], summary["runs"]) == (CONFIG["connector.class"], False)
     assert retrying_rest_client.to_masked_json(["a secret"], ["secret"]) == '["a ********"]'
-    monkeypatch.setattr(connectors_rest_calls, "_call_any_worker", lambda *_: [])
-    assert connectors_rest_calls.run_connector_action("", "look") == {"connectors": []}
-    assert connectors_rest_calls.run_connector_action("", "pause", ["a"]) == {}
 
 
 def test_connector_operations_take_and_return_dictionaries():
@@ -142,8 +139,26 @@ def test_acls_are_listed_as_a_dictionary(tmp_path):
     with Run({NAMES[0]: {".list_access": answer(listing)}}) as run:
         of = run.state.inventory.get_host(NAMES[0])
         assert access.query_acls_quotas_scram_users(of, question) == expected
-    hosts = SimpleNamespace(cluster=cluster, query_first_available=lambda *_: ("b", listing))
-    assert access_query.query_broker_access(hosts, "") == ("b", expected)
+
+
+# In a process of its own, as these modules make pyinfra patch the standard library.
+CLI_QUERIES = """
+from strongbox.cli import access_query, connectors_rest_calls
+from strongbox.roles.access.host.reconcile import AccessListing
+
+connectors_rest_calls._call_any_worker = lambda *_: []
+assert connectors_rest_calls.run_connector_action("", "look") == {"connectors": []}
+assert connectors_rest_calls.run_connector_action("", "pause", ["a"]) == {}
+listing = AccessListing([], [], [("a", "SCRAM-SHA-512")])
+access_query.query_any_broker_for_access = lambda *_: ("b", listing)
+print(access_query.query_broker_access(None, ""))
+"""
+
+
+def test_queries_of_commands_return_dictionaries():
+    printed = subprocess.check_output([sys.executable, "-c", CLI_QUERIES], text=True)
+    expected = {"rights": [], "quotas": [], "logins": [("a", "SCRAM-SHA-512")]}
+    assert printed == f"{('b', expected)}\n"
 
 
 def test_the_fact_for_client_usage(tmp_path):
