@@ -2,12 +2,14 @@
 
 import json
 import subprocess
+from dataclasses import fields
 from types import SimpleNamespace
 
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.engine.facts import END
 from strongbox.engine.host.probe_dispatcher import to_json_value
+from strongbox.roles.evidence.host.collect_state import HostState, Unreadable
 
 
 def answer(value):
@@ -37,3 +39,8 @@ def call_locally(call, *wrapper, **options):
         return done.returncode == 0, CommandOutput(lines)
 
     return call.run_on(SimpleNamespace(name="local", run_shell_command=run_shell_command))
+
+
+def unreadable_host_state():
+    """What a verification gets from a host that answers, but on which nothing could be read."""
+    return answer(HostState(*[Unreadable("not recorded")] * len(fields(HostState))))

@@ -29,7 +29,7 @@ from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unpri
 @click.option("--timeout", default=5, show_default=True, type=click.IntRange(1), metavar="SECONDS",
               help="How long a host may take to accept a connection.")  # fmt: skip
 def status(inventory: str, as_json: bool, timeout: int) -> None:
-    """Show the cluster's health, and the command that fixes each problem.
+    """Show the cluster's health, with a fix for each problem.
 
     Causes come before their effects. Changes nothing, takes no lock and needs no passphrase or key.
     INVENTORY can also be given with -i.

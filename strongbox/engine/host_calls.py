@@ -11,6 +11,7 @@ Code and arguments travel on stdin. Over SSH, `engine.ssh_channel` encrypts argu
 from __future__ import annotations
 
 import json
+import os
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
@@ -23,6 +24,7 @@ from paramiko import SSHException
 from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.connectors.fake import FakeConnector
+from pyinfra.connectors.local import LocalConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine
 from typing_extensions import override
 
@@ -120,13 +122,18 @@ def _use_ssh_channel(host: Any) -> None:
     use_ssh_channel(host)
 
 
+def _has_connector(host: Any, kind: type) -> bool:
+    return isinstance(getattr(host, "connector", None), kind)
+
+
 def run_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
     """Make calls in one process, as `HostCall.run_on` makes one, and return their results."""
     _use_ssh_channel(host)
     command = CallCommand(*calls)
+    sudo = not _has_connector(host, LocalConnector) or os.geteuid() != 0
     try:
         succeeded, output = host.run_shell_command(
-            command, print_output=False, print_input=False, _sudo=True, _stdin=command.payload
+            command, print_output=False, print_input=False, _sudo=sudo, _stdin=command.payload
         )
     except (OSError, EOFError, SSHException) as error:
         why = str(error) or "closed by the host or the network"
@@ -204,7 +211,7 @@ class CallCommand(StringCommand):
             self, print_output=False, print_input=state.print_input,
             **connector_arguments | self.connector_arguments,
         )  # fmt: skip
-        if succeeded and not output.output and isinstance(host.connector, FakeConnector):
+        if succeeded and not output.output and _has_connector(host, FakeConnector):
             return True, output
         errors = [
             it for it in self.parse_output(succeeded, output) if isinstance(it, HostCallError)

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.facts import END
 from strongbox.roles.access.host.reconcile import AccessListing
 from tests import answers, signing_ca
 from tests.fake.conftest import ended
@@ -30,7 +29,7 @@ def answer(inventory, **changed):
     inventory.data("kafka1")["fake_responses"] = {
         ".compare_access": answers.answer(said | changed),
         ".list_access": answers.answer(AccessListing()),
-        "def collect_host_state(": f"{{}}\n{END}",
+        "collect_state.inspect_host": answers.unreadable_host_state(),
     }
 
 
@@ -207,7 +206,7 @@ def test_a_comparison_that_lacks_a_part_is_refused(inventory, pyinfra):
 def test_a_brokers_estimate_cannot_remove_the_time_limit(inventory, pyinfra):
     answer(inventory, changes=BOTH, lasts_s=-1800)
     ended(pyinfra(inventory, ACCESS, "-y", "-vv"), 0, "t=3600; timeout")
-    answer(inventory, changes=BOTH, lasts_s=float("inf"))
+    answer(inventory, changes=BOTH, lasts_s=1e308)
     ended(pyinfra(inventory, ACCESS, "-y"), 0)
 
 

@@ -297,6 +297,9 @@ def test_zookeeper_stays_until_the_last_phase(inventory, pyinfra):
     controllers(1001, 1002, 1003)(inventory)
     waiting = {"process.roles": "controller", "zookeeper.metadata.migration.enable": "true"}
     inventory.everywhere(fake_responses={"text_file_probes.probe_properties_file": answer(waiting)})
+    for name in ("kafka1", "kafka2", "kafka3"):
+        broker = answer({"process.roles": "broker"})
+        inventory.data(name)["fake_responses"] = {"text_file_probes.probe_properties_file": broker}
     # Nor does Kafka 4 end it when that is confirmed.
     result = pyinfra(inventory, SITE, "--dry", "--data", "migrate_finalise=fake")
     ended(result, 1, "still depends on ZooKeeper: restore the group zookeepers")

@@ -5,9 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.engine.facts import END
 from strongbox.roles.metrics.host.exporter_probe import ExporterState
-from tests.answers import answer
+from tests.answers import answer, unreadable_host_state
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, YEAR, Recorded
 
@@ -44,7 +43,7 @@ def upgraded(inventory, tmp_path):
 def test_a_verification_reports_the_host_sans(upgraded, pyinfra):
     for members in upgraded.groups.values():
         for _, data in members:
-            data["fake_responses"]["def collect_host_state("] = ["{}", END]
+            data["fake_responses"]["collect_state.inspect_host"] = unreadable_host_state()
     claims = json.loads(pyinfra(upgraded, "deploys/verify.py", "--json").stdout)["claims"]
     (claim,) = (item for item in claims if item["id"] == "metrics.identity")
     (line,) = (it["evidence"][0] for it in claim["answers"] if it["outcome"] != "holds")

@@ -51,7 +51,7 @@ def test_the_default_asks_for_nothing(inventory, pyinfra, tmp_path):
 
 def test_a_java_that_the_run_installs_is_tested_afterwards(inventory, pyinfra, tmp_path):
     new = {
-        "missing": ["missing openjdk-21-jre-headless"],
+        "missing": ["missing openjdk-21-jre-headless|openjdk-17-jre-headless"],
         "kafka2": ClientHybridSupport(False, True, True),
     }
     ended(run(inventory, pyinfra, tmp_path, "--dry", **new), 0, "test /usr/bin/java, python3")

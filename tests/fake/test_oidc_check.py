@@ -3,9 +3,8 @@ application."""
 
 import json
 
-from strongbox.engine.facts import END
 from strongbox.roles.access.app_vs_user_token_check import check_application_token_rules
-from tests.answers import answer
+from tests.answers import answer, unreadable_host_state
 from tests.fake.conftest import ended
 from tests.fake.test_known_faults import INSTALL
 from tests.unit.roles.kafka.test_settings import PROVIDER, staff
@@ -21,7 +20,7 @@ def declare(inventory, listed, **provider):
         data = inventory.data(name)
         data["kafka_listeners"] = {"STAFF": staff(provider=PROVIDER | provider)}
         data["fake_responses"] = {
-            "def collect_host_state(": f"{{}}\n{END}",
+            "collect_state.inspect_host": unreadable_host_state(),
             "probe_helpers.read_file_lines": answer(listed),
         }
 

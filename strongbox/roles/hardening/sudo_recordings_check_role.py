@@ -34,7 +34,10 @@ class SudoRecordingsRole(HostRole):
 
     def _search(self) -> CheckResult:
         query = make_probe_query(
-            probe_sudo_recordings, _LIMIT_S, blank=Recordings(), limit_s=3 * _LIMIT_S
+            probe_sudo_recordings,
+            _LIMIT_S,
+            blank=Recordings(is_complete=False),
+            limit_s=3 * _LIMIT_S,
         )
         found = require_fact(get_cached_or_query(query, self.here.name), "sudo's recordings")
         return evaluate_recordings(found, self.here.node.hardening.sudo_recordings_reviewed)

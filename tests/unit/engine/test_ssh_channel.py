@@ -109,6 +109,7 @@ def test_a_recording_has_the_code_but_no_argument_reply_or_stdin(connect):
     assert b"def echo(" in server.read("recording")
     assert not is_readable(SECRET, server.read("recording") + server.read("commands"))
     run(server, f"echo -n x{SECRET} | base64")
+    run(server, "true")  # by now, tee has written the previous output
     assert is_readable(SECRET, server.read("recording")), "the search can find a secret"
 
 

@@ -342,4 +342,4 @@ def test_no_short_lived_jvm_has_the_base64_intrinsic():
     starting = [name for name, text in texts.items() if re.search(r"-Xmx\d+m|StopAtLevel", text)]
     assert len(starting) > 5
     lacking = [name for name in starting if "-XX:-UseBASE64Intrinsics" not in texts[name]]
-    assert lacking == ["canary_crash_proof.py"]  # it reuses the options of the broker's unit
+    assert lacking == ["crash_steps.py"]  # it reuses the options of the broker's unit

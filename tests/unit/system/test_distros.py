@@ -118,7 +118,7 @@ def test_what_takes_the_memory_of_crashed_processes_is_masked_before_the_kernel_
         assert "/proc/sys/kernel/core_pattern" in rest[0]
         assert "/proc/sys/fs/suid_dumpable" in rest[1] and len(rest) == 2
         with run.on(NAMES[0]):
-            assert "apport.service" in str(make_kernel_probe(SETTINGS).arguments)
+            assert "apport.service" in str(make_kernel_probe(SETTINGS).arguments["asked"].arguments)
     masked = replace(RIGHT, masked=RIGHT.masked | {"apport.service"})
     assert not plan_kernel_hardening(SETTINGS, masked, ["apport.service"])
 

@@ -125,7 +125,7 @@ def test_half_an_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
     relay = operations.make_kafka_request_relay(
         "kafka1", '{"servers": ["kafka1:9093"], "keystore": "internal.pem"}'
     )
-    with pytest.raises(ProtocolError, match="kafka1 could not query the brokers: it failed"):
+    with pytest.raises(ProtocolError, match="kafka1 could not query the brokers: the reply is inc"):
         relay.send_requests({})
 
 

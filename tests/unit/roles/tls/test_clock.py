@@ -17,7 +17,7 @@ from strongbox.roles.tls import certificate_checks_role
     ],
 )
 def test_a_clock_that_is_certainly_off_is_found(monkeypatch, ahead, wrong):
-    monkeypatch.setattr(certificate_checks_role, "get_cached_or_query", lambda *_: ahead)
+    monkeypatch.setattr(certificate_checks_role, "get_clock_offset", lambda *_: ahead)
     assert (
         certificate_checks_role.CertificatesRole(SimpleNamespace(name="kafka1"))._check_clock_skew()
         == wrong
