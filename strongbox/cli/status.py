@@ -31,7 +31,7 @@ from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unpri
 def status(inventory: str, as_json: bool, timeout: int) -> None:
     """Show the cluster's health, with a fix for each problem.
 
-    Causes come before their effects. Changes nothing, takes no lock and needs no passphrase or key.
+    Causes come before their effects. Changes nothing, takes no lock and needs only SSH and sudo.
     INVENTORY can also be given with -i.
 
     \b
@@ -107,7 +107,8 @@ def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Itera
     yield ""
     for quorum in observed.quorums:
         in_sync = f"{len(quorum.in_sync)} of {len(quorum.members)} in sync"
-        yield f"{quorum.kind}: {in_sync if quorum.leader else 'no quorum'}"
+        without = "no quorum" if quorum.is_known else "unknown"
+        yield f"{quorum.kind}: {in_sync if quorum.leader else without}"
     if observed.partitions is None:
         yield "Partitions: unknown"
     else:
@@ -116,7 +117,9 @@ def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Itera
     if expiry := _find_next_expiry(observed):
         days = (expiry[0] - observed.at).days
         when = f"in {count_with_noun(days, 'day')}" if days >= 0 else "expired"
-        yield f"Next expiry: {expiry[0]:%Y-%m-%d} ({when}), {expiry[1]}"
+        is_partial = any(it.unreachable or it.unknown or it.locked_volumes for it in observed.hosts)
+        scope = " among the certificates that could be read" if is_partial else ""
+        yield f"Next expiry{scope}: {expiry[0]:%Y-%m-%d} ({when}), {expiry[1]}"
 
 
 def _format_host(host: HostStatus) -> tuple[str, str, str, str]:

@@ -42,12 +42,16 @@ class HostStatus:
 
 @dataclass(frozen=True)
 class QuorumStatus:
-    """A ZooKeeper ensemble or KRaft quorum. ``leader`` is a host's name, or empty without one."""
+    """A ZooKeeper ensemble or KRaft quorum. ``leader`` is a host's name, or empty without one.
+
+    :param is_known: False if the members that could not be read may have a leader.
+    """
 
     kind: str
     members: Sequence[str]
     in_sync: Sequence[str]
     leader: str
+    is_known: bool = True
 
 
 @dataclass(frozen=True)
@@ -121,7 +125,7 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
     for host in status.hosts:
         if host.unreachable:
             fix = f"bring the host back, then: {UNLOCK}"
-            problem = f"cannot be reached ({host.unreachable})"
+            problem = f"cannot be reached: {host.unreachable}"
             yield Finding("host.unreachable", "critical", [host.name], problem, fix)
     unlock = _without_dead_hosts(status, UNLOCK, "volumes_without")
     for host in status.hosts:
@@ -184,12 +188,13 @@ def _find_stopped_services(status: ClusterStatus, causes: Sequence[Finding]) -> 
 
 
 def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[Finding]:
-    for quorum in status.quorums:
+    unread = {host.name for host in status.hosts if host.unknown}
+    for quorum in (item for item in status.quorums if item.is_known):
         fix = "" if is_explained else "check that these hosts reach each other, and their logs"
         if not quorum.leader:
             problem = f"{quorum.kind} has no quorum, so no partition can change its leader"
             yield Finding("quorum.lost", "critical", quorum.members, problem, fix)
-        elif behind := [name for name in quorum.members if name not in quorum.in_sync]:
+        elif behind := [name for name in quorum.members if name not in {*quorum.in_sync, *unread}]:
             problem = f"not in sync with the leader of {quorum.kind}"
             yield Finding("quorum.degraded", "warning", behind, problem, fix)
     if status.partitions is None:

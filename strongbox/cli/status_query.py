@@ -82,9 +82,9 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
             else HostStatus(name, here.node.unit, dead.get(name, ""), str(replies.get(name, "")))
             for name, here in contexts.items()
         ]
-        quorums = _describe_quorums(cluster, observed)
+        quorums = _describe_quorums(cluster, observed, replies.keys() - observed)
         report = ClusterReport(None)
-        if all(quorum.leader for quorum in quorums):
+        if all(quorum.leader or not quorum.is_known for quorum in quorums):
             report = _read_partitions(hosts, contexts, states)
     settings = cluster.any_host.tls
     cas = cluster_cas.load_cluster_cas(settings.authority_dir, cluster.name)
@@ -195,7 +195,13 @@ def _describe_host(here: HostContext, observed: _Observed) -> HostStatus:
     )  # fmt: skip
 
 
-def _describe_quorums(cluster: Cluster, observed: Mapping[str, _Observed]) -> list[QuorumStatus]:
+def _describe_quorums(
+    cluster: Cluster, observed: Mapping[str, _Observed], unread: Collection[str]
+) -> list[QuorumStatus]:
+    """Return the state of each quorum.
+
+    :param unread: hosts that accept SSH, but could not be inspected.
+    """
     services = {name: item.service for name, item in observed.items()}
     quorums = []
     if cluster.zookeepers:
@@ -207,6 +213,8 @@ def _describe_quorums(cluster: Cluster, observed: Mapping[str, _Observed]) -> li
         leading = (ServerMode.LEADER, ServerMode.STANDALONE)
         leader = next((name for name, it in servers.items() if it.role in leading), "")
         synced = [name for name, it in servers.items() if it.synced]
+        if synced and not leader:  # a follower is only in sync while it has a leader
+            leader = "a host that could not be read"
         quorums.append(QuorumStatus("ZooKeeper", [*cluster.zookeepers], synced, leader))
     if cluster.controllers and not cluster.are_controllers_idle:
         names = {node.settings.id: name for name, node in _controllers(cluster).items()}
@@ -216,7 +224,12 @@ def _describe_quorums(cluster: Cluster, observed: Mapping[str, _Observed]) -> li
             synced = [name for node, name in names.items() if view.is_node_caught_up(node, True)]
             leader = names.get(view.leader, f"node {view.leader}")
         quorums.append(QuorumStatus("KRaft", [*cluster.controllers], synced, leader))
-    return quorums
+    return [
+        replace(
+            it, is_known=bool(it.leader) or 2 * len({*it.members} & {*unread}) <= len(it.members)
+        )
+        for it in quorums
+    ]
 
 
 def _controllers(cluster: Cluster) -> Mapping[str, Any]:

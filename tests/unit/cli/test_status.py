@@ -110,3 +110,10 @@ def test_each_partition_counts_in_its_worst_state():
 def test_what_could_not_be_read_is_not_healthy():
     assert summary(cluster({}, partitions=None)) == [("partitions.unknown", "")]
     assert summary(cluster({"kafka1": {"unknown": "no reply"}})) == [("host.unknown", "kafka1")]
+
+
+def test_a_quorum_that_could_not_be_read_is_not_lost():
+    unread = {name: {"unknown": "wrong sudo password", "service": ""} for name in VOTERS}
+    status = cluster(unread, quorums=[QuorumStatus("ZooKeeper", VOTERS, [], "", is_known=False)])
+    assert summary(status) == [("host.unknown", "zk1 zk2 zk3")]
+    assert "ZooKeeper: unknown" in format_status(status, [])

@@ -159,7 +159,7 @@ def test_a_crash_is_reported_once_while_the_wait_goes_on(monkeypatch, caplog):
             return True, CommandOutput([OutputLine("stdout", it) for it in answer(replies.pop(0))])
         for _ in range(50):
             gevent.sleep(0)
-        return True, CommandOutput([])
+        return True, CommandOutput([OutputLine("stdout", it) for it in answer(None)])
 
     host = SimpleNamespace(name="kafka1", run_shell_command=run_shell_command)
     _, wait = start_unit_commands("kafka", "start", "true", 60, "")

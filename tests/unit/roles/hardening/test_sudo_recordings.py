@@ -3,7 +3,10 @@
 import gzip
 import json
 import os
+import re
 import shlex
+import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -161,3 +164,17 @@ def test_a_link_to_other_recordings_is_not_passed(host):
     host.record("/var/moved/1")
     host.write(f"{DEFAULT}/seq", "1").with_name("00").symlink_to("/var/moved")
     assert f"{DEFAULT}/00: a link" in host.check().unclear[0]
+
+
+def test_the_manuals_command_removes_what_the_check_finds_and_no_more(host):
+    manual = (Path(__file__).parents[4] / "docs/hardening.md").read_text()
+    command = re.search(r"sudo grep -rlzP.*?-print", manual, re.DOTALL)[0].replace("sudo ", "")
+    command = command.replace(DEFAULT, f"{host.root}{DEFAULT}")
+    host.record(f"{DEFAULT}/1", f"set -eu\n{'#' * 120_000}\n{OLD}")
+    host.write(f"{DEFAULT}/1/stdout", b"a header")
+    host.record(f"{DEFAULT}/2", shlex.split(FramedCommand(OLD).build_command_line()))
+    host.record(f"{DEFAULT}/3", ["cryptsetup", "status", "strongbox-main"])
+    removed = subprocess.check_output(f"{command} -delete", shell=True, text=True).split()
+    assert sorted(path[-8:].lstrip("/") for path in removed) == ["1/stdin", "1/stdout"]
+    assert passes(host.check())
+    assert subprocess.check_output(command, shell=True) == b""
