@@ -11,7 +11,6 @@ Code and arguments travel on stdin. Over SSH, `engine.ssh_channel` encrypts argu
 from __future__ import annotations
 
 import json
-import os
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
@@ -130,7 +129,7 @@ def run_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
     """Make calls in one process, as `HostCall.run_on` makes one, and return their results."""
     _use_ssh_channel(host)
     command = CallCommand(*calls)
-    sudo = not _has_connector(host, LocalConnector) or os.geteuid() != 0
+    sudo = not _has_connector(host, LocalConnector) or host.data.get("_sudo", True)
     try:
         succeeded, output = host.run_shell_command(
             command, print_output=False, print_input=False, _sudo=sudo, _stdin=command.payload
