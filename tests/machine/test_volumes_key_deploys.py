@@ -43,6 +43,8 @@ _SUDO = """\
 #!/bin/bash
 etc=ETC
 while case $1 in -*) ;; *) false ;; esac; do shift; done
+# A verification refuses a report on other paths than it asked for.
+[[ $* != *collect_state.inspect_host* ]] || exec "$@"
 exec "${@//\\/etc\\/strongbox/$etc}" < <(exec sed -u "s,/etc/strongbox,$etc,g" 2>/dev/null)
 """
 
