@@ -7,7 +7,6 @@ same rule. All share one namespace, so no two of those modules may use a name fo
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -80,16 +79,21 @@ def _imported_statements(path: Path) -> list[_Statement]:
     return [*statements]
 
 
-def _walk_without_annotations(node: ast.AST) -> Iterator[ast.AST]:
-    """Yield a node and its descendants, except annotations.
+def _walk_without_annotations(node: ast.AST) -> list[ast.AST]:
+    """Return a node and its descendants, except annotations.
 
     No program needs names that only annotations use, and an older Python could not define them all.
     """
-    yield node
-    for name, value in ast.iter_fields(node):
-        for item in value if isinstance(value, list) else [value]:
-            if isinstance(item, ast.AST) and name not in ("annotation", "returns"):
-                yield from _walk_without_annotations(item)
+    nodes = [node]
+    for parent in nodes:  # the list grows, which is much faster than nested generators
+        for name in parent._fields:
+            if name not in ("annotation", "returns", "ctx"):
+                value = getattr(parent, name, None)
+                if isinstance(value, list):
+                    nodes += [item for item in value if isinstance(item, ast.AST)]
+                elif isinstance(value, ast.AST):
+                    nodes.append(value)
+    return nodes
 
 
 @cache

@@ -7,6 +7,7 @@ module gets its own namespace, and each result is one line. Over SSH, `tls_tunne
 from __future__ import annotations
 
 import base64
+import gc
 import json
 import os
 import sys
@@ -64,6 +65,7 @@ def answer_calls(sources: bytes, calls: bytes) -> bytes:
     """
     os.environ["LC_ALL"] = "C"
     os.environ["PATH"] += ":/usr/sbin:/sbin"
+    gc.set_threshold(100_000)  # loading code creates many objects, and no garbage
     for name, text in json.loads(sources).items():
         module = sys.modules[name] = ModuleType(name)
         exec(compile(text, name, "exec"), vars(module))  # noqa: S102
