@@ -130,22 +130,30 @@ class UnavailablePackages(SentinelFact[tuple[tuple[str, ...], tuple[str, ...]]])
         return _names_with_prefix(lines, "unknown", self._packages), errors
 
 
-# Prints "NAME KEY [VALUE]" lines. cut leaves out password hashes, which NIS may return.
+# Prints "NAME KEY [VALUE]" lines, without the password hashes that NIS may return. Every run does
+# this, so it starts few processes.
 _DESCRIBE_ACCOUNTS = """
 for a; do
-  getent passwd "$a" | cut -d: -f3,4,7 | sed "s/^/$a user /"
-  getent group "$a" | cut -d: -f3,4 | sed "s/^/$a group /"
-  ! grep -q "^$a:" /etc/passwd || echo "$a local"
-  uid=$(getent passwd "$a" | cut -d: -f3) gid=$(getent group "$a" | cut -d: -f3)
-  cut -d: -f1,3,4 /etc/passwd | while IFS=: read -r name u g; do
-    [ "$name" != "$a" ] && [ -n "$u" ] || continue
-    [ "$u" != "$uid" ] || echo "$a same-uid $name"
-    [ "$g" != "$gid" ] || echo "$a primary-of $name"
-  done
+  IFS=: read -r _ _ uid primary _ _ shell <<ENTRY
+$(getent passwd "$a")
+ENTRY
+  IFS=: read -r _ _ gid members <<ENTRY
+$(getent group "$a")
+ENTRY
+  [ -z "$uid" ] || printf '%s\\n' "$a user $uid:$primary:$shell"
+  [ -z "$gid" ] || printf '%s\\n' "$a group $gid:$members"
+  while IFS=: read -r name _ u g _; do
+    if [ "$name" = "$a" ]; then echo "$a local"; elif [ -n "$u" ] && [ -n "$g" ]; then
+      [ "$u" != "$uid" ] || printf '%s\\n' "$a same-uid $name"
+      [ "$g" != "$gid" ] || printf '%s\\n' "$a primary-of $name"
+    fi
+  done </etc/passwd
   unit=/etc/systemd/system/$a.service
-  if grep -qs strongbox "$unit" && grep -qx "User=$a" "$unit"; then
+  if [ -e "$unit" ] && grep -q strongbox "$unit" && grep -qx "User=$a" "$unit"; then
     echo "$a installed"
-    ! systemctl is-active --quiet "$a" || echo "$a running"
+    if [ -z "$uid" ] || [ -z "$gid" ]; then
+      ! systemctl is-active --quiet "$a" || echo "$a running"
+    fi
   fi
 done
 """

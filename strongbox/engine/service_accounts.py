@@ -37,7 +37,7 @@ class Account:
     """What a host has under the name of a service account.
 
     :param is_installed: strongbox has installed a unit that runs as this account.
-    :param is_running: that unit is active.
+    :param is_running: that unit is active. Read only if the user or the group is missing.
     :param same_uid: other local users with this user's ID.
     :param primary_of: other local users whose primary group is this group.
     """
