@@ -6,6 +6,7 @@ It runs two read-only commands on each host.
 from __future__ import annotations
 
 import datetime
+from collections.abc import Iterator
 from typing import Any
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -82,6 +83,21 @@ def _read_host_certificates(host: Any, certificates: HostCertificates) -> _Obser
     return disk, make_handshake_probe(certificates).run_on(host, _ignore_errors=True)
 
 
+def report_host_keystores(
+    name: str,
+    declared: HostCertificates,
+    disk: ObservedHostStores,
+    cas: ClusterCas,
+    now: datetime.datetime,
+) -> Iterator[CertificateStatus]:
+    """Yield the status of the certificate in each of a host's keystores."""
+    fraction = jitter_renew_fraction(declared.settings.renew_fraction, declared.hostname)
+    foreign = find_ca_directory_mismatches(declared, disk.stores, cas, now)
+    return expiry_report.report_keystore_certificates(
+        name, disk.stores, fraction, now, foreign, cas.retired_certificates()
+    )
+
+
 def _build_host_certificate_entries(
     name: str,
     certificates: HostCertificates,
@@ -96,12 +112,8 @@ def _build_host_certificate_entries(
     if disk is None or ports is None:
         return [], "its certificates could not be read, see above"
     observed = disk.stores
-    fraction = jitter_renew_fraction(certificates.settings.renew_fraction, certificates.hostname)
-    foreign = find_ca_directory_mismatches(certificates, observed, authorities, now)
     silent_ports = expiry_report.find_unresponsive_ports(certificates.listeners, ports)
     return [
-        *expiry_report.report_keystore_certificates(
-            name, observed, fraction, now, foreign, authorities.retired_certificates()
-        ),
+        *report_host_keystores(name, certificates, disk, authorities, now),
         *expiry_report.report_port_certificates(name, observed, certificates.listeners, ports),
     ], f"no answer on port {', '.join(map(str, silent_ports))}" if silent_ports else ""

@@ -9,10 +9,11 @@ from dataclasses import dataclass, field
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.expiry_report import RECOVER, RENEW, SITE, CertificateStatus
+from strongbox.services.host.service_state import NEARLY_FULL
 
 UNLOCK = "pyinfra INVENTORY deploys/unlock.py"
 _FULL_DISK_PAGE = "'When a disk is full' in `strongbox help operations`"
-NEARLY_FULL, FULL = 85, 99  # percent
+FULL = 99  # percent
 
 
 @dataclass(frozen=True)

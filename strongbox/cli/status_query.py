@@ -14,6 +14,7 @@ from typing import Any
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
+from strongbox.cli.certs_query import report_host_keystores
 from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_calls import HostCall, host_call, run_calls
@@ -25,15 +26,9 @@ from strongbox.roles.kafka.host.partition_state import read_partition_state
 from strongbox.roles.kafka.shell_commands import build_broker_access
 from strongbox.roles.migration import plan as migration
 from strongbox.roles.tls import expiry_report
-from strongbox.roles.tls.expiry_report import CertificateStatus
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
-from strongbox.roles.tls.keystore_planning import (
-    find_ca_directory_mismatches,
-    jitter_renew_fraction,
-)
 from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.keys.operations import find_header_deviations
@@ -95,8 +90,9 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     ]
     for state in states:
         if state.name in observed and _is_mounted_and_installed(state):
-            stores = observed[state.name].stores
-            certificates += _list_host_certificates(contexts[state.name], stores, cas, now)
+            declared = contexts[state.name].certificates
+            disk = parse_host_keystore_report(observed[state.name].stores)
+            certificates += report_host_keystores(state.name, declared, disk, cas, now)
     roles = {name: "follower" for quorum in quorums for name in quorum.in_sync}
     roles |= {quorum.leader: "leader" for quorum in quorums}
     return ClusterStatus(
@@ -259,16 +255,3 @@ def _read_partitions(
         return hosts.query_first_available([*brokers][:2], read)[1]
     except NoResponseError as error:
         return ClusterReport(None, problem=str(error).partition("\n")[0])
-
-
-def _list_host_certificates(
-    here: HostContext, report: HostStoresReport, cas: ClusterCas, now: datetime.datetime
-) -> list[CertificateStatus]:
-    declared, stores = here.certificates, parse_host_keystore_report(report).stores
-    fraction = jitter_renew_fraction(declared.settings.renew_fraction, declared.hostname)
-    foreign = find_ca_directory_mismatches(declared, stores, cas, now)
-    return [
-        *expiry_report.report_keystore_certificates(
-            here.name, stores, fraction, now, foreign, cas.retired_certificates()
-        )
-    ]

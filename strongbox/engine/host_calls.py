@@ -226,7 +226,9 @@ def parse_reply(
     asked: Sequence[HostCall[T]], lines: Sequence[str]
 ) -> list[T | HostCallError] | None:
     """Parse the output of a `CallCommand` into one result each; None if it is incomplete."""
-    *results, last = [NEW_HOST] * len(asked) + [END] if [*lines] == [NEW_HOST] else lines or [""]
+    if [*lines] == [NEW_HOST]:
+        return [call.parse_result(NEW_HOST) for call in asked]
+    *results, last = lines or [""]
     if last != END or len(results) != len(asked):
         return None
     return [call.parse_result(line) for call, line in zip(asked, results, strict=True)]

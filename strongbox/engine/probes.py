@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -42,10 +41,6 @@ class Probe(HostCall[T]):
         if line == NEW_HOST and not state.is_executing:
             return self.blank
         return super().parse_result(line)
-
-
-def build_probe_command(asked: Sequence[HostCall[Any]]) -> CallCommand:
-    return CallCommand(*asked)
 
 
 class ProbeFact(FactBase[Any]):

@@ -11,6 +11,7 @@ from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
 from typing_extensions import override
 
+from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, parse_reply
 
 
@@ -55,5 +56,5 @@ class InlineCallFact(FactBase[Any]):
 
     @override
     def process(self, output: list[str]) -> Any:
-        (result,) = parse_reply([self.call], output) or [HostCallError("the reply is incomplete")]
+        (result,) = parse_reply([self.call], output) or [HostCallError(INCOMPLETE)]
         return self.on_error(result) if isinstance(result, HostCallError) else self.convert(result)

@@ -21,7 +21,7 @@ RENEWED = "renewed"
 
 _RUNS = ("active", "reloading")
 _UNDER_WAY = ("activating", "deactivating")
-_FULL = 85  # percent
+NEARLY_FULL = 85  # percent
 _MOST_READ = 1 << 16
 
 
@@ -156,4 +156,6 @@ def measure_disk_usage(folders: list[str]) -> dict[str, int]:
 
 def find_nearly_full_mount(folder: str) -> tuple[str, int] | None:
     """Return a folder's mount point and the percentage used, or None if that is below 85%."""
-    return next((item for item in measure_disk_usage([folder]).items() if item[1] >= _FULL), None)
+    return next(
+        (item for item in measure_disk_usage([folder]).items() if item[1] >= NEARLY_FULL), None
+    )

@@ -83,7 +83,7 @@ def test_what_is_told_of_a_service(tmp_path, monkeypatch):
     monkeypatch.setattr(
         service_state, "open_nofollow", lambda path: (run / Path(path).name).open("rb")
     )
-    monkeypatch.setattr(service_state, "_FULL", 0)
+    monkeypatch.setattr(service_state, "NEARLY_FULL", 0)
     seen = read_common_service_state("kafka", [str(tmp_path), "/none"], stores)
     assert (seen["running"], seen["enabled"], seen["askable"]) == (True, True, True)
     assert seen["stores"] == as_in_units.strip()
