@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -48,6 +49,7 @@ from strongbox.wiring.access import (
 from strongbox.wiring.shared_role_inputs import declared_scram_users, external_auth_apps_by_listener
 
 ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
+_MAX_BROKERS_TRIED = 3  # each takes a minute to fail while there is no controller
 
 
 class RevokeError(OperatorError):
@@ -138,9 +140,13 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         denied = revocation_acls(f"User:{principal}")
         needs_acls = not denied <= before
         wanted = DesiredAccess(acls=frozenset(denied))
-        if needs_acls and not dry:
-            _apply_acl_change(hosts, broker, wanted)
         workers = [*hosts.cluster.connect_workers] if operator else []
+        try:
+            if needs_acls and not dry:
+                broker = _apply_acl_change(hosts, broker, wanted)
+        except RevokeError as error:  # the REST API can be closed regardless
+            still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+            raise RevokeError("\n".join([str(error), *still_open])) from None
         still_open = _block_on_connect_workers(hosts, workers, principal, dry)
         # After the ACLs, so that an unwritable folder cannot delay them.
         if not dry:
@@ -148,7 +154,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
                 revocation_list.update(folder, add=[principal])
             except RevocationListError as error:
                 raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
-        unchecked = _check_not_super_user(hosts, principal, dry)
+        unchecked = _check_acls_apply(hosts, principal, dry)
         # Also without a change, as a rerun must not hide a broker that still lags.
         unconfirmed = UnconfirmedBrokers() if dry else _wait_for_brokers(hosts, broker, wanted)
         if unconfirmed.outdated:
@@ -213,7 +219,14 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
             revocation_list.update(folder, add=[principal])
         on_workers = _unblock_on_connect_workers(hosts, principal, dry)
         if is_revoked and not dry:
-            _apply_acl_change(hosts, broker, DesiredAccess(lifted=frozenset(lifted)))
+            wanted = DesiredAccess(lifted=frozenset(lifted))
+            broker = _apply_acl_change(hosts, broker, wanted)
+            if outdated := _wait_for_brokers(hosts, broker, wanted).outdated:
+                raise RevokeError(
+                    f"{principal} stays revoked, as it is still denied by {', '.join(outdated)} "
+                    "after a minute: a broker is cut off from the controllers or ZooKeeper. "
+                    "Reconnect or stop it, then run this command again"
+                )
             revocation_list.update(folder, remove=[principal])
     return principal, is_revoked or on_workers
 
@@ -278,16 +291,24 @@ def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
     return False
 
 
-def _apply_acl_change(hosts: HostConnections, broker: str, wanted: DesiredAccess) -> None:
-    change = make_access_change_call(build_broker_connections(hosts.cluster)[broker], wanted)
+def _apply_acl_change(hosts: HostConnections, first: str, wanted: DesiredAccess) -> str:
+    """Change the ACLs through broker *first* or one after it; return the one that succeeded.
+
+    A broker that is cut off from the controllers or ZooKeeper answers, but never sees the change.
+    """
+    connections = build_broker_connections(hosts.cluster)
+    brokers = [*connections][[*connections].index(first) :][:_MAX_BROKERS_TRIED]
     try:
-        hosts.query(broker, change.run_on)
-    except NoResponseError as reason:
+        return hosts.query_first_available(
+            brokers,
+            lambda host: make_access_change_call(connections[host.name], wanted).run_on(host),
+        )[0]
+    except NoResponseError as reasons:
         # The call's own advice is for a deploy, and would not finish this command.
-        cause = str(reason).partition("; run deploys/access.py")[0]
+        causes = re.sub("; run deploys/access.py.*", "", str(reasons))
         raise RevokeError(
-            f"{broker}: the DENY ACLs could not be changed: {cause}; check that this host is "
-            "reachable and the brokers are running, then run this command again"
+            "the DENY ACLs could not be changed: check that these hosts are reachable and that "
+            f"the brokers and the controllers or ZooKeeper run, then run this again:\n{causes}"
         ) from None
 
 
@@ -301,19 +322,32 @@ def _wait_for_brokers(
         return UnconfirmedBrokers(silent=connection.servers)
 
 
-def _check_not_super_user(hosts: HostConnections, principal: str, dry: bool) -> list[str]:
-    """Raise an error if a running broker or controller treats `principal` as a super user.
+def _check_acls_apply(hosts: HostConnections, principal: str, dry: bool) -> list[str]:
+    """Raise an error if a running broker or controller exempts `principal` from ACLs.
 
     :return: the servers that did not respond; empty unless the principal is an operator, as only
         operators can be super users.
     :raises RevokeError: if it is a super user, or may still be one on a server that awaits a
-        restart.
+        restart; likewise if a takeover has not made every server enforce ACLs.
     """
     probes = super_user_probes(hosts.cluster)
     answers = hosts.query_kafka_servers(
         lambda host, name: probes[name].run_on(host, _ignore_errors=True)
     )
     responses = {name: item for name, item in answers.items() if isinstance(item, SuperUsers)}
+    # A takeover counts as having closed the plaintext ports once one broker is configured so.
+    known = {name for name, item in responses.items() if not item.outdated}
+    if not_enforcing := [
+        name
+        for name in probes
+        if (name in responses and responses[name].exempts_all)
+        or (hosts.cluster.joins and name not in known)
+    ]:
+        raise RevokeError(
+            f"{principal} may keep its access through {', '.join(not_enforcing)}, where the "
+            "takeover is not known to have switched ACLs on: finish it with `pyinfra INVENTORY "
+            "deploys/adopt.py`, then run this command again"
+        )
     is_operator = principal.endswith("@operators")
     if super_user_on := [
         name for name, item in responses.items() if f"User:{principal}" in item.principals

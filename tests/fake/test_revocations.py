@@ -5,6 +5,7 @@ import json
 import pytest
 
 from strongbox.roles.access import revocation_list
+from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.access.revocation_list import FILE
@@ -15,6 +16,9 @@ from tests.fake.recorded_certificates import Recorded
 from tests.fake.revocations_support import FAILS, REVOKE, kafka_has
 
 DENIED = sorted(revocation_acls("User:billing"))
+KAFKA3 = "kafka3.fake.test:9093"
+JOINS = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
+         "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
 # Only this step of deploys/site.py, as recorded hosts cannot complete the whole deploy.
 STEP = """\
 from strongbox.roles.access.deploy import restore_revocation_list_and_acls
@@ -39,6 +43,11 @@ def step(tmp_path):
 
 def listed(folder):
     return revocation_list.load(folder).principals
+
+
+def confirms(inventory, reply):
+    """Set the first broker's reply to the question whether all brokers have the ACLs."""
+    inventory.data("kafka1")["fake_responses"][".wait_for_acls"] = reply
 
 
 @pytest.fixture
@@ -99,11 +108,79 @@ def test_revocation_check_is_unknown_if_no_broker_lists_acls(inventory, pyinfra,
     ended(pyinfra(inventory, step, "-y"), 1, "revocations could not be checked")
 
 
+@pytest.mark.parametrize(
+    ("reply", "said"),
+    [
+        (answer(UnconfirmedBrokers([KAFKA3])), f"finding: {KAFKA3} enforces outdated ACLs"),
+        (answer(UnconfirmedBrokers([], [KAFKA3])), f"revoked: billing; no answer from {KAFKA3}"),
+        (problem("away"), "could not tell: the brokers' ACLs could not be compared"),
+    ],
+    ids=["lags", "down", "call fails"],
+)
+def test_revocation_check_asks_every_broker(inventory, folder, verified, reply, said):
+    revocation_list.update(folder, add=["billing"])
+    kafka_has(inventory, DENIED)
+    confirms(inventory, reply)
+    assert said in verified()
+
+
+@pytest.mark.parametrize(
+    ("unconfirmed", "said"),
+    [
+        (UnconfirmedBrokers([KAFKA3]), f"{KAFKA3} still enforces the previous ACLs"),
+        (UnconfirmedBrokers([], [KAFKA3]), f"the ACLs were not confirmed by {KAFKA3}"),
+    ],
+    ids=["lags", "down"],
+)
+def test_restoring_deny_acls_warns_of_a_broker_that_does_not_confirm_them(
+    inventory, pyinfra, folder, step, unconfirmed, said
+):
+    revocation_list.update(folder, add=["billing"])
+    kafka_has(inventory, [], change=answer(None))
+    confirms(inventory, answer(unconfirmed))
+    ended(pyinfra(inventory, step, "-y"), 0, said)
+
+
+def test_revoke_uses_another_broker_if_the_first_cannot_change_acls(inventory, pyinfra, folder):
+    kafka_has(inventory, DENIED[1:], change=answer(None))
+    inventory.data("kafka1")["fake_responses"][".apply_access"] = FAILS
+    ended(pyinfra(inventory, "billing", before=REVOKE), 0, "billing is denied: everything\n")
+    assert listed(folder) == {"billing"}
+
+
+def test_lift_keeps_the_principal_listed_while_a_broker_denies_it(inventory, pyinfra, folder):
+    revocation_list.update(folder, add=["billing"])
+    kafka_has(inventory, [], change=answer(None))
+    confirms(inventory, answer(UnconfirmedBrokers([KAFKA3])))
+    ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 1, f"still denied by {KAFKA3}")
+    assert listed(folder) == {"billing"}
+
+
+@pytest.mark.parametrize(
+    ("reported", "code", "said"),
+    [
+        (SuperUsers(exempts_all=True), 1, "billing may keep its access through @fake/kafka3,"),
+        (SuperUsers(outdated=True), 1, "billing may keep its access through @fake/kafka3,"),
+        (None, 1, "billing may keep its access through @fake/kafka3,"),
+        (SuperUsers(), 0, "billing is denied: everything\n"),
+    ],
+    ids=["open", "restart pending", "no answer", "closed"],
+)
+def test_revoke_during_a_takeover_fails_unless_every_server_enforces_acls(
+    inventory, pyinfra, reported, code, said
+):
+    del inventory.groups["zookeepers"]
+    inventory.everywhere(kafka_joins=JOINS)
+    kafka_has(inventory, DENIED[1:], change=answer(None), kafka3=reported)
+    closed = {"listener.security.protocol.map": "INTERNAL:SSL", "zookeeper.connect": "old1:2181"}
+    for data in (data for _, data in inventory.groups["brokers"]):
+        data["fake_responses"]["text_file_probes.probe_properties_file"] = answer(closed)
+    ended(pyinfra(inventory, "billing", before=REVOKE), code, said)
+
+
 def test_no_deny_acl_is_added_during_an_adoption(inventory, pyinfra, folder, step):
     del inventory.groups["zookeepers"]
-    joins = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
-             "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
-    inventory.everywhere(kafka_joins=joins)
+    inventory.everywhere(kafka_joins=JOINS)
     revocation_list.update(folder, add=["billing"])
     kafka_has(inventory, [])
     for data in (data for _, data in inventory.groups["brokers"]):
@@ -184,8 +261,11 @@ def test_revoked_operator_is_denied_at_the_connect_rest_api(
     shared = {key: inventory.data("kafka1")[key] for key in ("common_cluster", "tls_authority_dir")}
     worker = {"common_hostname": "connect1", **software, **shared}
     inventory.groups["connect"] = [("@fake/connect1", worker)]
-    kafka_has(inventory, [], change=answer(None))
     worker["fake_responses"] = {".operator_revocations.": response}
+    if code:
+        kafka_has(inventory, [])  # the worker is asked even if Kafka refuses the ACLs
+        ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, FAILS["stderr"], said)
+    kafka_has(inventory, [], change=answer(None))
     ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, said)
     assert listed(recorded.authorities.folder) == {"anna@operators"}
     fails = isinstance(response, dict)

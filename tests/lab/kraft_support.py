@@ -2,10 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 from tests.lab.conftest import Cluster
 
 DATA = "/srv/strongbox/kafka-controller/data"
 EMPTY = f"systemctl stop kafka-controller; rm -rf {DATA}/* {DATA}/.lock"
+
+
+@contextmanager
+def cut_off_from_quorum(cluster: Cluster, broker: str) -> Iterator[None]:
+    """Keep a running broker from reaching the controllers or ZooKeeper."""
+    port = 9096 if cluster.controllers else 2182
+    rule = f"uidrange $(id -u kafka)-$(id -u kafka) ipproto 6 dport {port} unreachable"
+    cluster.ssh(broker, f"ip rule add {rule}")
+    try:
+        yield
+    finally:
+        cluster.ssh(broker, f"ip rule del {rule}")
 
 
 def followers(cluster: Cluster) -> dict[int, str]:

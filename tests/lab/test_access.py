@@ -30,6 +30,7 @@ from tests.lab.conftest import (
     INVENTORY,
     KRAFT,
     SITE,
+    SIX_HOSTS,
     ZOOKEEPER,
     Cluster,
     lab_with,
@@ -37,8 +38,9 @@ from tests.lab.conftest import (
     on,
     said,
 )
+from tests.lab.kraft_support import cut_off_from_quorum
 from tests.lab.secrets_support import _LEFT, assert_none, sshd_pids, traced
-from tests.lab.verify_support import VERIFY, answers
+from tests.lab.verify_support import VERIFY, answers, verify
 from tests.provider import Provider
 from tests.signing_ca import DAY, Signer, pem
 from tests.speed import HANGS_S, until
@@ -318,23 +320,30 @@ def test_revoked_or_removed_oidc_principal_loses_access_on_its_open_connection(
 
 
 @takes_long
-def test_revoke_fails_until_a_broker_that_lost_the_controllers_has_the_deny_acls(
-    cluster: Cluster, tmp_path: Path
+@on(KRAFT, SIX_HOSTS)
+@pytest.mark.parametrize("broker_id", [1, 3], ids=["first broker", "last broker"])
+def test_revoke_and_verify_fail_until_a_broker_that_lost_the_quorum_has_the_deny_acls(
+    cluster: Cluster, tmp_path: Path, broker_id: int
 ) -> None:
     identity = ("-i", INVENTORY, f"stolen-{uuid.uuid4().hex[:8]}")
     cluster.python(
         "-m", "strongbox", "client", *identity, "--out", str(tmp_path)
     ).check_returncode()
     revoke = ("-m", "strongbox", "revoke", *identity)
-    rule = "uidrange $(id -u kafka)-$(id -u kafka) ipproto 6 dport 9096 unreachable"
-    cluster.ssh("kafka3", f"ip rule add {rule}")
+    broker = f"kafka{broker_id}"
+
+    def is_registered() -> bool:
+        return f"(id: {broker_id} " in cluster.kafka("broker-api-versions", host="kafka2")
+
     try:
-        until(lambda: "(id: 3 " not in cluster.kafka("broker-api-versions"), "a fenced broker")
-        for _ in ("first run", "rerun"):
-            assert "still has access through kafka3.lab.test:9093," in said(cluster.python(*revoke))
+        with cut_off_from_quorum(cluster, broker):
+            until(lambda: not is_registered(), "a fenced broker")
+            for _ in ("first run", "rerun"):
+                output = said(cluster.python(*revoke))
+                assert f"still has access through {broker}.lab.test:9093," in output
+            assert ("access.revoked", "kafka1") in answers(verify(cluster)[0], "finding")
     finally:
-        cluster.ssh("kafka3", f"ip rule del {rule}")
-        until(lambda: "(id: 3 " in cluster.kafka("broker-api-versions"), "the broker's return")
+        until(is_registered, "the broker's return")
         lagging = ("topics", "--describe", "--under-replicated-partitions")
         until(lambda: not cluster.kafka(*lagging).strip(), "full ISRs")
     confirmed = cluster.python(*revoke)

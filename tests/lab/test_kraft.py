@@ -21,7 +21,7 @@ from tests.lab.conftest import (
     said,
     serves,
 )
-from tests.lab.kraft_support import DATA, EMPTY, followers
+from tests.lab.kraft_support import DATA, EMPTY, cut_off_from_quorum, followers
 from tests.lab.prometheus import programs as programs
 from tests.lab.prometheus import watching
 from tests.lab.record_size_support import assert_rejects_oversized_record
@@ -153,14 +153,10 @@ def test_controllers_are_not_started_when_a_majority_has_lost_its_data(kraft: Cl
 
 def test_verify_reports_a_broker_that_lags_behind_the_metadata_log(kraft: Cluster) -> None:
     """Such a broker keeps serving clients with outdated metadata (KAFKA-20025)."""
-    rule = "uidrange $(id -u kafka)-$(id -u kafka) ipproto 6 dport 9096 unreachable"
     behind = "kafka-cli metadata-quorum describe --replication | awk '$1 == 3 && $4 > 9'"
-    kraft.ssh("kafka3", f"ip rule add {rule}")
-    try:
+    with cut_off_from_quorum(kraft, "kafka3"):
         until(lambda: kraft.ssh("kafka1", behind, check=False), "a broker that lacks metadata")
         report, _ = verify(kraft)
-    finally:
-        kraft.ssh("kafka3", f"ip rule del {rule}")
     lost = {host: found for (claim, host), found in answers(report, "finding").items()
             if claim == "kafka.metadata"}  # fmt: skip
     assert lost == {

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from pyinfra import inventory
+
 from strongbox.compliance.check_types import (
     CheckResult,
     InspectionError,
@@ -14,9 +16,14 @@ from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.engine.probes import ProbeError
 from strongbox.operator_io.text import abbreviate
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import revocation_sync
 from strongbox.roles.access.app_vs_user_token_check import check_application_token_rules
-from strongbox.roles.access.operations import fetch_access_diff
+from strongbox.roles.access.operations import (
+    OUTDATED_ACLS_REMEDY,
+    fetch_access_diff,
+    find_unconfirmed_brokers,
+)
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.clients.application_token_rules import Proof
@@ -59,10 +66,10 @@ def check_declared_access(it: CheckInput) -> CheckResult:
     others = diff.others["topics"] if "topics" in desired.complete else ()
     undeclared = [f"- topic {topic}" for topic in others if not topic.startswith(it.worker_topics)]
     complete = ", ".join(it.complete or ()) or "nothing"
-    return CheckResult(
-        [*diff.changes, *diff.refused, *diff.replicas, *undeclared],
-        f"topics, ACLs and quotas in Kafka; declared as complete: {complete}",
-    )
+    evidence = f"topics, ACLs and quotas in Kafka; declared as complete: {complete}"
+    if findings := [*diff.changes, *diff.refused, *diff.replicas, *undeclared]:
+        return CheckResult(findings, evidence)
+    return _check_every_broker(it, desired, evidence)
 
 
 @define_check(
@@ -74,7 +81,26 @@ def check_revocations(it: CheckInput) -> CheckResult:
     context = it.get_revocations()
     drift = revocation_sync.find_revocation_drift(it.name, it.connection, context)
     revoked = sorted(context.load_revocation_list().principals)
-    return CheckResult(drift, f"revoked: {abbreviate(revoked) or 'nobody'}")
+    evidence = f"revoked: {abbreviate(revoked) or 'nobody'}"
+    if drift or not revoked:
+        return CheckResult(drift, evidence)
+    return _check_every_broker(it, DesiredAccess(acls=context.required_deny_acls), evidence)
+
+
+def _check_every_broker(it: CheckInput, desired: DesiredAccess, evidence: str) -> CheckResult:
+    """Check that the ACLs, which one broker has reported, are in force on the others too."""
+    connection = ServerConnection.of(it.connection)
+    unconfirmed = find_unconfirmed_brokers(inventory.get_host(it.name), connection, desired)
+    if len(unconfirmed.silent) == len(connection.servers):
+        raise InspectionError(
+            "the brokers' ACLs could not be compared: check that the brokers are running"
+        )
+    if unconfirmed.silent:
+        evidence += f"; no answer from {abbreviate(unconfirmed.silent)}"
+    return CheckResult(
+        [f"{name} enforces outdated ACLs: {OUTDATED_ACLS_REMEDY}" for name in unconfirmed.outdated],
+        evidence,
+    )
 
 
 @define_check(

@@ -109,8 +109,23 @@ def find_unconfirmed_brokers(
     )
 
 
-def _warn_of_outdated_acls(of: Any, connection: ServerConnection, wanted: DesiredAccess) -> None:
-    for server in find_unconfirmed_brokers(of, connection, wanted).outdated:
+def change_and_confirm_access(
+    connection: ServerConnection | str, wanted: DesiredAccess, lasts_s: float = 0
+) -> Commands:
+    """Yield the commands that apply *wanted*, and warn of brokers that may not enforce its ACLs."""
+    yield CallCommand(make_access_change_call(connection, wanted, lock_holder_pid(host), lasts_s))
+    arguments = (inventory.get_host(host.name), ServerConnection.of(connection), wanted)
+    yield FunctionCommand(_warn_of_unconfirmed, arguments, {})
+
+
+def _warn_of_unconfirmed(of: Any, connection: ServerConnection, wanted: DesiredAccess) -> None:
+    unconfirmed = find_unconfirmed_brokers(of, connection, wanted)
+    if unconfirmed.silent:
+        logger.warning(
+            f"{of.print_prefix}the ACLs were not confirmed by {abbreviate(unconfirmed.silent)}: "
+            "a stopped broker gets them when it starts"
+        )
+    for server in unconfirmed.outdated:
         logger.warning(
             f"{of.print_prefix}{server} still enforces the previous ACLs after a minute: "
             f"{OUTDATED_ACLS_REMEDY}"
@@ -127,11 +142,7 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
         _log_diff(diff)
     if diff.changes:
         report_change(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
-        yield CallCommand(
-            make_access_change_call(question, wanted, lock_holder_pid(host), diff.lasts_s)
-        )
-        arguments = (inventory.get_host(host.name), ServerConnection.of(question), wanted)
-        yield FunctionCommand(_warn_of_outdated_acls, arguments, {})
+        yield from change_and_confirm_access(question, wanted, diff.lasts_s)
     if diff.replicas:
         yield FunctionCommand(
             fail_operation, ("everything is as declared except replication factors: see above",), {}

@@ -12,12 +12,11 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.host_calls import CallCommand, HostCallError
+from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
     fail_operation,
-    lock_holder_pid,
     report_change,
     should_print_changes,
 )
@@ -26,8 +25,8 @@ from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.operations import (
+    change_and_confirm_access,
     format_broker_query_remedy,
-    make_access_change_call,
     query_access_listing,
 )
 from strongbox.roles.access.plan import DesiredAccess
@@ -133,8 +132,7 @@ def sync_revocations(
             missing = sorted(listed.principals)
     if missing and in_kafka:
         report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
-        wanted = DesiredAccess(acls=listed.deny_acls)
-        yield CallCommand(make_access_change_call(question, wanted, lock_holder_pid(host)))
+        yield from change_and_confirm_access(question, DesiredAccess(acls=listed.deny_acls))
     if unlisted:
         report_change(
             f"add {abbreviate(unlisted)} to {listed.path}, as revoked in Kafka: commit the file"

@@ -27,19 +27,23 @@ class SuperUsers:
 
     :param principals: with ``User:``; empty if *outdated*.
     :param outdated: the process was started with other files than those on disk.
+    :param exempts_all: ACLs are not enforced, as while a takeover has plaintext ports open.
     """
 
     principals: list[str] = field(default_factory=list)
     outdated: bool = False
+    exempts_all: bool = False
 
 
 def probe_super_users(unit: str, unit_file: str, config_file: str) -> SuperUsers:
     """Return the principals that the service exempts from ACLs, or will at its next start."""
-    listed = probe_properties_file(config_file, ["super.users"]).get("super.users", "")
+    config = probe_properties_file(config_file, ["super.users", "strongbox.refuses"])
+    listed, exempts_all = config.get("super.users", ""), config.get("strongbox.refuses") == "false"
     stopped = read_unit_properties(unit, "ActiveState")["ActiveState"] in ("inactive", "failed")
     if not stopped and not _is_running_with_current_config(unit, unit_file):
-        return SuperUsers(outdated=True)
-    return SuperUsers([name.strip() for name in listed.split(";") if name.strip()])
+        return SuperUsers(outdated=True, exempts_all=exempts_all)
+    principals = [name.strip() for name in listed.split(";") if name.strip()]
+    return SuperUsers(principals, exempts_all=exempts_all)
 
 
 def _is_running_with_current_config(unit: str, unit_file: str) -> bool:

@@ -125,4 +125,6 @@ def test_probe_reports_the_super_users_that_the_running_process_started_with(
     assert asked() == SuperUsers(outdated=True)
     state["ActiveState"] = "inactive"
     assert asked() == SuperUsers(["User:broker@cluster"])
+    config.write_text(f"{config.read_text()}\nstrongbox.refuses=false\n")
+    assert asked().exempts_all
     exec(bundler.bundle_program(Path(probe.__file__)), {"__name__": __name__})
