@@ -28,6 +28,7 @@ from tests.lab.conftest import (
 )
 from tests.speed import until
 
+CONFIRM_STALE = ("--data", "custody_stale_confirm=lab")
 UNLOCK = "deploys/unlock.py"
 STORE = "/srv/strongbox/kafka-controller/tls/controller.pem"
 REISSUE = f"rm -f {STORE}"
@@ -55,11 +56,12 @@ def test_host_without_kafka_gets_the_archive_uploaded_and_the_redactor_compiled(
 
 
 @takes_long
-def test_missing_ca_directory_is_refused_with_the_init_command(
+def test_missing_ca_directory_is_refused_even_if_a_stale_folder_is_confirmed(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}"))
-    assert "strongbox ca init" in output
+    options = ("-y", "--data", f"tls_authority_dir={tmp_path}")
+    assert "this folder is out of date" in said(cluster.pyinfra(*options))
+    assert "strongbox ca init" in said(cluster.pyinfra(*options, *CONFIRM_STALE))
 
 
 @takes_long
@@ -170,7 +172,7 @@ def test_expired_cas_are_refused(cluster: Cluster, tmp_path: Path) -> None:
     ca_lifecycle.create_initial_cas(
         tmp_path, "lab", Passphrase("CANARY-of-an-old-authority"), long_ago, days=30
     )
-    output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}"))
+    output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}", *CONFIRM_STALE))
     assert "expired" in output
     serves(cluster)
 
