@@ -6,14 +6,13 @@ another process could take a free port at any moment.
 
 from __future__ import annotations
 
-import os
 import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 HANGS_S = 3600.0
-#: The limit of `until` on an idle machine.
+#: The limit of `until`.
 WAIT_S = 900.0
 # The C1 compiler alone halves the CPU time of short Java programs. With C1, though, Kafka would
 # take seconds to encrypt its in-memory copy of each key, so that uses 1 iteration instead of
@@ -27,14 +26,10 @@ JAVA = (
 
 
 def until(condition: Callable[[], object], what: str, every_s: float = 0.2) -> None:
-    """Wait until the condition is true. The timeout grows while the machine is overloaded."""
-    began = last = time.monotonic()
-    waited = 0.0
+    """Wait until the condition is true."""
+    deadline = time.monotonic() + WAIT_S
     while not condition():
-        now = time.monotonic()
-        waited += (now - last) / max(1.0, os.getloadavg()[0] / len(os.sched_getaffinity(0)))
-        last = now
-        assert waited < WAIT_S and now < began + HANGS_S, f"timed out waiting for {what}"
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(every_s)
 
 
