@@ -78,7 +78,7 @@ def test_forwarder_and_exporter_serve_the_controller_while_the_broker_is_stopped
         assert prometheus.asked("node_textfile_scrape_error > 0") == []
         shared.ssh("kafka1", "systemctl stop kafka; systemctl restart kafka-controller")
         try:
-            until(lambda: siem.arrived('"log_name":"kafka-controller"'), "the controller's log")
+            until(lambda: siem.arrived('"svc_name":"kafka-controller"'), "the controller's log")
             until(lambda: siem.arrived('"name":"kafka-controller.service"'), "its restart")
             prometheus.expects("ServiceDown")
             assert prometheus.asked("up == 0") == []
