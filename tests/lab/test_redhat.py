@@ -175,7 +175,7 @@ def test_all_failed_prerequisite_checks_are_listed_before_any_disk_is_formatted(
     finally:
         cluster.ssh("kafka1", f"umount {broken}")
     failed = [line for line in output.splitlines() if "To fix it" in line]
-    expected = ("Java in the service's sandbox", "journal query", "cryptsetup's options")
+    expected = ("Java in the service's sandbox", "cryptsetup's options", "journal query")
     assert len(failed) == len(expected), output
     assert all(f"{what} failed" in line for what, line in zip(expected, failed, strict=True))
     left = "blkid -t TYPE=crypto_LUKS; find /run -maxdepth 3 -name 'strongbox-trial*'"
