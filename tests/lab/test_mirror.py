@@ -275,7 +275,9 @@ class Mirror:
         packed = subprocess.run(
             ["tar", "-C", self.folder, "--mode=a+rX", "-c", "."], capture_output=True, check=True
         )
-        jars = "/opt/strongbox/dist/*/libs/*.jar"
+        # The image may have another release too.
+        clients = f"/opt/strongbox/dist/*/libs/kafka-clients-{self.west.release.version}.jar"
+        jars = f"$(dirname {clients})/*.jar"
         if self.west.release is KAFKA_4:
             archive = base64.b64encode(build(release=MIRRORMAKER_4).read_bytes()).decode()
             self.west.hosts.ssh("kafka1", "base64 -d | tar -C /opt -xz", stdin=archive)
