@@ -17,6 +17,7 @@ import pytest
 from lab import network
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.state import GATEWAY, PROJECT
+from strongbox.services import unfinished_step
 from tests.examples import takes_long
 from tests.lab.clients import read_no_file
 from tests.lab.conftest import INVENTORY, Cluster, Result, Running, lab_beside, nothing_lost, said
@@ -193,9 +194,10 @@ def test_partitions_of_an_existing_cluster_move_to_the_new_brokers_under_load(
         assert "Leader: 10" not in taken.ours.kafka("topics", "--describe")
         taken.phase()
         run = taken.start()
-        until(lambda: "move partitions" in run.said() or run.ended(), "the last phase")
+        begun = f"cat {unfinished_step.FILE}"
+        until(lambda: taken.ours.ssh("kafka1", begun, check=False) or run.ended(), "the last phase")
         run.end(signal.SIGKILL)
-        taken.run("-y")  # that phase takes seconds, and may be over
+        taken.run("-y")  # finishes that phase
         assert taken.replicas() == {101, 102, 103}
     nothing_lost(report)
 

@@ -22,7 +22,7 @@ from tests.examples import THOROUGH, takes_long
 from tests.lab import held, leaks, outage, raw
 from tests.lab.clients import bundles, exchange
 from tests.lab.conftest import Cluster, changed, lab_beside, nothing_lost, provisioned, serves
-from tests.lab.deviations import on_own_kernels
+from tests.lab.deviations import Deviation, on_own_kernels
 from tests.lab.prometheus import programs as programs
 from tests.lab.prometheus import watching
 from tests.lab.verify_support import answers, check, verify
@@ -249,7 +249,14 @@ def test_verification_of_an_encrypted_cluster_has_no_finding_but_journal_gaps(
 
 def test_verify_reports_kernel_and_volume_deviations(encrypted: Cluster) -> None:
     """It also reports that no key holder has tested the keys."""
-    deviations = on_own_kernels(encrypted.hosts[0])
+    # A gap that the previous test's report showed is reported for a day.
+    gaps = [
+        Deviation("a journal gap", host, claim)
+        for folder in encrypted.lab.list_reports()[-1:]
+        for claim, host in answers(json.loads((folder / "report.json").read_text()), "finding")
+        if claim == "audit.written"
+    ]
+    deviations = [*on_own_kernels(encrypted.hosts[0]), *gaps]
     check(encrypted, deviations, {"custody_try_days": 30}, everywhere="volumes.tried")
 
 
