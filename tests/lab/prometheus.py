@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import urllib.parse
 from collections.abc import Iterator
@@ -48,7 +49,7 @@ class Prometheus:
         result = self.cluster.within(
             "curl", "-sS", f"http://127.0.0.1:9090/api/v1/query?query={query}"
         )
-        return list(json.loads(result.stdout)["data"]["result"]) if result.stdout else []
+        return list(json.loads(result.stdout)["data"]["result"])
 
     def expects(self, alert: str) -> None:
         """Wait until the expression of that alert is true."""
@@ -84,6 +85,7 @@ def watching(cluster: Cluster, programs: Path, inventory: str = INVENTORY) -> It
     result = cluster.python(*metrics, "--out", str(out))
     assert result.returncode == 0, result.stderr
     (config,) = out.glob("*/prometheus.yml")
+    shutil.rmtree(out / "data", ignore_errors=True)  # an earlier test's samples
     words = [
         programs / "prometheus", f"--config.file={config}", f"--storage.tsdb.path={out}/data",
         "--web.listen-address=127.0.0.1:9090",
@@ -92,6 +94,12 @@ def watching(cluster: Cluster, programs: Path, inventory: str = INVENTORY) -> It
         command = [*network.inside_with_names(cluster.lab), *map(str, words)]
         process = subprocess.Popen(command, stdout=log, stderr=subprocess.STDOUT)
         try:
+            ready = ("curl", "-sf", "http://127.0.0.1:9090/-/ready")
+            until(
+                lambda: process.poll() is not None or cluster.within(*ready).returncode == 0,
+                "Prometheus",
+            )
+            assert process.poll() is None, (out / "log").read_text()[-2000:]
             yield Prometheus(cluster)
         finally:
             process.terminate()
