@@ -154,7 +154,10 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
                 revocation_list.update(folder, add=[principal])
             except RevocationListError as error:
                 raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
-        unchecked = _check_acls_apply(hosts, principal, dry)
+        try:
+            unchecked = _check_acls_apply(hosts, principal, dry)
+        except RevokeError as error:
+            raise RevokeError("\n".join([str(error), *still_open])) from None
         # Also without a change, as a rerun must not hide a broker that still lags.
         unconfirmed = UnconfirmedBrokers() if dry else _wait_for_brokers(hosts, broker, wanted)
         if unconfirmed.outdated:
@@ -223,9 +226,9 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
             broker = _apply_acl_change(hosts, broker, wanted)
             if outdated := _wait_for_brokers(hosts, broker, wanted).outdated:
                 raise RevokeError(
-                    f"{principal} stays revoked, as it is still denied by {', '.join(outdated)} "
-                    "after a minute: a broker is cut off from the controllers or ZooKeeper. "
-                    "Reconnect or stop it, then run this command again"
+                    f"{principal} is still denied by {', '.join(outdated)} after a minute: "
+                    f"{OUTDATED_ACLS_REMEDY}, then run this command again. Until then it stays "
+                    "on the revocation list, and the next deploy revokes it everywhere again"
                 )
             revocation_list.update(folder, remove=[principal])
     return principal, is_revoked or on_workers
@@ -343,10 +346,15 @@ def _check_acls_apply(hosts: HostConnections, principal: str, dry: bool) -> list
         if (name in responses and responses[name].exempts_all)
         or (hosts.cluster.joins and name not in known)
     ]:
+        if any(item.exempts_all for item in responses.values()):
+            remedy = "finish the takeover with `pyinfra INVENTORY deploys/adopt.py`"
+        elif len(responses) < len(probes):
+            remedy = "make every host reachable"
+        else:
+            remedy = "apply the pending restart with `pyinfra INVENTORY deploys/site.py`"
         raise RevokeError(
             f"{principal} may keep its access through {', '.join(not_enforcing)}, where the "
-            "takeover is not known to have switched ACLs on: finish it with `pyinfra INVENTORY "
-            "deploys/adopt.py`, then run this command again"
+            f"takeover is not known to have switched ACLs on: {remedy}, then run this command again"
         )
     is_operator = principal.endswith("@operators")
     if super_user_on := [

@@ -218,7 +218,7 @@ def test_verify_reports_acls_that_differ_from_the_declaration(inventory, pyinfra
     assert claimed() == [], "nothing is declared"
     assert claimed(access_rights={"billing": {"consumes": "orders"}}) == BOTH
     answer(inventory, outdated=["kafka2.fake.test:9093"])
-    assert claimed()[0].startswith("kafka2.fake.test:9093 enforces outdated ACLs")
+    assert claimed()[0].startswith("kafka2.fake.test:9093 enforces other ACLs")
     answer(inventory, changes=BOTH, others=NOTHING | {"topics": ["old"]})
     assert claimed(access_complete="topics") == [*BOTH, "- topic old"]
     # Connect's internal topics count as undeclared only if the inventory has no workers.

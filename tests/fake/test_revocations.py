@@ -111,7 +111,7 @@ def test_revocation_check_is_unknown_if_no_broker_lists_acls(inventory, pyinfra,
 @pytest.mark.parametrize(
     ("reply", "said"),
     [
-        (answer(UnconfirmedBrokers([KAFKA3])), f"finding: {KAFKA3} enforces outdated ACLs"),
+        (answer(UnconfirmedBrokers([KAFKA3])), f"finding: {KAFKA3} enforces other ACLs"),
         (answer(UnconfirmedBrokers([], [KAFKA3])), f"revoked: billing; no answer from {KAFKA3}"),
         (problem("away"), "could not tell: the brokers' ACLs could not be compared"),
     ],
@@ -159,9 +159,9 @@ def test_lift_keeps_the_principal_listed_while_a_broker_denies_it(inventory, pyi
 @pytest.mark.parametrize(
     ("reported", "code", "said"),
     [
-        (SuperUsers(exempts_all=True), 1, "billing may keep its access through @fake/kafka3,"),
-        (SuperUsers(outdated=True), 1, "billing may keep its access through @fake/kafka3,"),
-        (None, 1, "billing may keep its access through @fake/kafka3,"),
+        (SuperUsers(exempts_all=True), 1, "switched ACLs on: finish the takeover"),
+        (SuperUsers(outdated=True), 1, "switched ACLs on: apply the pending restart"),
+        (None, 1, "switched ACLs on: make every host reachable"),
         (SuperUsers(), 0, "billing is denied: everything\n"),
     ],
     ids=["open", "restart pending", "no answer", "closed"],
@@ -175,7 +175,8 @@ def test_revoke_during_a_takeover_fails_unless_every_server_enforces_acls(
     closed = {"listener.security.protocol.map": "INTERNAL:SSL", "zookeeper.connect": "old1:2181"}
     for data in (data for _, data in inventory.groups["brokers"]):
         data["fake_responses"]["text_file_probes.probe_properties_file"] = answer(closed)
-    ended(pyinfra(inventory, "billing", before=REVOKE), code, said)
+    output = ended(pyinfra(inventory, "billing", before=REVOKE), code, said)
+    assert ("billing may keep its access through @fake/kafka3," in output) == (code == 1)
 
 
 def test_no_deny_acl_is_added_during_an_adoption(inventory, pyinfra, folder, step):

@@ -98,7 +98,7 @@ def _check_every_broker(it: CheckInput, desired: DesiredAccess, evidence: str) -
     if unconfirmed.silent:
         evidence += f"; no answer from {abbreviate(unconfirmed.silent)}"
     return CheckResult(
-        [f"{name} enforces outdated ACLs: {OUTDATED_ACLS_REMEDY}" for name in unconfirmed.outdated],
+        [f"{name} enforces other ACLs: {OUTDATED_ACLS_REMEDY}" for name in unconfirmed.outdated],
         evidence,
     )
 

@@ -37,7 +37,8 @@ _LONG_S = 60
 _LIMIT_S = 3600  # ten thousand ACLs take minutes
 _MAX_THROTTLING_S = 365 * 86_400
 _MAX_TIMESTAMP = 10**11  # the year 5138
-OUTDATED_ACLS_REMEDY = "restore the connection to the controllers or ZooKeeper, or stop that broker"
+# Not always the one with the other ACLs: the broker that was used for the change may be outdated.
+OUTDATED_ACLS_REMEDY = "reconnect or stop the broker that has lost the controllers or ZooKeeper"
 
 
 def fetch_usage_log(of: Any, file: str) -> UsageLog | None:
@@ -122,8 +123,8 @@ def _warn_of_unconfirmed(of: Any, connection: ServerConnection, wanted: DesiredA
     unconfirmed = find_unconfirmed_brokers(of, connection, wanted)
     if unconfirmed.silent:
         logger.warning(
-            f"{of.print_prefix}the ACLs were not confirmed by {abbreviate(unconfirmed.silent)}: "
-            "a stopped broker gets them when it starts"
+            f"{of.print_prefix}the ACLs were not confirmed by {abbreviate(unconfirmed.silent)}, "
+            "which did not list them"
         )
     for server in unconfirmed.outdated:
         logger.warning(
