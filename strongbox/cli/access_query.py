@@ -77,7 +77,8 @@ class PrincipalAccess:
 def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[PrincipalAccess]]:
     """Return the cluster's name, and all principals with their access, sorted by name."""
     with open_inventory_connections(inventory) as hosts:
-        cluster = hosts.cluster
+        # One broker with an open plaintext port is enough to admit everybody.
+        cluster = hosts.lagging_cluster or hosts.cluster
         _, listing = query_any_broker_for_access(hosts, "no broker listed its ACLs")
     kafka = cluster.kafka
     assert kafka is not None
@@ -109,9 +110,7 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
     unenforced = revocation_list.load(cluster.ca_folder).find_principals_lacking_deny_acls(acls)
     for name in unenforced:
         get_principal(name)
-    if (
-        kafka.plaintext_listener_ports
-    ):  # ACLs are not enforced while the old plaintext ports are open
+    if kafka.plaintext_listener_ports:  # ACLs are not enforced while these are open
         denied.clear()
         for principal in principals.values():
             principal.rights[:] = [_STILL] if principal.ways_in else principal.rights

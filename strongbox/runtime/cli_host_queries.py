@@ -27,7 +27,7 @@ from strongbox.engine.run_session import tune_ssh_connection
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, DeclaredHost, with_takeover_phase
 from strongbox.inventory.loader import WRONG_FOLDER_HINT, read_cluster_and_inventory
-from strongbox.roles.adoption.plan import PROPERTIES
+from strongbox.roles.adoption.plan import PROPERTIES, broker_adoption_phase
 from strongbox.runtime import run_output_lines
 from strongbox.runtime.preflight import find_lax_host_key_checking
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
@@ -40,10 +40,15 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class HostConnections:
-    """SSH connections to the hosts of an inventory, each opened on first use."""
+    """SSH connections to the hosts of an inventory, each opened on first use.
+
+    :param cluster: during a takeover, in the phase of the most advanced broker.
+    :param lagging_cluster: the same in the phase of the least advanced broker, if that differs.
+    """
 
     cluster: Cluster
     state: Any
+    lagging_cluster: Cluster | None = None
 
     def query(self, name: str, question: Callable[[Any], T]) -> T:
         """Connect to the host `name` if necessary, and return the result of calling `question` on
@@ -143,9 +148,11 @@ def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:
     )
     try:
         phase = infer_adoption_phase(cluster, brokers, controllers)
-        return replace(hosts, cluster=with_takeover_phase(cluster, phase))
     except PyinfraError as error:
         raise SettingsError(str(error)) from None
+    earliest = min(map(broker_adoption_phase, filter(None, brokers.values())), default=phase)
+    lagging = with_takeover_phase(cluster, earliest) if earliest < phase else None
+    return HostConnections(with_takeover_phase(cluster, phase), hosts.state, lagging)
 
 
 @contextmanager

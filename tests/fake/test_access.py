@@ -157,7 +157,10 @@ def test_connect_workers_and_connectors_are_listed_as_able_to_authenticate(
     assert [found[name]["problem"] for name in ("connect", "shop-db")] == ["", ""]
 
 
-def test_all_principals_are_listed_as_unrestricted_during_an_adoption(inventory, pyinfra, tmp_path):
+@pytest.mark.parametrize("closed", [(), ("kafka1", "kafka2")], ids=["all open", "one open"])
+def test_all_principals_are_listed_as_unrestricted_while_a_broker_has_a_plaintext_port(
+    inventory, pyinfra, tmp_path, closed
+):
     del inventory.groups["zookeepers"]
     joins = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
              "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
@@ -165,7 +168,13 @@ def test_all_principals_are_listed_as_unrestricted_during_an_adoption(inventory,
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("orders")
     said = {"acls": [], "quotas": [], "scram_users": []}
-    inventory.data("kafka1")["fake_responses"] = {".list_access": answers.answer(said)}
+    for name in ("kafka1", "kafka2", "kafka3"):
+        protocols = "INTERNAL:SSL" if name in closed else "INTERNAL:SSL,PLAINTEXT:PLAINTEXT"
+        properties = {"listener.security.protocol.map": protocols, "zookeeper.connect": "old1:2181"}
+        inventory.data(name)["fake_responses"] = {
+            ".list_access": answers.answer(said),
+            "text_file_probes.probe_properties_file": answers.answer(properties),
+        }
     found = holders(recorded, pyinfra)
     for name in ("orders", "ANONYMOUS"):
         assert found[name]["rights"] == ["everything, until the old ports close"]
