@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
@@ -141,32 +142,20 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         needs_acls = not denied <= before
         wanted = DesiredAccess(acls=frozenset(denied))
         workers = [*hosts.cluster.connect_workers] if operator else []
+        still_open: list[str] = []
         try:
-            if needs_acls and not dry:
-                broker = _apply_acl_change(hosts, broker, wanted)
-        except RevokeError as error:  # the REST API can be closed regardless
-            still_open = _block_on_connect_workers(hosts, workers, principal, dry)
-            raise RevokeError("\n".join([str(error), *still_open])) from None
-        still_open = _block_on_connect_workers(hosts, workers, principal, dry)
-        # After the ACLs, so that an unwritable folder cannot delay them.
-        if not dry:
             try:
-                revocation_list.update(folder, add=[principal])
-            except RevocationListError as error:
-                raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
-        try:
+                if needs_acls and not dry:
+                    broker = _apply_acl_change(hosts, broker, wanted)
+            finally:  # the REST API can be closed even if the ACLs cannot be changed
+                still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+            if not dry:  # after the ACLs, so that an unwritable folder cannot delay them
+                _add_to_revocation_list(folder, principal)
             unchecked = _check_acls_apply(hosts, principal, dry)
+            # Also without a change, as a rerun must not hide a broker that still lags.
+            silent = () if dry else _confirm_deny_acls(hosts, broker, principal, wanted)
         except RevokeError as error:
             raise RevokeError("\n".join([str(error), *still_open])) from None
-        # Also without a change, as a rerun must not hide a broker that still lags.
-        unconfirmed = UnconfirmedBrokers() if dry else _wait_for_brokers(hosts, broker, wanted)
-        if unconfirmed.outdated:
-            heading = (
-                f"{principal} still has access through {', '.join(unconfirmed.outdated)}, which "
-                f"did not get the DENY ACLs within a minute: {OUTDATED_ACLS_REMEDY}, then run this "
-                "command again"
-            )
-            raise RevokeError("\n".join([heading, *still_open]))
         if still_open:
             heading = (
                 f"{principal} {'would be' if dry else 'is'} denied in Kafka, but not in Connect:"
@@ -194,7 +183,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         person,
         unchecked,
         workers,
-        unconfirmed.silent,
+        silent,
     )
 
 
@@ -294,6 +283,13 @@ def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
     return False
 
 
+def _add_to_revocation_list(folder: Path, principal: str) -> None:
+    try:
+        revocation_list.update(folder, add=[principal])
+    except RevocationListError as error:
+        raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
+
+
 def _apply_acl_change(hosts: HostConnections, first: str, wanted: DesiredAccess) -> str:
     """Change the ACLs through broker *first* or one after it; return the one that succeeded.
 
@@ -325,6 +321,47 @@ def _wait_for_brokers(
         return UnconfirmedBrokers(silent=connection.servers)
 
 
+def _confirm_deny_acls(
+    hosts: HostConnections, broker: str, principal: str, wanted: DesiredAccess
+) -> Sequence[str]:
+    """Wait until the brokers enforce the DENY ACLs, and return those that did not answer."""
+    unconfirmed = _wait_for_brokers(hosts, broker, wanted)
+    if unconfirmed.outdated:
+        raise RevokeError(
+            f"{principal} still has access through {', '.join(unconfirmed.outdated)}, which "
+            f"did not get the DENY ACLs within a minute: {OUTDATED_ACLS_REMEDY}, then run this "
+            "command again"
+        )
+    return unconfirmed.silent
+
+
+def _check_takeover_enforces_acls(
+    cluster: Cluster, principal: str, servers: Collection[str], responses: Mapping[str, SuperUsers]
+) -> None:
+    """Raise `RevokeError` unless a takeover is known to have made every server enforce ACLs.
+
+    `check_revocable` passes once one broker has closed its plaintext ports, so that no single host
+    can prevent a revocation.
+    """
+    exempting = {name for name, item in responses.items() if item.exempts_all}
+    current = {name for name, item in responses.items() if not item.outdated}
+    doubtful = [
+        name for name in servers if name in exempting or (cluster.joins and name not in current)
+    ]
+    if not doubtful:
+        return
+    if exempting:
+        remedy = "finish the takeover with `pyinfra INVENTORY deploys/adopt.py`"
+    elif len(responses) < len(servers):
+        remedy = "make every host reachable"
+    else:
+        remedy = "apply the pending restart with `pyinfra INVENTORY deploys/site.py`"
+    raise RevokeError(
+        f"{principal} may keep its access through {', '.join(doubtful)}, where the "
+        f"takeover is not known to have switched ACLs on: {remedy}, then run this command again"
+    )
+
+
 def _check_acls_apply(hosts: HostConnections, principal: str, dry: bool) -> list[str]:
     """Raise an error if a running broker or controller exempts `principal` from ACLs.
 
@@ -338,24 +375,7 @@ def _check_acls_apply(hosts: HostConnections, principal: str, dry: bool) -> list
         lambda host, name: probes[name].run_on(host, _ignore_errors=True)
     )
     responses = {name: item for name, item in answers.items() if isinstance(item, SuperUsers)}
-    # A takeover counts as having closed the plaintext ports once one broker is configured so.
-    known = {name for name, item in responses.items() if not item.outdated}
-    if not_enforcing := [
-        name
-        for name in probes
-        if (name in responses and responses[name].exempts_all)
-        or (hosts.cluster.joins and name not in known)
-    ]:
-        if any(item.exempts_all for item in responses.values()):
-            remedy = "finish the takeover with `pyinfra INVENTORY deploys/adopt.py`"
-        elif len(responses) < len(probes):
-            remedy = "make every host reachable"
-        else:
-            remedy = "apply the pending restart with `pyinfra INVENTORY deploys/site.py`"
-        raise RevokeError(
-            f"{principal} may keep its access through {', '.join(not_enforcing)}, where the "
-            f"takeover is not known to have switched ACLs on: {remedy}, then run this command again"
-        )
+    _check_takeover_enforces_acls(hosts.cluster, principal, probes, responses)
     is_operator = principal.endswith("@operators")
     if super_user_on := [
         name for name, item in responses.items() if f"User:{principal}" in item.principals

@@ -267,6 +267,10 @@ def test_revoked_operator_is_denied_at_the_connect_rest_api(
         kafka_has(inventory, [])  # the worker is asked even if Kafka refuses the ACLs
         ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, FAILS["stderr"], said)
     kafka_has(inventory, [], change=answer(None))
+    if code:  # and it is named even if the revocation list cannot be written
+        (unwritable := recorded.authorities.folder / FILE).mkdir()
+        ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, "has its DENY ACLs", said)
+        unwritable.rmdir()
     ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, said)
     assert listed(recorded.authorities.folder) == {"anna@operators"}
     fails = isinstance(response, dict)
