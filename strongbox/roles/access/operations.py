@@ -166,7 +166,7 @@ def add_missing_acls(question: ServerConnection | str, wanted: DesiredAccess) ->
         host.noop("the ACLs already exist")
         return
     report_change("; ".join(changes))
-    yield CallCommand(make_access_change_call(question, wanted, lock_holder_pid(host)))
+    yield from change_and_confirm_access(question, wanted)
 
 
 def _log_diff(found: AccessDiff) -> None:
