@@ -50,7 +50,7 @@ def kill_after_each_step(cluster: Cluster, tmp_path: Path, *asked: str) -> None:
         print(f"killed after change {moment}, finished by the next run", flush=True)
         moment += 1
     assert status == 0, moment
-    assert 3 * len(cluster.hosts) < int(count.read_text()) < moment
+    assert 4 * len(cluster.hosts) < int(count.read_text()) < moment
     assert restarted == {}, "services reload their certificates without a restart"
     assert rotate(cluster) == {}
     cluster.assert_in_step()
