@@ -119,6 +119,14 @@ def evidence(
             "run deploys/verify.py; otherwise restore the reports from your archive",
             err=True,
         )
+    elif signing.is_in_use and not stored.reports[0].signer and not signing.read_start_date():
+        began = next(item.time for item in stored.reports if item.signer)
+        click.echo(
+            f"strongbox: the unsigned reports before {began:%Y-%m-%d} were counted, but may have "
+            "lost their signatures: add the line `# signed since YYYY-MM-DD` to "
+            f"{signing.signers}, with the day on which signing began",
+            err=True,
+        )
     if stored.unread or is_unsigned:
         sys.exit(EXIT_UNKNOWN)
     sys.exit(

@@ -51,6 +51,8 @@ def store(folder, day, signing):
 @pytest.fixture
 def reports(tmp_path, signing):
     """One report from before signing was set up, and three signed ones."""
+    listed = tmp_path / "report_signers"
+    listed.write_text(re.sub("(?<=since ).*", f"{NOW.date()}", listed.read_text()))
     return [store(tmp_path / "evidence", day, signing if day else None) for day in range(4)]
 
 
@@ -122,6 +124,22 @@ def test_unsigned_report_is_refused_even_if_renamed_to_a_date_before_signing_beg
     assert len(found) == len(reports)
 
 
+def test_reports_are_refused_if_all_are_replaced_by_unsigned_ones(reports, signing):
+    place = reports[0].parent
+    shutil.rmtree(place)
+    forged = [store(place.parent, day, None).name for day in range(4)]
+    store(place.parent, 4, signing)
+    assert [*load_stored_reports(place, signing).unread] == forged[1:]
+
+
+@pytest.mark.parametrize("day", ["", "30.12.2026", "2026-13-01"])
+def test_invalid_start_date_of_signing_is_refused(reports, signing, tmp_path, day):
+    with (tmp_path / "report_signers").open("a") as listed:
+        listed.write(f"#Signed since {day}\r\n")
+    with pytest.raises(SigningError, match="no valid date"):
+        load_stored_reports(reports[0].parent, signing)
+
+
 def test_deleting_reports_from_before_the_audited_period_is_no_error(reports, signing):
     shutil.rmtree(reports[0])
     since = NOW.date() + datetime.timedelta(days=1)
@@ -132,7 +150,7 @@ def test_retired_key_is_valid_only_for_reports_signed_before_its_retirement(
     reports, signing, tmp_path
 ):
     listed = tmp_path / "report_signers"
-    listed.write_text(listed.read_text().replace(" ", ' valid-before="20300504" ', 1))
+    listed.write_text(listed.read_text().replace(" ssh-", ' valid-before="20300504" ssh-'))
     assert [*load_stored_reports(reports[0].parent, signing).unread] == [reports[3].name]
 
 
@@ -166,5 +184,8 @@ def test_verify_writes_chained_signed_reports_that_the_evidence_command_checks(
     said = summarise()
     assert "signed since" in said
     assert "signature" not in said
+    listed = tmp_path / "report_signers"
+    listed.write_text(re.sub("#.*\n", "", listed.read_text()))
+    assert "may have lost their signatures" in summarise()
     shutil.rmtree(first)
     assert f"{first}: it is missing" in summarise()

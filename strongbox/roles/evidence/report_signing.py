@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,6 +16,7 @@ SUMS = "SHA256SUMS"
 SIGNATURE = f"{SUMS}.sig"
 #: Keeps a signature for another purpose, such as a Git commit, from passing as a report's.
 NAMESPACE = "strongbox-report"
+_START = re.compile(r"^[ \t]*#[ \t]*signed since\b:?(.*)", re.IGNORECASE | re.MULTILINE)
 _TIMEOUT_S = 300  # it may ask for a passphrase, or a touch of a security key
 
 
@@ -37,6 +39,22 @@ class ReportSigning:
     def is_in_use(self) -> bool:
         """Whether stored reports are expected to be signed, if not on this machine."""
         return bool(self.key) or Path(self.signers).expanduser().exists()
+
+    def read_start_date(self) -> datetime.date | None:
+        """Return the earliest day that a ``# signed since`` line of the signers file states.
+
+        The reports cannot tell when signing began, as their signatures can be removed.
+        """
+        path = Path(self.signers).expanduser()
+        text = path.read_text("utf-8-sig", errors="replace") if path.is_file() else ""
+        try:
+            days = [datetime.date.fromisoformat(day.strip()) for day in _START.findall(text)]
+        except ValueError:
+            raise SigningError(
+                f"{self.signers}: a `# signed since` line has no valid date: write it as "
+                "`# signed since YYYY-MM-DD`"
+            ) from None
+        return min(days, default=None)
 
     def require_files(self) -> None:
         """Raise `SigningError` if a file is missing, which should be known before a long run."""

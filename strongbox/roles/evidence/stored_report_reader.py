@@ -124,7 +124,7 @@ def load_stored_reports(
             reason = error.strerror if isinstance(error, OSError) else str(error)
             unread[folder.name] = reason or type(error).__name__
     reports.sort(key=lambda item: item.time)
-    found = dict(_find_unsigned_reports(place, reports)) if signing else {}
+    found = dict(_find_unsigned_reports(place, reports, signing)) if signing else {}
     linked = [item for item in reports if item.signer or not signing]
     found |= _find_broken_links(place, linked, since)
     unread = dict(sorted((found | unread).items()))
@@ -133,7 +133,7 @@ def load_stored_reports(
 
 
 def _find_unsigned_reports(
-    place: Path, reports: Sequence[StoredReport]
+    place: Path, reports: Sequence[StoredReport], signing: ReportSigning
 ) -> Iterator[tuple[str, str]]:
     """Yield the folder of each report that should be signed and is not, with the reason.
 
@@ -142,9 +142,10 @@ def _find_unsigned_reports(
     first = min((path.parent.name for path in place.glob(f"[!.]*/{SIGNATURE}")), default=None)
     # The history goes by a report's time, which its folder's name need not match.
     start = min((item.time for item in reports if item.signer), default=None)
+    stated = signing.read_start_date() or datetime.date.max
     for item in reports:
         is_later = (first and item.folder > first) or (start and item.time >= start)
-        if not item.signer and (item.previous or is_later):
+        if not item.signer and (item.previous or is_later or item.time.date() > stated):
             yield item.folder, f"its signature is missing: {_RESTORE}, or move it away"
 
 
