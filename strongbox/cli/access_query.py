@@ -6,6 +6,7 @@ The data comes from the local list of issued certificates and from the cluster's
 from __future__ import annotations
 
 import datetime
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -82,6 +83,12 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
         _, listing = query_any_broker_for_access(hosts, "no broker listed its ACLs")
     kafka = cluster.kafka
     assert kafka is not None
+    if hosts.unread_brokers and not kafka.plaintext_listener_ports:
+        print(
+            f"strongbox: {', '.join(hosts.unread_brokers)} did not answer, and may still admit "
+            "everybody on the takeover's plaintext ports: make every host reachable",
+            file=sys.stderr,
+        )
     principals: dict[str, PrincipalAccess] = {}
 
     def get_principal(name: str) -> PrincipalAccess:

@@ -44,11 +44,13 @@ class HostConnections:
 
     :param cluster: during a takeover, in the phase of the most advanced broker.
     :param lagging_cluster: the same in the phase of the least advanced broker, if that differs.
+    :param unread_brokers: during a takeover, the brokers whose phase could not be read.
     """
 
     cluster: Cluster
     state: Any
     lagging_cluster: Cluster | None = None
+    unread_brokers: Sequence[str] = ()
 
     def query(self, name: str, question: Callable[[Any], T]) -> T:
         """Connect to the host `name` if necessary, and return the result of calling `question` on
@@ -152,7 +154,8 @@ def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:
         raise SettingsError(str(error)) from None
     earliest = min(map(broker_adoption_phase, filter(None, brokers.values())), default=phase)
     lagging = with_takeover_phase(cluster, earliest) if earliest < phase else None
-    return HostConnections(with_takeover_phase(cluster, phase), hosts.state, lagging)
+    unread = [name for name in cluster.brokers if name not in brokers]
+    return HostConnections(with_takeover_phase(cluster, phase), hosts.state, lagging, unread)
 
 
 @contextmanager

@@ -181,6 +181,22 @@ def test_all_principals_are_listed_as_unrestricted_while_a_broker_has_a_plaintex
     assert [way["listener"] for way in found["ANONYMOUS"]["ways_in"]] == ["PLAINTEXT"]
 
 
+def test_listing_warns_of_a_broker_whose_takeover_phase_is_unknown(inventory, pyinfra):
+    del inventory.groups["zookeepers"]
+    inventory.everywhere(kafka_joins={
+        "brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
+        "zookeeper": "old1:2181", "protocol": "2.8",
+    })  # fmt: skip
+    closed = {"listener.security.protocol.map": "INTERNAL:SSL", "zookeeper.connect": "old1:2181"}
+    for name in ("kafka1", "kafka2", "kafka3"):
+        reply = answers.problem("away") if name == "kafka3" else answers.answer(closed)
+        inventory.data(name)["fake_responses"] = {
+            ".list_access": answers.answer({"acls": []}),
+            "text_file_probes.probe_properties_file": reply,
+        }
+    ended(pyinfra(inventory, before=LIST), 0, "strongbox: @fake/kafka3 did not answer")
+
+
 def test_used_acls_are_printed_under_the_setting_name_that_the_folder_uses(inventory, pyinfra):
     """Users append the output to their settings, where a setting and its alias would conflict."""
     inventory.everywhere(fake_responses={".read_usage_log": answers.answer([1, []])})
