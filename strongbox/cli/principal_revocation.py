@@ -249,14 +249,20 @@ def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: boo
     :raises RevokeError: if a worker is unreachable.
     """
     names = hosts.cluster.connect_workers if principal.endswith(rest_access.SUFFIX) else ()
-    lift = host_call(lift_operator_revocation, rest_access.describe_revocation_file(principal), dry)
-    answers = hosts.query_all(names, lift.labelled(principal).run_on)
-    for name, answer in answers.items():
-        if isinstance(answer, NoResponseError):
-            raise RevokeError(
-                f"{name}: {answer}: {principal} stays revoked; run this again once every Connect "
-                "worker is reachable"
-            )
+    file = rest_access.describe_revocation_file(principal)
+    # A dry run comes first, so that a worker that is down leaves all of them unchanged.
+    for is_dry in (True,) if dry else (True, False):
+        lift = host_call(lift_operator_revocation, file, is_dry)
+        answers = hosts.query_all(names, lift.labelled(principal).run_on)
+        for name, answer in answers.items():
+            if isinstance(answer, NoResponseError):
+                outcome = (
+                    "stays revoked" if is_dry else "is denied in Kafka, but not on all workers"
+                )
+                raise RevokeError(
+                    f"{name}: {answer}: {principal} {outcome}; run this again once every Connect "
+                    "worker is reachable"
+                )
     return any(answers.values())
 
 
