@@ -16,7 +16,11 @@ from strongbox.engine.deploy_needs import SITE_NEEDS
 from strongbox.engine.fact_cache import register_prefetch_queries
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.access.deploy import grant_service_acls, restore_revocation_list_and_acls
+from strongbox.roles.access.deploy import (
+    grant_service_acls,
+    require_complete_revocation_list,
+    restore_revocation_list_and_acls,
+)
 from strongbox.roles.common.deploy import (
     create_host_folders,
     install_packages_and_accounts,
@@ -133,6 +137,11 @@ def site(cluster: Cluster | None = None) -> None:
     )
     controller.set_min_isr_and_unregister_old(host_site.controllers)
     kafka.set_scram_passwords(host_site.brokers)
+    if cluster.brokers:  # before a new worker starts, which must know the revoked operators
+        revocations = once_per_run("revocations", lambda: load_cluster_revocations(cluster))
+        restore_revocation_list_and_acls(revocations, build_broker_connections(cluster))
+        if host_site.worker:
+            require_complete_revocation_list(revocations, build_broker_connections(cluster))
     if host_site.workers:
         grant_service_acls(
             "Connect's workers", connect_worker_acls(cluster), build_broker_connections(cluster)
@@ -142,10 +151,5 @@ def site(cluster: Cluster | None = None) -> None:
             host_site.workers, partial(host_site.needs_new_keystores, unit=CONNECT.unit)
         )
 
-    if cluster.brokers:
-        restore_revocation_list_and_acls(
-            once_per_run("revocations", lambda: load_cluster_revocations(cluster)),
-            build_broker_connections(cluster),
-        )
     remove_departed_services(host_site)
     clean_up_stores_and_check_csrs(host_site.certificates)

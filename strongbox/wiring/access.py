@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
+from itertools import product
+
+from pyinfra import inventory, logger
 
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.inventory.cluster import Cluster
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.desired_state import build_desired_access
@@ -14,7 +20,9 @@ from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.settings import PrincipalAcls
+from strongbox.roles.connect import rest_access
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
+from strongbox.roles.connect.host.operator_revocations import revoke_operator
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
 )
@@ -90,8 +98,24 @@ def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
     declared = _build_declared_access(cluster)
     has_plaintext_port = bool(cluster.kafka.plaintext_listener_ports)
     return RevocationContext(
-        cluster.ca_folder, declared.acls, declared.untouched, has_plaintext_port
-    )
+        cluster.ca_folder, declared.acls, declared.untouched, has_plaintext_port,
+        partial(_block_on_connect_workers, cluster),
+    )  # fmt: skip
+
+
+def _block_on_connect_workers(cluster: Cluster, principals: Sequence[str]) -> None:
+    """Block revoked operators on the workers, which were configured from a list without them."""
+    operators = [name for name in principals if name.endswith(rest_access.SUFFIX)]
+    workers = sorted(cluster.connect_workers.keys() - cluster.excluded_down_hosts)
+    for principal, worker in product(operators, workers):
+        block = host_call(revoke_operator, rest_access.describe_revocation_file(principal), False)
+        try:
+            block.run_on(inventory.get_host(worker))
+        except HostCallError as error:
+            logger.warning(
+                f"{worker}: {error.reason}: it may still accept {principal}: run `strongbox revoke "
+                f"-i INVENTORY {principal}`"
+            )
 
 
 def _build_declared_access(cluster: Cluster) -> DesiredAccess:

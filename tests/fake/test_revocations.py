@@ -21,12 +21,16 @@ JOINS = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
          "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
 # Only this step of deploys/site.py, as recorded hosts cannot complete the whole deploy.
 STEP = """\
+from pyinfra import host
+from strongbox.roles.access.deploy import require_complete_revocation_list
 from strongbox.roles.access.deploy import restore_revocation_list_and_acls
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring.access import build_broker_connections, load_cluster_revocations
 cluster = begin_deploy()
 revocations = load_cluster_revocations(cluster)
 restore_revocation_list_and_acls(revocations, build_broker_connections(cluster))
+if host.name in cluster.connect_workers:
+    require_complete_revocation_list(revocations, build_broker_connections(cluster))
 """
 
 
@@ -48,6 +52,18 @@ def listed(folder):
 def confirms(inventory, reply):
     """Set the first broker's reply to the question whether all brokers have the ACLs."""
     inventory.data("kafka1")["fake_responses"][".wait_for_acls"] = reply
+
+
+def add_workers(inventory, *replies):
+    """Add a Connect worker for each reply to a request that blocks or unblocks an operator."""
+    keys = ("common_cluster", "tls_authority_dir")
+    shared = {key: value for key, value in inventory.data("kafka1").items() if key in keys}
+    shared |= {"kafka_archive": str(inventory.archive), "kafka_archive_sha512": "0" * 128}
+    inventory.groups["connect"] = [
+        (f"@fake/connect{number}", {"common_hostname": f"connect{number}", **shared,
+                                    "fake_responses": {".operator_revocations.": reply}})
+        for number, reply in enumerate(replies, 1)
+    ]  # fmt: skip
 
 
 @pytest.fixture
@@ -112,7 +128,7 @@ def test_revocation_check_is_unknown_if_no_broker_lists_acls(inventory, pyinfra,
     ("reply", "said"),
     [
         (answer(UnconfirmedBrokers([KAFKA3])), f"finding: {KAFKA3} enforces other ACLs"),
-        (answer(UnconfirmedBrokers([], [KAFKA3])), f"revoked: billing; no answer from {KAFKA3}"),
+        (answer(UnconfirmedBrokers([], [KAFKA3])), f"could not tell: {KAFKA3} did not list its"),
         (problem("away"), "could not tell: the brokers' ACLs could not be compared"),
     ],
     ids=["lags", "down", "call fails"],
@@ -258,11 +274,7 @@ def test_revoked_operator_is_denied_at_the_connect_rest_api(
 ):
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("anna", admin=True)
-    software = {"kafka_archive": str(inventory.archive), "kafka_archive_sha512": "0" * 128}
-    shared = {key: inventory.data("kafka1")[key] for key in ("common_cluster", "tls_authority_dir")}
-    worker = {"common_hostname": "connect1", **software, **shared}
-    inventory.groups["connect"] = [("@fake/connect1", worker)]
-    worker["fake_responses"] = {".operator_revocations.": response}
+    add_workers(inventory, response)
     if code:
         kafka_has(inventory, [])  # the worker is asked even if Kafka refuses the ACLs
         ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, FAILS["stderr"], said)
@@ -277,3 +289,25 @@ def test_revoked_operator_is_denied_at_the_connect_rest_api(
     lifted = pyinfra(inventory, "anna@operators", "--lift", before=REVOKE)
     ended(lifted, int(fails), "stays revoked" if fails else "is no longer revoked")
     assert bool(listed(recorded.authorities.folder)) == fails
+
+
+@pytest.mark.parametrize("limit", [(), ("--limit", "@fake/kafka1")], ids=["all", "one broker"])
+def test_operator_missing_from_the_revocation_list_is_blocked_on_the_workers(
+    inventory, pyinfra, folder, step, limit
+):
+    add_workers(inventory, answer(True), problem("disk full"))
+    kafka_has(inventory, sorted(revocation_acls("User:anna@operators")))
+    output = ended(pyinfra(inventory, step, "-y", *limit), 0, "it may still accept anna@operators")
+    assert "connect2: disk full" in output and "connect1: disk full" not in output
+    assert listed(folder) == {"anna@operators"}
+
+
+def test_run_on_workers_alone_is_refused_if_the_revocation_list_is_incomplete(
+    inventory, pyinfra, folder, step
+):
+    add_workers(inventory, answer(True))
+    kafka_has(inventory, sorted(revocation_acls("User:anna@operators")))
+    words = (step, "-y", "--limit", "@fake/connect1")
+    ended(pyinfra(inventory, *words), 1, "anna@operators is revoked in Kafka, but missing")
+    revocation_list.update(folder, add=["anna@operators"])
+    ended(pyinfra(inventory, *words), 0)

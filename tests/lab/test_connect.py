@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from strongbox.roles.access import revocation_list
 from tests.examples import takes_long
 from tests.lab.conftest import INVENTORY, Cluster, changed, lab_beside, provisioned, said
 from tests.lab.rotation_support import AT_ONCE, ROTATE, renew_identities, rotate
@@ -67,6 +68,12 @@ def test_operator_has_rest_access_once_declared_and_until_revoked(cluster: Clust
     assert [rest_status(cluster, "ann", host) for host in WORKERS] == ["403", "403"]
     refused = cluster.python("-m", "strongbox", "audit", "-i", INVENTORY, "--refused")
     assert "ann@operators" in refused.stdout
+    # As for a worker that is rebuilt from a folder whose list lacks the revocation.
+    revocation_list.update(cluster.lab.authority_dir / "lab", remove=["ann@operators"])
+    cluster.ssh("connect2", "rm /etc/strongbox/kafka-connect/revoked-ann@operators")
+    assert rest_status(cluster, "ann", "connect2") == "200"
+    cluster.site("--data", "connect_operators=ann@operators")
+    assert rest_status(cluster, "ann", "connect2") == "403"
     cluster.site()
 
 

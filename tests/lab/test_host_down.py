@@ -89,10 +89,12 @@ class Folder:
         report = json.loads(result.stdout)
         findings = answers(report, "finding")
         assert [*findings] == [("host.available", DEAD)], findings
-        assert {host for _, host in answers(report, "could not tell")} == {DEAD}
+        unknown = answers(report, "could not tell")
+        (silent,) = unknown.pop(("access.declared", ALIVE))  # the first broker's checks have moved
+        assert silent.startswith(f"{DEAD}.lab.test:") and "did not list its ACLs" in silent
+        assert {host for _, host in unknown} == {DEAD}
         passed = answers(report, "holds")
         assert {host for _, host in passed} == {*self.cluster.hosts} - {DEAD}
-        assert ("access.declared", ALIVE) in passed, "the first broker's checks have moved"
         assert result.returncode == 1
         (line,) = findings["host.available", DEAD]
         return line

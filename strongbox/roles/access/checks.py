@@ -95,11 +95,13 @@ def _check_every_broker(it: CheckInput, desired: DesiredAccess, evidence: str) -
         raise InspectionError(
             "the brokers' ACLs could not be compared: check that the brokers are running"
         )
-    if unconfirmed.silent:
-        evidence += f"; no answer from {abbreviate(unconfirmed.silent)}"
     return CheckResult(
         [f"{name} enforces other ACLs: {OUTDATED_ACLS_REMEDY}" for name in unconfirmed.outdated],
         evidence,
+        [
+            f"{name} did not list its ACLs: check that it runs, and that {it.name} reaches it"
+            for name in unconfirmed.silent
+        ],
     )
 
 

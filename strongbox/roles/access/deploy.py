@@ -14,7 +14,11 @@ from strongbox.roles.access.operations import (
     sync_topics_acls_quotas,
 )
 from strongbox.roles.access.plan import DesiredAccess
-from strongbox.roles.access.revocation_sync import RevocationContext, sync_revocations
+from strongbox.roles.access.revocation_sync import (
+    RevocationContext,
+    find_unlisted_principals,
+    sync_revocations,
+)
 
 #: By broker name. Deploys of earlier releases pass JSON text.
 BrokerConnections = Mapping[str, ServerConnection | str]
@@ -75,4 +79,20 @@ def restore_revocation_list_and_acls(
     if host.name == next(filter(is_host_in_limit, questions), ""):
         sync_revocations(
             name="Kafka: revocations", question=questions[host.name], of=of, in_kafka=in_kafka
+        )
+
+
+def require_complete_revocation_list(of: RevocationContext, questions: BrokerConnections) -> None:
+    """Refuse a run without brokers, which cannot restore the revocation list, if that lacks a
+    principal. Call on every host that is configured from the list.
+    """
+    if any(map(is_host_in_limit, questions)):
+        return
+    first = next(iter(questions))
+    if unlisted := once_per_run(
+        "unlisted revocations", lambda: find_unlisted_principals(first, questions[first], of)
+    ):
+        raise host_error(
+            f"{unlisted[0]} is revoked in Kafka, but missing from the revocation list, so this "
+            "host would accept it: add a broker to --limit"
         )

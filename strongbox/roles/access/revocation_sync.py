@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -44,12 +44,15 @@ class RevocationContext:
     :param suspended: an existing cluster is being taken over and still has plaintext ports, so ACLs
         stop nobody. No DENY ACLs are added then: on old brokers that allow access to resources
         without ACLs, an ACL for all topics would deny everybody.
+    :param block_elsewhere: blocks principals where ACLs do not apply; called with those that were
+        missing from the list.
     """
 
     folder: Path
     declared: frozenset[Acl]
     super_users: Collection[str]
     suspended: bool = False
+    block_elsewhere: Callable[[Sequence[str]], None] | None = None
 
     def load_revocation_list(self) -> RevocationList:
         try:
@@ -103,6 +106,16 @@ def find_revocation_drift(
     return differences + of.describe_unblockable_principals(listed)
 
 
+def find_unlisted_principals(
+    name: str, question: ServerConnection | str, of: RevocationContext
+) -> list[str]:
+    """Return the principals that broker *name* reports as revoked, and the list lacks."""
+    if of.suspended:
+        return []
+    acls = _fetch_acls(name, question)
+    return of.load_revocation_list().find_unlisted_revoked_principals(acls, of.declared)
+
+
 @operation()
 def sync_revocations(
     question: ServerConnection | str, of: RevocationContext, in_kafka: bool = True
@@ -141,7 +154,7 @@ def sync_revocations(
         numbers = abbreviate([str(number) for number in listed.invalid])
         report_change(f"remove what cannot be revoked from {listed.path}: line {numbers}")
     if unlisted or listed.invalid:
-        yield FunctionCommand(_add_to_revocation_list, (of.folder, unlisted), {})
+        yield FunctionCommand(_add_to_revocation_list, (of, unlisted), {})
     elif not (missing and in_kafka):
         host.noop("the revocation list is up to date")
 
@@ -156,10 +169,14 @@ def _fetch_acls(name: str, question: ServerConnection | str) -> frozenset[Acl]:
         ) from None
 
 
-def _add_to_revocation_list(state: Any, host: Any, folder: Path, principals: Sequence[str]) -> bool:
+def _add_to_revocation_list(
+    state: Any, host: Any, of: RevocationContext, principals: Sequence[str]
+) -> bool:
+    if of.block_elsewhere:
+        of.block_elsewhere(principals)
     try:
-        revocation_list.update(folder, add=principals)
+        revocation_list.update(of.folder, add=principals)
     except RevocationListError as error:
         return fail_operation(state, host, str(error))
-    add_next_step(f"commit {folder / revocation_list.FILE}")
+    add_next_step(f"commit {of.folder / revocation_list.FILE}")
     return True
