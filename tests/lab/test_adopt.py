@@ -245,6 +245,8 @@ def test_adoption_completes_all_phases_while_clients_switch_to_tls(
         assert "the passwords of partner are not set or changed until" in taken.phase()
         taken.java(1000, f"--producer-props bootstrap.servers={old.address} client.id=java-1")
         taken.phase()
+        overrides = ours.kafka("configs", "--describe", "--entity-type", "topics")
+        assert "max.decompressed.message.bytes" not in overrides
         taken.phase()
         if not old.kind.has_ensemble:
             assert "as the group controllers" in said(taken.run("-y"))

@@ -39,6 +39,7 @@ from strongbox.protocol.kafka_api import (
     split_into_requests,
 )
 from strongbox.roles.moves.plan import BrokerCapacity, ReplicaSet, TopicPartition
+from strongbox.services import record_size_limit
 
 Settings = Mapping[str, str | None]
 _TIMEOUT_MS = 20_000
@@ -48,8 +49,9 @@ _INVALID_CONFIG, _NOT_MOVING, _NOT_THERE_YET, _NOT_REGISTERED = 40, 85, 9, 102
 _CORDONED = "cordoned.log.dirs"
 # These decide whether acknowledged messages can be lost, and are declared for all brokers alike.
 DURABILITY_SETTINGS = {"min.insync.replicas", "unclean.leader.election.enable"}
-# message.format.version has no effect any more, and was removed in Kafka 4.
-_NOT_PRESERVED = {*DURABILITY_SETTINGS, "message.format.version"}
+# message.format.version has no effect any more, and was removed in Kafka 4. An old broker's record
+# size limit, which is usually none, would undo the new brokers' mitigation of a CVE.
+_NOT_PRESERVED = {*DURABILITY_SETTINGS, "message.format.version", record_size_limit.PROPERTY}
 # The replication throttle settings of brokers and of topics.
 _RATES = (
     "leader.replication.throttled.rate",

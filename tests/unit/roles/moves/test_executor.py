@@ -160,6 +160,29 @@ def test_failure_to_read_topic_configs_stops_the_reassignment(
         admin_client.find_topic_configs_to_preserve(kafka.relay, seen, ["orders"])
 
 
+@pytest.mark.parametrize(
+    ("name", "overrides"),
+    [
+        ("max.message.bytes", {"orders": {"max.message.bytes": "2000"}}),
+        ("max.decompressed.message.bytes", {}),
+    ],
+)
+def test_inherited_settings_are_preserved_except_the_decompressed_record_size_limit(
+    monkeypatch: pytest.MonkeyPatch, name: str, overrides: object
+) -> None:
+    kafka = Kafka(monkeypatch)
+    seen = admin_client.fetch_assignment(kafka.relay)
+
+    def said(value: str) -> bytes:
+        settings = [(name, value, False, 4, False, [(name, value, 4)])]
+        told = [(0, "", kafka_api.TOPIC, "orders", settings)]
+        return answered(kafka_api._DESCRIBE_CONFIGS, told)
+
+    answers = iter([said("1000")])
+    kafka.answers[CONFIGS] = lambda: next(answers, said("2000"))
+    assert admin_client.find_topic_configs_to_preserve(kafka.relay, seen, ["orders"]) == overrides
+
+
 def test_leftover_cordon_is_found_even_if_the_broker_hides_its_value(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
