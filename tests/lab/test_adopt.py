@@ -344,7 +344,8 @@ def test_new_broker_that_stalls_during_reassignment_is_named_in_the_error(
             ("systemctl kill -s STOP kafka", "systemctl kill -s CONT kafka", "kafka3"),
         ):
             run = taken.start("--data", "move_throughput_mib=1")
-            until(lambda run=run: taken.is_reassigning() or run.ended(), "a move")
+            # Kafka is no guide: it still lists the moves of the run that failed before.
+            until(lambda run=run: "% copied" in run.said() or run.ended(), "a move")
             ours.ssh(name, stops)
             assert f"{name} stopped while it was receiving partitions" in run.finish()
             ours.ssh(name, goes_on)
