@@ -49,6 +49,8 @@ class RestartPrecheck:
             try_new_configuration(name=f"{title}: try the new configuration", trial=self._try_start)
 
     def _is_restart_due(self) -> bool:
+        if self.here.is_idle:  # if it runs, a rollback is about to stop it
+            return False
         node = self.here.service_role_input
         return self.here.service.life.needs_restart(self.here.observe_service(), node)
 
