@@ -18,7 +18,7 @@ from strongbox.roles.access.desired_state import build_desired_access
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess
-from strongbox.roles.access.revocation_sync import RevocationContext
+from strongbox.roles.access.revocation_sync import RestApiBlock, RevocationContext
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect import rest_access
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
@@ -97,25 +97,28 @@ def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
     assert cluster.kafka is not None
     declared = _build_declared_access(cluster)
     has_plaintext_port = bool(cluster.kafka.plaintext_listener_ports)
+    rest_api = RestApiBlock(rest_access.SUFFIX, partial(_block_on_connect_workers, cluster))
     return RevocationContext(
         cluster.ca_folder, declared.acls, declared.untouched, has_plaintext_port,
-        partial(_block_on_connect_workers, cluster),
+        rest_api if cluster.connect_workers else None,
     )  # fmt: skip
 
 
-def _block_on_connect_workers(cluster: Cluster, principals: Sequence[str]) -> None:
-    """Block revoked operators on the workers, which were configured from a list without them."""
-    operators = [name for name in principals if name.endswith(rest_access.SUFFIX)]
+def _block_on_connect_workers(cluster: Cluster, operators: Sequence[str]) -> None:
+    """Block operators on the workers, also on those outside --limit."""
     workers = sorted(cluster.connect_workers.keys() - cluster.excluded_down_hosts)
     for principal, worker in product(operators, workers):
         block = host_call(revoke_operator, rest_access.describe_revocation_file(principal), False)
         try:
-            block.run_on(inventory.get_host(worker))
+            if block.run_on(inventory.get_host(worker)):
+                continue
+            reason = "the worker is starting, or was installed by an earlier release"
         except HostCallError as error:
-            logger.warning(
-                f"{worker}: {error.reason}: it may still accept {principal}: run `strongbox revoke "
-                f"-i INVENTORY {principal}`"
-            )
+            reason = error.reason
+        logger.warning(
+            f"{worker}: {reason}: it may still accept {principal}: run `strongbox revoke "
+            f"-i INVENTORY {principal}`"
+        )
 
 
 def _build_declared_access(cluster: Cluster) -> DesiredAccess:

@@ -1,6 +1,7 @@
 """Runs and verify.py keep the revocation list and Kafka's DENY ACLs consistent."""
 
 import json
+import re
 
 import pytest
 
@@ -291,22 +292,31 @@ def test_revoked_operator_is_denied_at_the_connect_rest_api(
     assert bool(listed(recorded.authorities.folder)) == fails
 
 
-@pytest.mark.parametrize("limit", [(), ("--limit", "@fake/kafka1")], ids=["all", "one broker"])
-def test_operator_missing_from_the_revocation_list_is_blocked_on_the_workers(
-    inventory, pyinfra, folder, step, limit
+@pytest.mark.parametrize(
+    ("lost", "limit"), [("line", ()), ("line", ("--limit", "@fake/kafka1")), ("ACLs", ())]
+)
+def test_operator_whose_revocation_is_restored_is_blocked_on_the_workers(
+    inventory, pyinfra, folder, step, lost, limit
 ):
-    add_workers(inventory, answer(True), problem("disk full"))
-    kafka_has(inventory, sorted(revocation_acls("User:anna@operators")))
-    output = ended(pyinfra(inventory, step, "-y", *limit), 0, "it may still accept anna@operators")
-    assert "connect2: disk full" in output and "connect1: disk full" not in output
+    add_workers(inventory, answer(True), problem("disk full"), answer(False))
+    if lost == "ACLs":
+        revocation_list.update(folder, add=["anna@operators"])
+    acls = sorted(revocation_acls("User:anna@operators")) if lost == "line" else []
+    kafka_has(inventory, acls, change=answer(None))
+    output = ended(pyinfra(inventory, step, "-y", *limit), 0, "block anna@operators on all Connect")
+    assert {*re.findall(r"(connect\d): .*may still accept anna@", output)} == {
+        "connect2",
+        "connect3",
+    }
+    assert "connect2: disk full" in output and "connect3: the worker is starting" in output
     assert listed(folder) == {"anna@operators"}
 
 
-def test_run_on_workers_alone_is_refused_if_the_revocation_list_is_incomplete(
+def test_run_on_workers_alone_is_refused_if_the_revocation_list_lacks_an_operator(
     inventory, pyinfra, folder, step
 ):
     add_workers(inventory, answer(True))
-    kafka_has(inventory, sorted(revocation_acls("User:anna@operators")))
+    kafka_has(inventory, [*DENIED, *sorted(revocation_acls("User:anna@operators"))])
     words = (step, "-y", "--limit", "@fake/connect1")
     ended(pyinfra(inventory, *words), 1, "anna@operators is revoked in Kafka, but missing")
     revocation_list.update(folder, add=["anna@operators"])

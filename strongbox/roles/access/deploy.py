@@ -83,16 +83,17 @@ def restore_revocation_list_and_acls(
 
 
 def require_complete_revocation_list(of: RevocationContext, questions: BrokerConnections) -> None:
-    """Refuse a run without brokers, which cannot restore the revocation list, if that lacks a
-    principal. Call on every host that is configured from the list.
+    """Refuse a run without brokers, which cannot restore the revocation list, if that lacks an
+    operator. Call on every Connect worker, as these are configured from the list.
     """
     if any(map(is_host_in_limit, questions)):
         return
     first = next(iter(questions))
-    if unlisted := once_per_run(
+    unlisted = once_per_run(
         "unlisted revocations", lambda: find_unlisted_principals(first, questions[first], of)
-    ):
+    )
+    if operators := of.select_rest_api_principals(unlisted):
         raise host_error(
-            f"{unlisted[0]} is revoked in Kafka, but missing from the revocation list, so this "
+            f"{operators[0]} is revoked in Kafka, but missing from the revocation list, so this "
             "host would accept it: add a broker to --limit"
         )

@@ -34,6 +34,17 @@ from strongbox.roles.access.revocation_list import RevocationList, RevocationLis
 
 
 @dataclass(frozen=True)
+class RestApiBlock:
+    """Blocks revoked principals at Connect's REST API, where ACLs do not apply.
+
+    :param suffix: that of the principals that the API can accept.
+    """
+
+    suffix: str
+    block: Callable[[Sequence[str]], None]
+
+
+@dataclass(frozen=True)
 class RevocationContext:
     """The location of a cluster's list of revoked principals, and the settings that affect its
     enforcement.
@@ -44,15 +55,19 @@ class RevocationContext:
     :param suspended: an existing cluster is being taken over and still has plaintext ports, so ACLs
         stop nobody. No DENY ACLs are added then: on old brokers that allow access to resources
         without ACLs, an ACL for all topics would deny everybody.
-    :param block_elsewhere: blocks principals where ACLs do not apply; called with those that were
-        missing from the list.
+    :param rest_api: None if the cluster has no Connect workers.
     """
 
     folder: Path
     declared: frozenset[Acl]
     super_users: Collection[str]
     suspended: bool = False
-    block_elsewhere: Callable[[Sequence[str]], None] | None = None
+    rest_api: RestApiBlock | None = None
+
+    def select_rest_api_principals(self, principals: Sequence[str]) -> list[str]:
+        return [
+            name for name in principals if self.rest_api and name.endswith(self.rest_api.suffix)
+        ]
 
     def load_revocation_list(self) -> RevocationList:
         try:
@@ -143,6 +158,10 @@ def sync_revocations(
             if state.is_executing:
                 raise
             missing = sorted(listed.principals)
+    operators = of.select_rest_api_principals([*missing, *unlisted])
+    if of.rest_api and operators:
+        report_change(f"block {abbreviate(operators)} on all Connect workers")
+        yield FunctionCommand(_block_at_rest_api, (of.rest_api, operators), {})
     if missing and in_kafka:
         report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
         yield from change_and_confirm_access(question, DesiredAccess(acls=listed.deny_acls))
@@ -154,8 +173,8 @@ def sync_revocations(
         numbers = abbreviate([str(number) for number in listed.invalid])
         report_change(f"remove what cannot be revoked from {listed.path}: line {numbers}")
     if unlisted or listed.invalid:
-        yield FunctionCommand(_add_to_revocation_list, (of, unlisted), {})
-    elif not (missing and in_kafka):
+        yield FunctionCommand(_add_to_revocation_list, (of.folder, unlisted), {})
+    elif not (operators or (missing and in_kafka)):
         host.noop("the revocation list is up to date")
 
 
@@ -169,14 +188,14 @@ def _fetch_acls(name: str, question: ServerConnection | str) -> frozenset[Acl]:
         ) from None
 
 
-def _add_to_revocation_list(
-    state: Any, host: Any, of: RevocationContext, principals: Sequence[str]
-) -> bool:
-    if of.block_elsewhere:
-        of.block_elsewhere(principals)
+def _block_at_rest_api(state: Any, host: Any, api: RestApiBlock, principals: Sequence[str]) -> None:
+    api.block(principals)
+
+
+def _add_to_revocation_list(state: Any, host: Any, folder: Path, principals: Sequence[str]) -> bool:
     try:
-        revocation_list.update(of.folder, add=principals)
+        revocation_list.update(folder, add=principals)
     except RevocationListError as error:
         return fail_operation(state, host, str(error))
-    add_next_step(f"commit {of.folder / revocation_list.FILE}")
+    add_next_step(f"commit {folder / revocation_list.FILE}")
     return True
