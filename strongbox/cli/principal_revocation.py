@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 import shlex
+import sys
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -142,18 +144,19 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         needs_acls = not denied <= before
         wanted = DesiredAccess(acls=frozenset(denied))
         workers = [*hosts.cluster.connect_workers] if operator else []
-        still_open: list[str] = []
         try:
-            try:
-                if needs_acls and not dry:
-                    broker = _apply_acl_change(hosts, broker, wanted)
-            finally:  # the REST API can be closed even if the ACLs cannot be changed
-                still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+            if needs_acls and not dry:
+                broker = _apply_acl_change(hosts, broker, wanted)
+        except RevokeError as error:  # the REST API can be closed all the same
+            still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+            raise RevokeError("\n".join([str(error), *still_open])) from None
+        still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+        try:
             if not dry:  # after the ACLs, so that an unwritable folder cannot delay them
                 _add_to_revocation_list(folder, principal)
             unchecked = _check_acls_apply(hosts, principal, dry)
             # Also without a change, as a rerun must not hide a broker that still lags.
-            silent = () if dry else _confirm_deny_acls(hosts, broker, principal, wanted)
+            silent = () if dry else _confirm_deny_acls(hosts, broker, principal, wanted, needs_acls)
         except RevokeError as error:
             raise RevokeError("\n".join([str(error), *still_open])) from None
         if still_open:
@@ -213,11 +216,18 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
         if is_revoked and not dry:
             wanted = DesiredAccess(lifted=frozenset(lifted))
             broker = _apply_acl_change(hosts, broker, wanted)
-            if outdated := _wait_for_brokers(hosts, broker, wanted).outdated:
+            unconfirmed = _wait_for_brokers(hosts, broker, wanted, bool(lifted & listing.acls))
+            if unconfirmed.outdated:
                 raise RevokeError(
-                    f"{principal} is still denied by {', '.join(outdated)} after a minute: "
-                    f"{OUTDATED_ACLS_REMEDY}, then run this command again. Until then it stays "
-                    "on the revocation list, and the next deploy revokes it everywhere again"
+                    f"{principal} is still denied by {', '.join(unconfirmed.outdated)} after a "
+                    f"minute: {OUTDATED_ACLS_REMEDY}, then run this command again. Until then it "
+                    "stays on the revocation list, and the next deploy revokes it everywhere again"
+                )
+            if unconfirmed.silent:
+                print(
+                    f"strongbox: not confirmed by {', '.join(unconfirmed.silent)}: a stopped "
+                    f"broker admits {principal} again when it starts",
+                    file=sys.stderr,
                 )
             revocation_list.update(folder, remove=[principal])
     return principal, is_revoked or on_workers
@@ -318,20 +328,31 @@ def _apply_acl_change(hosts: HostConnections, first: str, wanted: DesiredAccess)
 
 
 def _wait_for_brokers(
-    hosts: HostConnections, broker: str, wanted: DesiredAccess
+    hosts: HostConnections, broker: str, wanted: DesiredAccess, was_sent: bool
 ) -> UnconfirmedBrokers:
+    """Wait until the brokers enforce the ACLs, and return those that may not.
+
+    :param was_sent: False if *broker* already had the wanted ACLs. It may then be the outdated one,
+        so the change is made through a broker that disagrees with it.
+    """
     connection = build_broker_connections(hosts.cluster)[broker]
-    try:
-        return hosts.query(broker, lambda host: find_unconfirmed_brokers(host, connection, wanted))
-    except NoResponseError:
-        return UnconfirmedBrokers(silent=connection.servers)
+    unconfirmed = UnconfirmedBrokers(silent=connection.servers)
+    wait = partial(find_unconfirmed_brokers, connection=connection, wanted=wanted)
+    with suppress(NoResponseError):
+        unconfirmed = hosts.query(broker, wait)
+    if not was_sent:
+        for server in unconfirmed.outdated[:_MAX_BROKERS_TRIED]:
+            with suppress(NoResponseError):
+                hosts.query(broker, make_access_change_call(connection.to(server), wanted).run_on)
+                return hosts.query(broker, wait)
+    return unconfirmed
 
 
 def _confirm_deny_acls(
-    hosts: HostConnections, broker: str, principal: str, wanted: DesiredAccess
+    hosts: HostConnections, broker: str, principal: str, wanted: DesiredAccess, was_sent: bool
 ) -> Sequence[str]:
     """Wait until the brokers enforce the DENY ACLs, and return those that did not answer."""
-    unconfirmed = _wait_for_brokers(hosts, broker, wanted)
+    unconfirmed = _wait_for_brokers(hosts, broker, wanted, was_sent)
     if unconfirmed.outdated:
         raise RevokeError(
             f"{principal} still has access through {', '.join(unconfirmed.outdated)}, which "

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import partial
 from itertools import product
 
 from pyinfra import inventory, logger
@@ -18,7 +17,7 @@ from strongbox.roles.access.desired_state import build_desired_access
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import DesiredAccess
-from strongbox.roles.access.revocation_sync import RestApiBlock, RevocationContext
+from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect import rest_access
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
@@ -97,14 +96,13 @@ def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
     assert cluster.kafka is not None
     declared = _build_declared_access(cluster)
     has_plaintext_port = bool(cluster.kafka.plaintext_listener_ports)
-    rest_api = RestApiBlock(rest_access.SUFFIX, partial(_block_on_connect_workers, cluster))
     return RevocationContext(
         cluster.ca_folder, declared.acls, declared.untouched, has_plaintext_port,
-        rest_api if cluster.connect_workers else None,
+        (lambda names: _block_operators(cluster, names)) if cluster.connect_workers else None,
     )  # fmt: skip
 
 
-def _block_on_connect_workers(cluster: Cluster, operators: Sequence[str]) -> None:
+def _block_operators(cluster: Cluster, operators: Sequence[str]) -> None:
     """Block operators on the workers, also on those outside --limit."""
     workers = sorted(cluster.connect_workers.keys() - cluster.excluded_down_hosts)
     for principal, worker in product(operators, workers):

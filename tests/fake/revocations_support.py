@@ -7,6 +7,8 @@ from tests.fake import access_support
 
 REVOKE = ("-m", "strongbox", "revoke", "-i")
 FAILS = {"success": False, "stderr": "asked to change ACLs"}
+JOINS = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
+         "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
 
 
 def kafka_has(inventory, acls, change=FAILS, **servers):

@@ -10,6 +10,7 @@ from tests.fake.access_support import LIST, NOTHING, answer
 from tests.fake.audit_support import found, page
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
+from tests.fake.revocations_support import JOINS
 from tests.unit.roles.kafka.settings_support import staff
 
 ACCESS = "deploys/access.py"
@@ -162,9 +163,7 @@ def test_all_principals_are_listed_as_unrestricted_while_a_broker_has_a_plaintex
     inventory, pyinfra, tmp_path, closed
 ):
     del inventory.groups["zookeepers"]
-    joins = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
-             "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
-    inventory.everywhere(kafka_joins=joins)
+    inventory.everywhere(kafka_joins=JOINS)
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("orders")
     said = {"acls": [], "quotas": [], "scram_users": []}
@@ -183,10 +182,7 @@ def test_all_principals_are_listed_as_unrestricted_while_a_broker_has_a_plaintex
 
 def test_listing_warns_of_a_broker_whose_takeover_phase_is_unknown(inventory, pyinfra):
     del inventory.groups["zookeepers"]
-    inventory.everywhere(kafka_joins={
-        "brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
-        "zookeeper": "old1:2181", "protocol": "2.8",
-    })  # fmt: skip
+    inventory.everywhere(kafka_joins=JOINS)
     closed = {"listener.security.protocol.map": "INTERNAL:SSL", "zookeeper.connect": "old1:2181"}
     for name in ("kafka1", "kafka2", "kafka3"):
         reply = answers.problem("away") if name == "kafka3" else answers.answer(closed)

@@ -14,12 +14,10 @@ from tests.answers import answer, problem
 from tests.fake import access_support
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
-from tests.fake.revocations_support import FAILS, REVOKE, kafka_has
+from tests.fake.revocations_support import FAILS, JOINS, REVOKE, kafka_has
 
 DENIED = sorted(revocation_acls("User:billing"))
 KAFKA3 = "kafka3.fake.test:9093"
-JOINS = {"brokers": {9: "old1:9092"}, "listeners": {"PLAINTEXT": 9092},
-         "zookeeper": "old1:2181", "protocol": "2.8"}  # fmt: skip
 # Only this step of deploys/site.py, as recorded hosts cannot complete the whole deploy.
 STEP = """\
 from pyinfra import host
@@ -171,6 +169,14 @@ def test_lift_keeps_the_principal_listed_while_a_broker_denies_it(inventory, pyi
     confirms(inventory, answer(UnconfirmedBrokers([KAFKA3])))
     ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 1, f"still denied by {KAFKA3}")
     assert listed(folder) == {"billing"}
+
+
+def test_lift_names_the_brokers_that_did_not_confirm_it(inventory, pyinfra, folder):
+    revocation_list.update(folder, add=["billing"])
+    kafka_has(inventory, DENIED, change=answer(None))
+    confirms(inventory, answer(UnconfirmedBrokers([], [KAFKA3])))
+    ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 0, f"not confirmed by {KAFKA3}")
+    assert not listed(folder)
 
 
 @pytest.mark.parametrize(

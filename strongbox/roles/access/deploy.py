@@ -16,7 +16,8 @@ from strongbox.roles.access.operations import (
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import (
     RevocationContext,
-    find_unlisted_principals,
+    compare_revocations,
+    select_operators,
     sync_revocations,
 )
 
@@ -89,10 +90,10 @@ def require_complete_revocation_list(of: RevocationContext, questions: BrokerCon
     if any(map(is_host_in_limit, questions)):
         return
     first = next(iter(questions))
-    unlisted = once_per_run(
-        "unlisted revocations", lambda: find_unlisted_principals(first, questions[first], of)
+    _, unlisted = once_per_run(
+        "revocation differences", lambda: compare_revocations(first, questions[first], of)
     )
-    if operators := of.select_rest_api_principals(unlisted):
+    if operators := select_operators(unlisted):
         raise host_error(
             f"{operators[0]} is revoked in Kafka, but missing from the revocation list, so this "
             "host would accept it: add a broker to --limit"

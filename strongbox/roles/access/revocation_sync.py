@@ -34,17 +34,6 @@ from strongbox.roles.access.revocation_list import RevocationList, RevocationLis
 
 
 @dataclass(frozen=True)
-class RestApiBlock:
-    """Blocks revoked principals at Connect's REST API, where ACLs do not apply.
-
-    :param suffix: that of the principals that the API can accept.
-    """
-
-    suffix: str
-    block: Callable[[Sequence[str]], None]
-
-
-@dataclass(frozen=True)
 class RevocationContext:
     """The location of a cluster's list of revoked principals, and the settings that affect its
     enforcement.
@@ -55,19 +44,15 @@ class RevocationContext:
     :param suspended: an existing cluster is being taken over and still has plaintext ports, so ACLs
         stop nobody. No DENY ACLs are added then: on old brokers that allow access to resources
         without ACLs, an ACL for all topics would deny everybody.
-    :param rest_api: None if the cluster has no Connect workers.
+    :param block_on_workers: blocks operators at Connect's REST API, where ACLs do not apply; None
+        if the cluster has no workers.
     """
 
     folder: Path
     declared: frozenset[Acl]
     super_users: Collection[str]
     suspended: bool = False
-    rest_api: RestApiBlock | None = None
-
-    def select_rest_api_principals(self, principals: Sequence[str]) -> list[str]:
-        return [
-            name for name in principals if self.rest_api and name.endswith(self.rest_api.suffix)
-        ]
+    block_on_workers: Callable[[Sequence[str]], None] | None = None
 
     def load_revocation_list(self) -> RevocationList:
         try:
@@ -107,28 +92,36 @@ def find_revocation_drift(
         "removes it"
         for number in listed.invalid
     ]
-    if not of.suspended:
-        acls = _fetch_acls(name, question)
-        differences += [
-            f"{principal} is revoked, but DENY ACLs are missing in Kafka: run deploys/access.py"
-            for principal in listed.find_principals_lacking_deny_acls(acls)
-        ]
-        differences += [
-            f"{principal} is revoked in Kafka, but missing from {listed.path}: run "
-            "deploys/access.py and commit the file"
-            for principal in listed.find_unlisted_revoked_principals(acls, of.declared)
-        ]
+    missing, unlisted = compare_revocations(name, question, of)
+    differences += [
+        f"{principal} is revoked, but DENY ACLs are missing in Kafka: run deploys/access.py"
+        for principal in missing
+    ]
+    differences += [
+        f"{principal} is revoked in Kafka, but missing from {listed.path}: run "
+        "deploys/access.py and commit the file"
+        for principal in unlisted
+    ]
     return differences + of.describe_unblockable_principals(listed)
 
 
-def find_unlisted_principals(
+def compare_revocations(
     name: str, question: ServerConnection | str, of: RevocationContext
-) -> list[str]:
-    """Return the principals that broker *name* reports as revoked, and the list lacks."""
+) -> tuple[list[str], list[str]]:
+    """Return the listed principals whose DENY ACLs broker *name* lacks, and those that it reports
+    as revoked and the list lacks.
+    """
     if of.suspended:
-        return []
-    acls = _fetch_acls(name, question)
-    return of.load_revocation_list().find_unlisted_revoked_principals(acls, of.declared)
+        return [], []
+    listed, acls = of.load_revocation_list(), _fetch_acls(name, question)
+    return (
+        listed.find_principals_lacking_deny_acls(acls),
+        listed.find_unlisted_revoked_principals(acls, of.declared),
+    )
+
+
+def select_operators(principals: Sequence[str]) -> list[str]:
+    return [name for name in principals if name.endswith("@operators")]
 
 
 @operation()
@@ -144,24 +137,18 @@ def sync_revocations(
     if should_print_changes():
         for line in of.describe_unblockable_principals(listed):
             logger.warning(f"{host.print_prefix}{line}")
-    missing: list[str] = []
-    unlisted: list[str] = []
-    if not of.suspended:
-        try:
-            acls = _fetch_acls(host.name, question)
-            missing, unlisted = (
-                listed.find_principals_lacking_deny_acls(acls),
-                listed.find_unlisted_revoked_principals(acls, of.declared),
-            )
-        except OperationError:
-            # During planning, brokers that the run will start may still be down.
-            if state.is_executing:
-                raise
-            missing = sorted(listed.principals)
-    operators = of.select_rest_api_principals([*missing, *unlisted])
-    if of.rest_api and operators:
+    try:
+        missing, unlisted = compare_revocations(host.name, question, of)
+    except OperationError:
+        # During planning, brokers that the run will start may still be down.
+        if state.is_executing:
+            raise
+        missing, unlisted = sorted(listed.principals), []
+    operators = select_operators([*missing, *unlisted]) if of.block_on_workers else []
+    # Workers come first: once list and ACLs agree, a rerun finds nobody to block.
+    if of.block_on_workers and operators:
         report_change(f"block {abbreviate(operators)} on all Connect workers")
-        yield FunctionCommand(_block_at_rest_api, (of.rest_api, operators), {})
+        yield FunctionCommand(of.block_on_workers, (operators,), {})
     if missing and in_kafka:
         report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
         yield from change_and_confirm_access(question, DesiredAccess(acls=listed.deny_acls))
@@ -186,10 +173,6 @@ def _fetch_acls(name: str, question: ServerConnection | str) -> frozenset[Acl]:
             f"{name}: no broker listed its ACLs, so revocations could not be checked: "
             f"{error.reason}; {format_broker_query_remedy(name)}"
         ) from None
-
-
-def _block_at_rest_api(state: Any, host: Any, api: RestApiBlock, principals: Sequence[str]) -> None:
-    api.block(principals)
 
 
 def _add_to_revocation_list(state: Any, host: Any, folder: Path, principals: Sequence[str]) -> bool:
