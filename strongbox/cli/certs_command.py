@@ -38,7 +38,7 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
     store      a certificate in a keystore on a host
     port       the certificate that a port presents
     authority  a CA on this machine that is still trusted
-    identity   a client certificate issued with `strongbox client`
+    identity   a client certificate issued with `strongbox clients`
 
     \b
     Exit codes:

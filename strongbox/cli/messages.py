@@ -93,8 +93,8 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     signing_keys = application.list_public_signing_keys()
     if application.writes and not signing_keys:
         raise CliError(
-            f"{name} has no signing key yet: run `strongbox client -i {inventory} {name}`, with "
-            "--listener if it does not use the CLIENT listener"
+            f"{name} has no signing key yet: run `strongbox clients issue -i {inventory} {name}`, "
+            "with --listener if it does not use the CLIENT listener"
         )
     if application.writes and not bundle_path:
         raise CliError(f"no bundle in {folder}: pass --location with its path on {name}'s machine")
@@ -267,7 +267,7 @@ def _run_topic_scanner(
     """
     # Omit defaults: a default is not always valid as an explicit value.
     declared = settings.model_dump_json(exclude_defaults=True)
-    files = {client: f"create it with `strongbox client -i {inventory} --operator admin`"}
+    files = {client: f"create it with `strongbox clients issue -i {inventory} --operator admin`"}
     run_module_and_exit(module, files, declared=declared, client=str(client), **asked)
 
 

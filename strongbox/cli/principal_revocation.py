@@ -491,13 +491,13 @@ def list_credential_reissue_steps(revoked: RevocationResult) -> list[str]:
         steps += [
             "pyinfra INVENTORY deploys/site.py",
             *(
-                f"strongbox client -i INVENTORY NEW_NAME --listener {listener}"
+                f"strongbox clients issue -i INVENTORY NEW_NAME --listener {listener}"
                 for listener in revoked.listeners
             ),
         ]
     if not credentials or any(item.same_as_certificate for item in credentials):
         folder = " --out FOLDER" if credentials else ""
-        steps.append(f"strongbox client -i INVENTORY NEW_NAME{operator}{folder}")
+        steps.append(f"strongbox clients issue -i INVENTORY NEW_NAME{operator}{folder}")
     if revoked.declared:
         steps += [
             f"declare {new_principal} in access_acls in place of {revoked.principal}",

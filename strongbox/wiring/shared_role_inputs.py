@@ -352,7 +352,7 @@ def authentication_problems(cluster: Cluster) -> list[str]:
     if cluster.connect_workers and PRINCIPAL in certificate_names - names:
         problems.append(
             f"{_WORKER_PRINCIPAL_ERROR}. Once all copies of that application's key are deleted, "
-            f"run: strongbox client -i INVENTORY --forget {PRINCIPAL}"
+            f"run: strongbox clients forget -i INVENTORY {PRINCIPAL}"
         )
     names |= cluster.connect_principals - {PRINCIPAL}
     clashes = (

@@ -1,4 +1,4 @@
-"""`strongbox client` for SCRAM users, for which it needs no CA key."""
+"""`strongbox clients` for SCRAM users, for which it needs no CA key."""
 
 import re
 import shutil

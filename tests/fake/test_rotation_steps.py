@@ -184,7 +184,7 @@ def test_run_rotates_a_ca_if_requested_or_if_a_rotation_is_under_way(
 
 
 def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
-    command = f"strongbox client -i INVENTORY --renew {'shop' * 50}"
+    command = f"strongbox clients renew -i INVENTORY {'shop' * 50}"
     forecast = CaRotationForecast(dict.fromkeys(RotationStep, frozenset()), {}, 1, (command, SIEM))
     with click.Context(click.Command("pyinfra")) as context:
         context.params["inventory"] = "my inventories/prod.py"

@@ -59,7 +59,7 @@ consumer.close()
 def bundles(
     cluster: Cluster, folder: Path, *names: str, inventory: str | Path = INVENTORY
 ) -> list[Path]:
-    """Run `strongbox client` for each name, and return the bundles' folders."""
+    """Run `strongbox clients` for each name, and return the bundles' folders."""
     for name in names:
         made = cluster.python(
             "-m", "strongbox", "client", "-i", str(inventory), name, "--out", str(folder)

@@ -88,7 +88,7 @@ class Copies:
     def replaced(self, *options: str) -> None:
         """Rotate CAs, and renew the client certificates when the rotation waits for that."""
         rotate = ("-m", "pyinfra", str(self.inventory), ROTATE, "-y")
-        assert "--renew" in said(self.cluster.python(*rotate, *options))
+        assert "strongbox clients renew" in said(self.cluster.python(*rotate, *options))
         renew_identities(self.cluster)
         self.run("rotate_certs")
 

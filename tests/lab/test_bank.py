@@ -7,6 +7,7 @@ The tests are steps in the life of one cluster, and run in this order.
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from collections.abc import Iterator
 
@@ -123,7 +124,7 @@ def test_internal_cas_are_rotated_under_load_without_restart(bank: Bank) -> None
     with bank.orders_come():
         with bank.under_load():
             stopped = said(bank.cluster.python(*rotate, "--data", "rotate=ca", *AT_ONCE))
-        assert "--renew demo" in stopped
+        assert re.search(r"strongbox clients renew -i \S+ demo\b", stopped)
         bank.issue_bundles("--renew")
         with bank.under_load():
             waiting = said(bank.cluster.python(*rotate))

@@ -2,6 +2,7 @@
 
 import ctypes
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -65,9 +66,8 @@ def test_ca_keys_move_to_hsm_and_vault_without_restart_or_message_loss(
     def move(step):
         rotate = ("pyinfra", str(inventory), ROTATE, "-y")
         with small.under_load("ca-keys", tmp_path / f"{step}-trust", 50) as report:
-            assert "--renew demo" in said(
-                small.python("-m", *rotate, "--data", "rotate=ca", *AT_ONCE)
-            )
+            waiting = said(small.python("-m", *rotate, "--data", "rotate=ca", *AT_ONCE))
+            assert re.search(r"strongbox clients renew -i \S+ demo\b", waiting)
         nothing_lost(report)
         for client in (("admin", "--operator"), ("demo",)):
             out = ("--renew", "--out", str(small.lab.clients))

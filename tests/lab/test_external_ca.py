@@ -90,7 +90,7 @@ def test_client_listener_switches_to_an_external_intermediate_ca_and_back(
         path.with_suffix(".crt").write_bytes(pem(certificate, ISSUING.certificate))
     held = cluster.pyinfra("-y", *EXTERNAL)
     assert held.returncode == 0, held.stderr[-3000:]
-    assert f"strongbox client -i {INVENTORY} --renew demo" in held.stdout + held.stderr
+    assert f"strongbox clients renew -i {INVENTORY} demo" in held.stdout + held.stderr
     assert {broker: shown(cluster, broker) for broker in cluster.brokers} == before
     renew_applications(cluster, tmp_path)
 

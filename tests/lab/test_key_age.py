@@ -117,7 +117,7 @@ def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
     succeeds(aged, command_in(of_host))
     waiting = said(run(aged, command_in(of_ca)))
     (of_ca,) = old_keys(aged)  # the old CA is trusted until its clients are renewed
-    for command in {*re.findall(r"strongbox client -i \S+ --renew (?:--operator )?\w+", waiting)}:
+    for command in {*re.findall(r"strongbox clients renew -i \S+ (?:--operator )?\w+", waiting)}:
         succeeds(aged, command)
     succeeds(aged, command_in(of_ca))
     assert old_keys(aged) == []

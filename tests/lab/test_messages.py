@@ -78,7 +78,7 @@ def test_packet_capture_contains_no_message_plaintext(cluster: Cluster, tmp_path
 def test_applications_exchange_encrypted_records_that_brokers_cannot_read(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    """They use the bundles of `strongbox client`, and a topic that the inventory declares."""
+    """They use the bundles of `strongbox clients`, and a topic that the inventory declares."""
     text, topic = f"CANARY-{uuid.uuid4().hex}", f"encrypted-{uuid.uuid4().hex[:8]}"
     try:
         exchange(cluster, topic, text, *bundles(cluster, tmp_path, "payments", "billing"))

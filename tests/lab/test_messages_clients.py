@@ -1,6 +1,6 @@
 """Each kind of client decrypts the records of all others, and refuses forged ones.
 
-They run in the lab's network, with the bundles of `strongbox client` and the manual's settings.
+They run in the lab's network, with the bundles of `strongbox clients` and the manual's settings.
 """
 
 from __future__ import annotations

@@ -86,7 +86,8 @@ def test_installation_unlock_and_rotations_leave_no_secret_in_sudo_recordings(
 
     deploy("rotate_certs", "--data", "rotate=leaf", *AT_ONCE)
     renewed = collect_new_keys()
-    assert "--renew" in said(run("deploys/rotate_certs.py", "--data", "rotate=ca", *AT_ONCE))
+    waiting = said(run("deploys/rotate_certs.py", "--data", "rotate=ca", *AT_ONCE))
+    assert "strongbox clients renew" in waiting
     collect_new_keys()
     renew_identities(cluster)
     deploy("rotate_certs")

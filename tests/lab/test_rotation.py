@@ -90,8 +90,8 @@ def test_all_cas_are_rotated_under_load_while_client_certificates_are_renewed(
         with cluster.under_load("authorities", tmp_path / "first", RATE) as report:
             output = said(cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
         nothing_lost(report)
-        assert f"strongbox client -i {INVENTORY} --renew demo\n" in output
-        assert f"strongbox client -i {INVENTORY} --renew --operator admin\n" in output
+        assert f"strongbox clients renew -i {INVENTORY} demo\n" in output
+        assert f"strongbox clients renew -i {INVENTORY} --operator admin\n" in output
         issuers = serials(cluster)
         if cluster.zookeepers:
             assert f"zookeeper CA g{old[CaName.ZOOKEEPER] + 1}" in issuers["zk1:2182"]

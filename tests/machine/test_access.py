@@ -198,7 +198,7 @@ class Running:
         return {"due": [*map(list, diff.to_set)], "gone": [*map(list, diff.to_remove)]}
 
     def bundle(self, parent: Path, name: str, listener: str, *login: str) -> Path:
-        """Write a client bundle as `strongbox client` does, and return its folder.
+        """Write a client bundle as `strongbox clients` does, and return its folder.
 
         :param login: the SCRAM mechanism and password, if the listener needs them.
         """

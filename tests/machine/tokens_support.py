@@ -81,7 +81,7 @@ class Running:
         return self.ports[self.listener.lower()]
 
     def bundle(self, parent: Path, name: str) -> Path:
-        """Write the bundle of `strongbox client NAME --listener STAFF`, with billing's secret."""
+        """Write a bundle for the listener STAFF, with billing's secret."""
         authorities, keyring = self.authorities
         now = datetime.datetime.now(datetime.UTC)
         issuer = client_bundle.ClientCertIssuer(

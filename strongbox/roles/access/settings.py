@@ -22,7 +22,7 @@ from strongbox.roles.access import acl_format
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
 from strongbox.services import kafka_config_validation
 
-# Names from `strongbox client` and kafka_users, and the principals of operators and hosts.
+# Names from `strongbox clients` and kafka_users, and the principals of operators and hosts.
 _PRINCIPAL = re.compile(
     rf"(?!(?i:anonymous)$){CLIENT_NAME.pattern}(@operators|@cluster)?|ANONYMOUS"
     # E-mail addresses of OIDC users, as TokenNames.java maps them.
@@ -222,7 +222,7 @@ def _validate_principal(name: str) -> None:
     """Raise ValueError unless *name* is a valid principal, or ``*`` for everyone."""
     if name != "*" and not _PRINCIPAL.fullmatch(name):
         raise ValueError(
-            f"{name[:80]!r} is not a valid principal: use a name from `strongbox client` or "
+            f"{name[:80]!r} is not a valid principal: use a name from `strongbox clients` or "
             "kafka_users, NAME@operators, or an e-mail address in lower case"
         )
 

@@ -343,7 +343,7 @@ def create_bundle(
             if days and days > LONGEST_LEAF:
                 raise BundleError(
                     f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
-                    f"{LONGEST_LEAF}: set a shorter one with `strongbox client --days`"
+                    f"{LONGEST_LEAF}: set a shorter one with `strongbox clients issue --days`"
                 )
             trusted = issuer.trusted_certificates(spec.authority)
             if days:
@@ -633,7 +633,7 @@ def _lock_output_folder(parent: Path) -> Iterator[None]:
     with atomic_write.lock_folder(
         parent,
         BundleError(
-            f"another `strongbox client` is writing to {parent}: run this again when it has "
+            f"another `strongbox clients` is writing to {parent}: run this again when it has "
             "finished"
         ),
     ):
@@ -658,7 +658,7 @@ def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: 
     """Raise BundleError unless the folder *target* is absent, or holds this client's bundle and
     *renew* is set.
 
-    :param known: a certificate was already issued to the client, so the error can suggest --renew.
+    :param known: a certificate was already issued to the client, so the error can suggest renewal.
     """
     if target.is_symlink() or (target.exists() and not target.is_dir()):
         raise BundleError(
@@ -683,7 +683,8 @@ def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: 
             f"{target}{exists} is the bundle of {found[0]}: choose another folder with --out"
         )
     if not renew:
-        remedy = "--renew replaces it" if known else "choose another folder with --out"
+        replace_it = "`strongbox clients renew` replaces it, or --renew for a mirror"
+        remedy = replace_it if known else "choose another folder with --out"
         raise BundleError(f"{target} already exists{_format_valid_until_suffix(target)}: {remedy}")
 
 

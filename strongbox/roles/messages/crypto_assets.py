@@ -104,7 +104,7 @@ def list_writer_signing_keys(
     """
     for writer in sorted({name for topic in settings.topics.values() for name in topic.writers}):
         dates = signing_keys.read_signing_key_dates(folder, writer)
-        command = commands.get(writer, f"strongbox client -i INVENTORY {writer}")
+        command = commands.get(writer, f"strongbox clients issue -i INVENTORY {writer}")
         location = "client bundle"
         rotation = f"delete {SIGNING_KEY} from the bundle, if it is here, then run `{command}`"
         if writer in connectors:

@@ -97,7 +97,7 @@ Url = Annotated[str, AfterValidator(_validate_url)]
 
 
 class EncryptedTopic(Settings):
-    """An encrypted topic's keys, writers and readers. Applications have their `strongbox client`
+    """An encrypted topic's keys, writers and readers. Applications have their `strongbox clients`
     names.
     """
 
@@ -110,7 +110,7 @@ class EncryptedTopic(Settings):
     writers: tuple[Name, ...] = Field(
         min_length=1,
         strict=False,
-        description="Applications that produce to the topic, by their names in `strongbox client`.",
+        description="Applications that produce to the topic, by the names of their bundles.",
     )
     readers: tuple[Name, ...] = Field(
         strict=False, description="Applications that consume the topic."

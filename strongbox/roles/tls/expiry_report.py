@@ -250,7 +250,7 @@ def report_client_certificates(
         )
         if not problem and not is_issued_by(certificate, issuing.certificate):
             problem = "its CA is being replaced, or was replaced"
-        remedy = f"{identity.command}, or --forget in place of --renew when it is no longer used"
+        remedy = f"{identity.command}, or `forget` in place of `renew` when it is no longer used"
         yield CertificateStatus(
             CertificateLocation.IDENTITY,
             "",

@@ -309,7 +309,7 @@ def test_ca_check_accepts_a_checkout_whose_ca_directory_is_kept_elsewhere(cluste
 def test_clients_commands_say_that_a_bundle_is_not_recorded(cluster):
     assert "no bundle is recorded in ca/payments" in works(cluster, "clients", "list").output
     said = cluster.run("clients", "renew", "orders", *INVENTORY).output
-    assert "`strongbox clients list" in said and "--renew" not in said
+    assert "`strongbox clients list" in said and "renew" not in said
 
 
 def test_ca_init_refuses_the_leftover_key_of_a_replaced_ca(cluster):

@@ -1,4 +1,4 @@
-"""`strongbox client` on clusters with several listeners and authentication methods."""
+"""`strongbox clients` on clusters with several listeners and authentication methods."""
 
 import json
 import os
@@ -201,7 +201,7 @@ def test_renewal_does_not_switch_a_bundle_to_another_listener(site):
     refused = site.run("client", *INVENTORY, "billing", "--renew")
     assert refused.exit_code == 1
     assert "billing has no bundle for CLIENT" in refused.output
-    assert "`strongbox client -i cluster.py --renew --listener PARTNERS billing`" in refused.output
+    assert "`strongbox clients renew -i cluster.py --listener PARTNERS billing`" in refused.output
     site.client("billing", "--renew", "--listener", "PARTNERS")
     assert on_record(site) == ["PARTNERS"]
 
@@ -294,7 +294,7 @@ def test_a_bundle_for_a_second_listener_needs_another_folder(site):
     assert site.bundle("orders", "librdkafka.properties").read_text() == before
     site.client("orders", "--renew", "--listener", "EDGE")
     site.client("orders", "--renew")
-    assert "--renew" in site.run("client", *INVENTORY, "orders").output
+    assert "`strongbox clients renew` replaces" in site.run("client", *INVENTORY, "orders").output
 
 
 def test_scram_users_can_be_readers_and_writers_of_encrypted_topics(site):

@@ -157,7 +157,7 @@ def test_application_cannot_use_the_principal_of_the_connect_workers(tmp_path):
     issued_client_certs.save_issued_cert_record(
         declared.ca_folder, issued_client_certs.ClientIdentity("connect", False, issued, ())
     )
-    assert "--forget connect" in authentication_problems(declared)[0]
+    assert "forget -i INVENTORY connect" in authentication_problems(declared)[0]
 
 
 def test_connector_named_like_a_client_is_refused_without_same_as_certificate(tmp_path):

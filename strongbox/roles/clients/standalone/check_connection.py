@@ -79,8 +79,8 @@ _OTHER_KEY = "KEY_VALUES_MISMATCH", "NO_CERTIFICATE_ASSIGNED"
 _TIMEOUT = socket.timeout  # before Python 3.10 it is no TimeoutError
 _CLOSED = ssl.SSLEOFError, ssl.SSLZeroReturnError  # the latter before Python 3.11.4
 
-_AS_GIVEN = "set it as in the bundle that `strongbox client` wrote"
-_RENEW = "ask for a new bundle (`strongbox client --renew`)"
+_AS_GIVEN = "set it as in the bundle that `strongbox clients` wrote"
+_RENEW = "ask for a new bundle (`strongbox clients renew`)"
 _SIGNED = f"{_RENEW}, or your corporate CA for a new certificate if it has signed this one"
 _PLACE = "compare bootstrap.servers, security.protocol and ssl.* with the bundle"
 _OPERATOR = "ask the cluster's operator"

@@ -114,7 +114,7 @@ def _provider_tls_context(ca_file: str) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=ca_file or None)
     except OSError:
         what = f"{ca_file} is missing or has no PEM certificate"
-        raise ClientSetupError(what, "ask for a new bundle (`strongbox client --renew`)") from None
+        raise ClientSetupError(what, "ask for a new bundle (`strongbox clients renew`)") from None
     context.verify_flags = (context.verify_flags | PARTIAL_CHAIN) & ~ssl.VERIFY_X509_STRICT
     return context
 

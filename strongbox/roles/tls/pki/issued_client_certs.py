@@ -115,7 +115,7 @@ class ClientIdentity:
             return "strongbox metrics -i INVENTORY --renew"
         operator = "--operator " if self.operator else ""
         listener = f"--listener {self.listener} " if self.listener else ""
-        return f"strongbox client -i INVENTORY --renew {operator}{listener}{self.name}"
+        return f"strongbox clients renew -i INVENTORY {operator}{listener}{self.name}"
 
 
 def format_client_principal(name: str, operator: bool) -> str:

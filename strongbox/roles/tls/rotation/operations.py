@@ -190,7 +190,7 @@ def report_rotation_blockers(
             "Renew each and deliver its bundle; when all use their new bundles, run this again "
             "without rotate=ca:",
             *(f"    {command}" for command in renew_commands),
-            "    For a client that is no longer used: strongbox client -i INVENTORY --forget NAME",
+            "    For a client that is no longer used: strongbox clients forget -i INVENTORY NAME",
             "    If a key has leaked and you cannot wait: strongbox help revocation",
         ]
     if SIEM in waiting:

@@ -242,7 +242,7 @@ def test_invalid_location_or_bootstrap_option_is_refused_and_nothing_is_written(
 
 def test_existing_bundle_is_not_overwritten(tmp_path: Path) -> None:
     before = contents(make(tmp_path).folder)
-    with pytest.raises(BundleError, match=r"already exists, valid until \d{4}-\d\d-\d\d: --ren"):
+    with pytest.raises(BundleError, match=r"already exists, valid until \d{4}-\d\d-\d\d: .* ren"):
         make(tmp_path)
     assert contents(tmp_path / "orders") == before
 
@@ -408,7 +408,7 @@ def test_concurrent_bundle_creation_is_refused(tmp_path: Path) -> None:
     descriptor = os.open(tmp_path, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
-        with pytest.raises(BundleError, match="another `strongbox client`"):
+        with pytest.raises(BundleError, match="another `strongbox clients`"):
             make(tmp_path)
     finally:
         os.close(descriptor)

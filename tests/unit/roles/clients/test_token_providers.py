@@ -46,7 +46,7 @@ def declared(**changes):
 
 
 def issued(cluster, parent, listener, name="billing", renew=False):
-    """Return the bundle that `strongbox client` writes, for a broker that does not exist."""
+    """Return the bundle that `strongbox clients` writes, for a broker that does not exist."""
     authorities, keyring = cluster
     issuer = ClientCertIssuer(replace(authorities, folder=parent), keyring, YEAR, NOW)
     login = build_oauth_client_config(

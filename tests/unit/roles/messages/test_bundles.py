@@ -1,4 +1,4 @@
-"""Applications read each other's messages with what `strongbox client` gives them."""
+"""Applications read each other's messages with what `strongbox clients` gives them."""
 
 import shutil
 from types import SimpleNamespace
@@ -220,8 +220,9 @@ def test_invalid_signing_key_is_refused_and_not_replaced(site):
 def test_messages_settings_command_fails_for_a_writer_without_a_bundle(site):
     refused = site.run("messages", "settings", *INVENTORY, "payments")
     assert refused.exit_code == 1
-    assert "payments has no signing key yet: run `strongbox client -i cluster.py payments`" in (
-        refused.output
+    assert (
+        "payments has no signing key yet: run `strongbox clients issue -i cluster.py payments`"
+        in (refused.output)
     )
 
 

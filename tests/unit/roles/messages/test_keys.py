@@ -88,7 +88,7 @@ def test_invalid_client_property_is_reported_in_one_line(site, capfd):
 def test_keys_command_fails_without_operator_bundle_topics_or_library(site, monkeypatch):
     result = site.run("messages", "keys", *INVENTORY)
     assert result.exit_code == 1
-    assert "strongbox client -i cluster.py --operator admin" in result.output
+    assert "strongbox clients issue -i cluster.py --operator admin" in result.output
     site.declare()
     result = site.run("messages", "keys", *INVENTORY)
     assert "messages_topics is empty: name a topic, or '*' for all" in result.output

@@ -188,7 +188,7 @@ def test_client_certificate_is_due_during_a_ca_rotation(stages, well):
     )
     assert entry.name == "orders"
     assert (entry.problem == "") is well
-    assert well or entry.remedy.startswith("strongbox client -i INVENTORY --renew orders")
+    assert well or entry.remedy.startswith("strongbox clients renew -i INVENTORY orders")
 
 
 @pytest.mark.parametrize(

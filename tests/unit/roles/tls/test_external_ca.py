@@ -320,7 +320,7 @@ def test_external_certificate_is_held_until_client_bundles_trust_its_root():
     )
     held = decide_keystore_action(from_own, wanted(answer, ASKED, identities=(known, aware)), NOW)
     assert not held.issue and not held.refused
-    assert "strongbox client -i INVENTORY --renew orders;" in held.waits
+    assert "strongbox clients renew -i INVENTORY orders;" in held.waits
     assert "billing" not in held.waits
     assert decide_keystore_action(from_own, wanted(answer, ASKED, identities=(aware,)), NOW).issue
     # Clients already accept the current certificate from that root, or cannot connect anyway.
@@ -334,7 +334,7 @@ def test_external_signer_is_called_only_once_clients_trust_its_root():
     aware = replace(known, name="billing", trusts=(*OWN_ONLY, ROOT.root))
     from_own = store(KEY, pem(signing_ca.Signer(OWN_KEY, OWN_ONLY).sign(request(KEY), NOW)))
     held = decide_keystore_action(from_own, wanted(at_once=True, identities=(known, aware)), NOW)
-    assert "--renew orders;" in held.waits and not (
+    assert "renew -i INVENTORY orders;" in held.waits and not (
         held.needs_external_signer or held.request or held.refused
     )
     for seen, known_to in ((from_own, [aware]), (IN_USE, [known]), (ObservedStore(), [known])):

@@ -155,7 +155,7 @@ class World:
             self.tick()
 
     def hand_over(self, name):
-        """`strongbox client --renew`."""
+        """`strongbox clients renew`."""
         now = self.succession()
         issuer = max(
             n for n, s in self.stages.items() if s in (RotationStage.ISSUING, RotationStage.OFFERED)
