@@ -8,7 +8,6 @@ import sys
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -156,7 +155,7 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
                 _add_to_revocation_list(folder, principal)
             unchecked = _check_acls_apply(hosts, principal, dry)
             # Also without a change, as a rerun must not hide a broker that still lags.
-            silent = () if dry else _confirm_deny_acls(hosts, broker, principal, wanted, needs_acls)
+            silent = () if dry else _confirm_deny_acls(hosts, broker, principal, wanted)
         except RevokeError as error:
             raise RevokeError("\n".join([str(error), *still_open])) from None
         if still_open:
@@ -216,7 +215,7 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
         if is_revoked and not dry:
             wanted = DesiredAccess(lifted=frozenset(lifted))
             broker = _apply_acl_change(hosts, broker, wanted)
-            unconfirmed = _wait_for_brokers(hosts, broker, wanted, bool(lifted & listing.acls))
+            unconfirmed = _wait_for_brokers(hosts, broker, wanted)
             if unconfirmed.outdated:
                 raise RevokeError(
                     f"{principal} is still denied by {', '.join(unconfirmed.outdated)} after a "
@@ -328,31 +327,20 @@ def _apply_acl_change(hosts: HostConnections, first: str, wanted: DesiredAccess)
 
 
 def _wait_for_brokers(
-    hosts: HostConnections, broker: str, wanted: DesiredAccess, was_sent: bool
+    hosts: HostConnections, broker: str, wanted: DesiredAccess
 ) -> UnconfirmedBrokers:
-    """Wait until the brokers enforce the ACLs, and return those that may not.
-
-    :param was_sent: False if *broker* already had the wanted ACLs. It may then be the outdated one,
-        so the change is made through a broker that disagrees with it.
-    """
     connection = build_broker_connections(hosts.cluster)[broker]
-    unconfirmed = UnconfirmedBrokers(silent=connection.servers)
-    wait = partial(find_unconfirmed_brokers, connection=connection, wanted=wanted)
-    with suppress(NoResponseError):
-        unconfirmed = hosts.query(broker, wait)
-    if not was_sent:
-        for server in unconfirmed.outdated[:_MAX_BROKERS_TRIED]:
-            with suppress(NoResponseError):
-                hosts.query(broker, make_access_change_call(connection.to(server), wanted).run_on)
-                return hosts.query(broker, wait)
-    return unconfirmed
+    try:
+        return hosts.query(broker, lambda host: find_unconfirmed_brokers(host, connection, wanted))
+    except NoResponseError:
+        return UnconfirmedBrokers(silent=connection.servers)
 
 
 def _confirm_deny_acls(
-    hosts: HostConnections, broker: str, principal: str, wanted: DesiredAccess, was_sent: bool
+    hosts: HostConnections, broker: str, principal: str, wanted: DesiredAccess
 ) -> Sequence[str]:
     """Wait until the brokers enforce the DENY ACLs, and return those that did not answer."""
-    unconfirmed = _wait_for_brokers(hosts, broker, wanted, was_sent)
+    unconfirmed = _wait_for_brokers(hosts, broker, wanted)
     if unconfirmed.outdated:
         raise RevokeError(
             f"{principal} still has access through {', '.join(unconfirmed.outdated)}, which "
