@@ -343,7 +343,7 @@ def create_bundle(
             if days and days > LONGEST_LEAF:
                 raise BundleError(
                     f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
-                    f"{LONGEST_LEAF}: set a shorter one with `strongbox clients issue --days`"
+                    f"{LONGEST_LEAF}: set a shorter one with `strongbox clients renew --days`"
                 )
             trusted = issuer.trusted_certificates(spec.authority)
             if days:
