@@ -13,7 +13,7 @@ from tests.lab.conftest import Cluster
 from tests.speed import HANGS_S
 
 # Uses the stores on disk, as a newly started process would. Prints a line for each handshake, empty
-# for a success, until its standard input ends.
+# for a success, and makes a last round when its standard input ends.
 _TRY = """
 import json, os, select, socket, ssl, sys
 
@@ -35,7 +35,9 @@ def shake(name, port, store):
     return "closed"
 
 patience, peers = json.loads(sys.argv[1])
-while not select.select([sys.stdin], [], [], 2)[0]:
+is_last = False
+while not is_last:
+    is_last = bool(select.select([sys.stdin], [], [], 2)[0])
     for name, port, store in peers:
         try:
             said = shake(name, port, store)

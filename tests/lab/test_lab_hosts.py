@@ -363,7 +363,7 @@ def test_down_reports_a_process_still_in_the_lab_network_and_does_not_kill_it(
         assert user.stdout.readline() == b"x\n"
         result = tool(lab, "down")
         good(result)
-        assert f"process {user.pid}" in result.stderr
+        assert f"still use its network: {user.pid}\n" in result.stderr
         assert user.poll() is None
         mounts = Path(f"/proc/{user.pid}/mounts").read_text()
         assert str(lab.folder / "hosts.d") not in mounts, "it holds a host's root"
