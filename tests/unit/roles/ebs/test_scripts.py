@@ -200,6 +200,16 @@ def test_new_volume_id_replaces_the_old_in_fstab_and_the_volume_list(host):
     assert host.calls == ["systemctl"]
 
 
+@pytest.mark.parametrize("tag", ["", "vol", f"{OLD}\n", "x|y|;e touch ROOT/ran #", "vol.*"])
+def test_rename_script_refuses_a_copy_of_tag_that_is_no_volume_id(host, tag):
+    fstab, before = host.root / "etc/fstab", f"{LINK}{OLD} {TARGET} xfs\n# y\n"
+    fstab.write_text(before)
+    result = host.run("rename.sh", TARGET, NEW, tag.replace("ROOT", str(host.root)))
+    assert not (host.root / "ran").exists()
+    assert fstab.read_text() == before
+    assert result.returncode == 1 and "strongbox:copy-of is no volume ID" in result.stderr
+
+
 @pytest.mark.parametrize(
     ("answers", "serial", "said"),
     [
