@@ -91,7 +91,8 @@ def require_complete_revocation_list(of: RevocationContext, questions: BrokerCon
         return
     first = next(iter(questions))
     _, unlisted = once_per_run(
-        "revocation differences", lambda: compare_revocations(first, questions[first], of)
+        "revocation differences",
+        lambda: compare_revocations(first, questions[first], of, of.load_revocation_list()),
     )
     if operators := select_operators(unlisted):
         raise host_error(

@@ -92,7 +92,7 @@ def find_revocation_drift(
         "removes it"
         for number in listed.invalid
     ]
-    missing, unlisted = compare_revocations(name, question, of)
+    missing, unlisted = compare_revocations(name, question, of, listed)
     differences += [
         f"{principal} is revoked, but DENY ACLs are missing in Kafka: run deploys/access.py"
         for principal in missing
@@ -106,14 +106,14 @@ def find_revocation_drift(
 
 
 def compare_revocations(
-    name: str, question: ServerConnection | str, of: RevocationContext
+    name: str, question: ServerConnection | str, of: RevocationContext, listed: RevocationList
 ) -> tuple[list[str], list[str]]:
     """Return the listed principals whose DENY ACLs broker *name* lacks, and those that it reports
     as revoked and the list lacks.
     """
     if of.suspended:
         return [], []
-    listed, acls = of.load_revocation_list(), _fetch_acls(name, question)
+    acls = _fetch_acls(name, question)
     return (
         listed.find_principals_lacking_deny_acls(acls),
         listed.find_unlisted_revoked_principals(acls, of.declared),
@@ -138,7 +138,7 @@ def sync_revocations(
         for line in of.describe_unblockable_principals(listed):
             logger.warning(f"{host.print_prefix}{line}")
     try:
-        missing, unlisted = compare_revocations(host.name, question, of)
+        missing, unlisted = compare_revocations(host.name, question, of, listed)
     except OperationError:
         # During planning, brokers that the run will start may still be down.
         if state.is_executing:
