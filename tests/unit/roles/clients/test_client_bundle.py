@@ -242,7 +242,8 @@ def test_invalid_location_or_bootstrap_option_is_refused_and_nothing_is_written(
 
 def test_existing_bundle_is_not_overwritten(tmp_path: Path) -> None:
     before = contents(make(tmp_path).folder)
-    with pytest.raises(BundleError, match=r"already exists, valid until \d{4}-\d\d-\d\d: .* ren"):
+    message = r"already exists, valid until \d{4}-\d\d-\d\d: `strongbox clients renew` replaces it"
+    with pytest.raises(BundleError, match=message):
         make(tmp_path)
     assert contents(tmp_path / "orders") == before
 

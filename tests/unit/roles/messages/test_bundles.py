@@ -222,7 +222,7 @@ def test_messages_settings_command_fails_for_a_writer_without_a_bundle(site):
     assert refused.exit_code == 1
     assert (
         "payments has no signing key yet: run `strongbox clients issue -i cluster.py payments`"
-        in (refused.output)
+        in refused.output
     )
 
 
