@@ -728,8 +728,7 @@ def check_ebs_volumes_in_aws(
 ) -> CheckResult:
     """Check a host's EBS volumes, given with their recorded KMS keys by ID, against AWS.
 
-    The first host with such volumes also reports what former hosts have left behind. Whatever
-    holds LUKS is encrypted, also if EBS does not encrypt it.
+    The first host with such volumes also reports what former hosts have left behind.
     """
     # Imported late, as boto3 would slow down the start of every run outside AWS.
     from strongbox.roles.ebs.evidence import check_volumes_in_aws
@@ -740,14 +739,11 @@ def check_ebs_volumes_in_aws(
         for name, volume in other.volumes.layout.items()
     }
     checked = [place.host for place, encryption in declared.items() if encryption == "ebs"]
-    luks = {place.volume for place, encryption in declared.items() if encryption == "luks"}
 
     def is_reported_here(place: VolumeRef) -> bool:
-        is_luks = declared[place] == "luks" if place in declared else place.volume in luks
-        reporter = place.host if place.host in checked else checked[0]
-        return not is_luks and reporter == node.volumes_host
+        return node.volumes_host == (place.host if place.host in checked else checked[0])
 
-    return check_volumes_in_aws(cluster.name, node.ebs, recorded, is_reported_here)
+    return check_volumes_in_aws(cluster.name, node.ebs, recorded, is_reported_here, declared)
 
 
 def _format_service_and_id(node: DeclaredHost) -> str:

@@ -30,6 +30,7 @@ _FILTERS = {
     "instance-state-name": lambda item: [item["State"]["Name"]],
     "status": lambda item: [item["State"]],
     "owner-id": lambda item: [item["OwnerId"]],
+    "description": lambda item: [item.get("Description", "")],
     "encrypted": lambda item: [str(item["Encrypted"]).lower()],
     "availability-zone": lambda item: [item.get("Placement", item)["AvailabilityZone"]],
     "attachment.instance-id": lambda item: [part["InstanceId"] for part in item["Attachments"]],

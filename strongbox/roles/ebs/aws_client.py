@@ -432,15 +432,24 @@ class EbsAwsClient:
         """
 
         def fetch() -> dict[VolumeRef, list[EbsSnapshot]]:
-            described = self._describe_resources(
-                "snapshots", {f"tag:{CLUSTER}": [cluster]}, OwnerIds=["self"]
-            )
-            oldest_first = sorted(
-                described, key=lambda item: (item["StartTime"], item["SnapshotId"])
-            )
-            return group_by_volume_ref(cluster, oldest_first, parse_snapshot)
+            tagged = self._describe_own_snapshots({f"tag:{CLUSTER}": [cluster]})
+            return group_by_volume_ref(cluster, tagged, parse_snapshot)
 
         return self._list_when_consistent("snap-", fetch)
+
+    def list_reencryption_snapshots(self, place: VolumeRef) -> list[EbsSnapshot]:
+        """Return the snapshots that may be of a volume's re-encryption, oldest first.
+
+        They are found by their description, as removing a tag must not hide an outdated one.
+        """
+        where = {"description": ["vol-* of *"]}
+        return self._list_when_consistent(
+            "snap-", lambda: {place: [*map(parse_snapshot, self._describe_own_snapshots(where))]}
+        )[place]
+
+    def _describe_own_snapshots(self, where: Mapping[str, Sequence[str]]) -> list[Any]:
+        described = self._describe_resources("snapshots", where, OwnerIds=["self"])
+        return sorted(described, key=lambda item: (item["StartTime"], item["SnapshotId"]))
 
     def _list_when_consistent(
         self, kind: str, look: Callable[[], dict[VolumeRef, list[T]]]

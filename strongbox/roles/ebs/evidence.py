@@ -10,6 +10,7 @@ from strongbox.engine.operations import once_per_run
 from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import (
+    CLUSTER,
     EbsDisk,
     EbsSnapshot,
     ReencryptionStage,
@@ -58,12 +59,14 @@ def check_volumes_in_aws(
     settings: EbsSettings,
     recorded: Mapping[str, str],
     is_reported_here: Callable[[VolumeRef], bool],
+    declared: Mapping[VolumeRef, str],
 ) -> CheckResult:
     """Compare a host's volumes with what AWS reports now. The result is unknown if AWS does not
     answer.
 
     :param recorded: by the ID of each volume without LUKS, the KMS key that the host records.
     :param is_reported_here: whether this host's result lists what a volume has left behind.
+    :param declared: the ``encryption`` of each volume of the cluster.
     """
     in_arns = (match[1] for match in map(KEY_ARN.fullmatch, recorded.values()) if match)
     region = settings.region or next(in_arns, "")
@@ -90,17 +93,18 @@ def check_volumes_in_aws(
         for name, key in recorded.items()
         if name in disks and (problem := _explain_deviation(disks[name], settings, key))
     ]
-    findings += [
-        line
-        for place in sorted({*storage.volumes, *storage.unencrypted_snapshots})
-        if is_reported_here(place)
-        for line in _list_leftovers(place, storage, recorded)
-    ]
     unclear = [
         f"{name} does not exist in {region} in this AWS account: check AWS_PROFILE and ebs_region"
         for name in recorded
         if name not in disks
     ]
+    luks_names = {place.volume for place, encryption in declared.items() if encryption == "luks"}
+    places = sorted({*storage.volumes, *storage.unencrypted_snapshots})
+    for place in filter(is_reported_here, places):
+        if place.volume in luks_names and declared.get(place, "luks") == "luks":
+            unclear += _list_possible_luks_leftovers(place, storage, place in declared)
+        else:
+            findings += _list_leftovers(place, storage, recorded)
     seen = ", ".join(f"{name} under {disk.key}" for name, disk in sorted(disks.items()))
     return CheckResult(findings, PassEvidence(len(disks), f"AWS reports {seen}"), unclear)
 
@@ -121,13 +125,45 @@ def _explain_deviation(disk: EbsDisk, settings: EbsSettings, recorded_key: str) 
     return ""
 
 
+def _list_possible_luks_leftovers(
+    place: VolumeRef, storage: ClusterStorage, is_declared: bool
+) -> list[str]:
+    """Return a line for each unencrypted volume or snapshot that may hold LUKS, which AWS does not
+    report. Only a declared volume's attached disk is known to.
+    """
+    disks = [disk for disk in storage.volumes.get(place, ()) if _holds_unencrypted_data(disk)]
+    in_use = {
+        disk.id
+        for disk in disks
+        if is_declared and disk.is_attached and disk.stage is ReencryptionStage.CURRENT
+    }
+    snapshots = storage.unencrypted_snapshots.get(place, ())
+    return [
+        f"{name} ({_describe_owner(place)}) is unencrypted unless it holds LUKS: if it does, "
+        f"remove its tag {CLUSTER} (for a snapshot, also its volume's); otherwise delete it once "
+        "nobody needs the data"
+        for name in (
+            *sorted({disk.id for disk in disks} - in_use),
+            *sorted(item.id for item in snapshots if item.volume not in in_use),
+        )
+    ]
+
+
+def _holds_unencrypted_data(disk: EbsDisk) -> bool:
+    return not disk.encrypted and disk.state not in ("deleting", "deleted")
+
+
+def _describe_owner(place: VolumeRef) -> str:
+    return f"volume {place.volume!r} of {place.host or 'a former host'}"
+
+
 def _list_leftovers(
     place: VolumeRef, storage: ClusterStorage, in_use: Mapping[str, str]
 ) -> Iterator[str]:
     """Yield a finding for each unencrypted volume or snapshot. Deleting it is suggested only once a
     re-encryption has finished.
     """
-    owner = f"volume {place.volume!r} of {place.host or 'a former host'}"
+    owner = _describe_owner(place)
     disks = sorted(storage.volumes.get(place, ()), key=lambda disk: disk.id)
     live = [disk for disk in disks if disk.stage is not ReencryptionStage.REPLACED]
     is_finished = bool(live) and all(
@@ -138,7 +174,7 @@ def _list_leftovers(
         "finished for that host, or nobody needs the data"
     )
     for disk in disks:
-        if not (disk.encrypted or disk.id in in_use or disk.state in ("deleting", "deleted")):
+        if _holds_unencrypted_data(disk) and disk.id not in in_use:
             delete = f"delete it with deploys/ebs_reencrypt.py --data ebs_delete_old={disk.id}"
             yield f"{disk.id} ({owner}) is unencrypted: {delete if is_finished else keep}"
     for name in sorted(item.id for item in storage.unencrypted_snapshots.get(place, ())):

@@ -10,6 +10,7 @@ copied, so that nothing can write to it afterwards. Re-encryption never changes 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
@@ -110,7 +111,7 @@ def derive_reencryption_state(
     """Return the state of a volume's re-encryption from its tagged resources; None if it needs
     none.
 
-    :param snapshots: all snapshots with this volume's tags, oldest first.
+    :param snapshots: oldest first; those of other volumes are ignored.
     """
     if invalid := [disk.id for disk in tagged if disk.stage is None]:
         raise EbsRefusedError(
@@ -125,15 +126,20 @@ def derive_reencryption_state(
         source = current.id
     else:
         source = new.copy_of
+        if not re.fullmatch(r"vol-[0-9a-f]+", source):  # it becomes part of a command on the host
+            raise EbsRefusedError(
+                f"{place}: {new.id}: the tag strongbox:copy-of is no volume ID: restore its former "
+                "value, which CloudTrail shows"
+            )
         if current is not None and current.id != source:
             raise EbsRefusedError(
-                f"{place}: {new.id} is a copy of {source or 'nothing'}, and {current.id} is the "
+                f"{place}: {new.id} is a copy of {source}, and {current.id} is the "
                 "current volume: keep the one with the broker's current data (`lsblk -o "
                 "NAME,SERIAL,MOUNTPOINT` on the host shows which is mounted), and remove every tag "
                 "that starts with strongbox: from the other"
             )
     old = next((disk for disk in tagged if disk.id == source), None)
-    of_old = [item for item in snapshots if source and item.copy_of == source]
+    of_old = [item for item in snapshots if item.copy_of == source]
     latest = {item.purpose: item for item in of_old if item.state != "error"}
     finals = {item.id for item in of_old if item.purpose is not SnapshotPurpose.TRIAL}
     return ReencryptionState(
@@ -230,7 +236,7 @@ def _explain_blocked_reencryption(now: ReencryptionState) -> str:
         if not now.is_true_copy and host.mounted != new.id:
             return (
                 f"{new.id} is tagged as the copy, but was not restored from strongbox's snapshot "
-                f"of {new.copy_of or 'the volume'}: look for CreateTags in CloudTrail, remove its "
+                f"of {new.copy_of}: look for CreateTags in CloudTrail, remove its "
                 "strongbox tags, set the old volume's strongbox:state to current, then run again"
             )
         if new.stage is ReencryptionStage.SWAPPED:

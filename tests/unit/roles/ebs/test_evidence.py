@@ -104,9 +104,7 @@ def test_encryption_is_verified_with_aws_not_taken_from_the_hosts_record(cloud, 
     assert [*verify({"vol-0123456789abcdef0": key})] == ["UNKNOWN"]
 
 
-def test_unencrypted_volumes_of_a_removed_host_are_reported_once_unless_they_use_luks(
-    broker, verify
-):
+def test_unencrypted_volumes_of_a_removed_host_are_reported_once(broker, verify):
     broker.provision()
     gone = VolumeRef("payments", "gone.test", "data1").tags()
     volume, given_up = broker.create_volume(gone), broker.create_volume(gone)
@@ -117,7 +115,24 @@ def test_unencrypted_volumes_of_a_removed_host_are_reported_once_unless_they_use
     broker.ec2.delete_volume(VolumeId=deleted)
     findings = verify()["FINDING"]
     assert sorted(line.split()[0] for line in findings) == sorted([volume, given_up, snapshot])
+    # Other hosts have LUKS on a volume of that name, which does not show that these had.
+    found = verify(luks=["data1"])
+    assert "FINDING" not in found
+    assert sorted(line.split()[0] for line in found["UNKNOWN"]) == sorted(
+        [volume, given_up, snapshot]
+    )
+
+
+def test_of_a_luks_volume_only_the_attached_disk_and_its_snapshots_are_exempt(broker, verify):
+    broker.provision()
+    place = replace(broker.place, volume="data1").tags()
+    in_use = broker.create_volume(place)
+    broker.attach(in_use)
+    broker.ec2.create_snapshot(VolumeId=in_use)
     assert [*verify(luks=["data1"])] == ["HOLDS"]
+    earlier = broker.create_volume({**place, STATE: "replaced"})
+    snapshot = broker.ec2.create_snapshot(VolumeId=earlier)["SnapshotId"]
+    assert [line.split()[0] for line in verify(luks=["data1"])["UNKNOWN"]] == [earlier, snapshot]
 
 
 @pytest.mark.parametrize("why", ["was denied", "check the network"])

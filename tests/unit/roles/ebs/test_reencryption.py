@@ -164,6 +164,25 @@ def test_foreign_snapshot_with_matching_tags_is_neither_used_nor_deleted(broker,
     assert [*broker.truth("Snapshot")] == [planted]
 
 
+def test_outdated_snapshot_cannot_be_hidden_by_removing_its_tags(broker):
+    _, old = halfway(broker, SNAPSHOT)
+    *_, outdated = broker.truth("Snapshot")
+    broker.run_on(old)
+    broker.untag(outdated, *broker.place.tags())
+    with pytest.raises(EbsRefusedError, match=f"attached again .* so {outdated} may lack"):
+        broker.reencrypt()
+    assert broker.runs_on(old)
+
+
+@pytest.mark.parametrize("tag", ["", "vol-", "vol-1|e id|", "snap-0123"])
+def test_copy_of_tag_that_is_no_volume_id_is_refused_before_any_step(broker, tag):
+    _, old = halfway(broker, LAST - 2)
+    (new,) = broker.truth().keys() - {old}
+    broker.tag(new, {COPY_OF: tag})
+    with pytest.raises(EbsRefusedError, match=f"{new}: the tag strongbox:copy-of is no volume ID"):
+        broker.reencrypt()
+
+
 @pytest.mark.parametrize("stage", ["copy", "swapped"])
 @pytest.mark.parametrize("from_trial", [False, True])
 def test_foreign_volume_tagged_as_the_copy_is_refused(broker, stage, from_trial):
