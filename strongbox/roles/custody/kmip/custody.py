@@ -207,6 +207,12 @@ class KmipCustody(Custody):
         # A server that rotates a key moves its name to the new key.
         return wrapped.scheme == SCHEME and self._key in named and not named & {*self._old_keys}
 
+    def needs_rewrap(self, wrapped: WrappedKey, context: KeyContext) -> bool:
+        if not self.is_current(wrapped):
+            return True
+        # The name in the label may be forged or have moved. Only the ID is used to unwrap.
+        return wrapped.key_id.rpartition("=")[2] != self._resolve_key_id(self._key, context)
+
     def describe(self) -> str:
         return f"kmip: whoever may decrypt with key {self._key} of {', '.join(self._servers)}"
 

@@ -79,6 +79,19 @@ def test_key_can_be_declared_by_name_or_by_id(platform, key, custody):
     assert not user(platform, "volumes", key).is_current(wrapped)
 
 
+@pytest.mark.parametrize("by", ["name", "id"])
+def test_label_that_names_the_current_key_does_not_prevent_a_rewrap(platform, key, by):
+    former = platform.create(f"former-{by}")
+    value, wrapped = user(platform, former).new_key(CONTEXT)
+    declared_key = "volumes" if by == "name" else key
+    relabelled = replace(wrapped, key_id=f"{declared_key}={former}")
+    custody = user(platform, declared_key, f"former-{by}")
+    assert custody.needs_rewrap(relabelled, CONTEXT)
+    rewrapped = custody.rotate(relabelled, CONTEXT)
+    assert not custody.needs_rewrap(rewrapped, CONTEXT)
+    assert user(platform, key).unwrap(rewrapped, CONTEXT) == value
+
+
 def test_ambiguous_key_name_is_refused(platform):
     one, two = platform.create("twice"), platform.create("twice")
     with pytest.raises(CustodyError, match=rf"several KMIP keys are named twice: .*{one}, {two}"):
