@@ -16,6 +16,7 @@ import pyinfra_cli  # noqa: F401
 
 from strongbox.cli.access_query import query_any_broker_for_access
 from strongbox.engine.host_calls import host_call
+from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
@@ -99,7 +100,10 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
     with open_inventory_connections(inventory) as hosts:
         oidc_domains = _get_oidc_domains(hosts.cluster)
         principal = _resolve_principal(hosts.cluster, name, operator)
-        operator, name = principal.endswith("@operators"), principal.removesuffix("@operators")
+        operator, name = (
+            principal.endswith(OPERATOR_SUFFIX),
+            principal.removesuffix(OPERATOR_SUFFIX),
+        )
         person = principal.partition("@")[2] in oidc_domains
         check_revocable(hosts.cluster, name, principal)
         folder = hosts.cluster.ca_folder
@@ -257,7 +261,7 @@ def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: boo
 
     :raises RevokeError: if a worker is unreachable.
     """
-    names = hosts.cluster.connect_workers if principal.endswith(rest_access.SUFFIX) else ()
+    names = hosts.cluster.connect_workers if principal.endswith(OPERATOR_SUFFIX) else ()
     file = rest_access.describe_revocation_file(principal)
     # A dry run comes first, so that a worker that is down leaves all of them unchanged.
     for is_dry in (True,) if dry else (True, False):
@@ -282,7 +286,7 @@ def _get_oidc_domains(cluster: Cluster) -> Collection[str]:
 def _resolve_principal(cluster: Cluster, name: str, operator: bool) -> str:
     """Return the Kafka principal for the client `name`, without the ``User:`` prefix."""
     # Accept NAME@operators too, as all listings show operators that way.
-    operator, name = operator or name.endswith("@operators"), name.removesuffix("@operators")
+    operator, name = operator or name.endswith(OPERATOR_SUFFIX), name.removesuffix(OPERATOR_SUFFIX)
     principal = issued_client_certs.format_client_principal(name, operator)
     is_person = principal.lower().partition("@")[2] in _get_oidc_domains(cluster)
     return principal.lower() if is_person else principal
@@ -391,7 +395,7 @@ def _check_acls_apply(hosts: HostConnections, principal: str, dry: bool) -> list
     )
     responses = {name: item for name, item in answers.items() if isinstance(item, SuperUsers)}
     _check_takeover_enforces_acls(hosts.cluster, principal, probes, responses)
-    is_operator = principal.endswith("@operators")
+    is_operator = principal.endswith(OPERATOR_SUFFIX)
     if super_user_on := [
         name for name, item in responses.items() if f"User:{principal}" in item.principals
     ]:

@@ -44,6 +44,8 @@ HOSTNAME = re.compile(
 )
 
 CLIENT_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,63}")
+#: Ends the principal of an operator's certificate.
+OPERATOR_SUFFIX = "@operators"
 
 
 class SettingsError(OperatorError, ValueError):

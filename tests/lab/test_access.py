@@ -9,7 +9,7 @@ import time
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -319,34 +319,67 @@ def test_revoked_or_removed_oidc_principal_loses_access_on_its_open_connection(
         assert may(stayer) and may(connected("stayer"))
 
 
+@contextmanager
+def fenced(cluster: Cluster, broker_id: int) -> Iterator[None]:
+    """Cut a broker other than kafka2 off from the quorum, and wait for its return afterwards."""
+
+    def is_registered() -> bool:
+        return f"(id: {broker_id} " in cluster.kafka("broker-api-versions", host="kafka2")
+
+    try:
+        with cut_off_from_quorum(cluster, f"kafka{broker_id}"):
+            until(lambda: not is_registered(), "a fenced broker")
+            yield
+    finally:
+        until(is_registered, "the broker's return")
+        lagging = ("topics", "--describe", "--under-replicated-partitions")
+        until(lambda: not cluster.kafka(*lagging).strip(), "full ISRs")
+
+
+def issue_bundle_to_revoke(cluster: Cluster, folder: Path) -> tuple[str, ...]:
+    """Issue a bundle to a new name, and return the command that revokes it, ending in the name."""
+    identity = ("-i", INVENTORY, f"stolen-{uuid.uuid4().hex[:8]}")
+    issue = ("-m", "strongbox", "clients", "issue", *identity, "--out", str(folder))
+    cluster.python(*issue).check_returncode()
+    return ("-m", "strongbox", "revoke", *identity)
+
+
 @takes_long
 @on(KRAFT, SIX_HOSTS)
 @pytest.mark.parametrize("broker_id", [1, 3], ids=["first broker", "last broker"])
 def test_revoke_and_verify_fail_until_a_broker_that_lost_the_quorum_has_the_deny_acls(
     cluster: Cluster, tmp_path: Path, broker_id: int
 ) -> None:
-    identity = ("-i", INVENTORY, f"stolen-{uuid.uuid4().hex[:8]}")
-    cluster.python(
-        "-m", "strongbox", "client", *identity, "--out", str(tmp_path)
-    ).check_returncode()
-    revoke = ("-m", "strongbox", "revoke", *identity)
-    broker = f"kafka{broker_id}"
-
-    def is_registered() -> bool:
-        return f"(id: {broker_id} " in cluster.kafka("broker-api-versions", host="kafka2")
-
-    try:
-        with cut_off_from_quorum(cluster, broker):
-            until(lambda: not is_registered(), "a fenced broker")
-            for _ in ("first run", "rerun"):
-                output = said(cluster.python(*revoke))
-                assert f"still has access through {broker}.lab.test:9093," in output
-            assert ("access.revoked", "kafka1") in answers(verify(cluster)[0], "finding")
-    finally:
-        until(is_registered, "the broker's return")
-        lagging = ("topics", "--describe", "--under-replicated-partitions")
-        until(lambda: not cluster.kafka(*lagging).strip(), "full ISRs")
+    revoke = issue_bundle_to_revoke(cluster, tmp_path)
+    with fenced(cluster, broker_id):
+        for _ in ("first run", "rerun"):
+            output = said(cluster.python(*revoke))
+            assert f"still has access through kafka{broker_id}.lab.test:9093," in output
+        assert ("access.revoked", "kafka1") in answers(verify(cluster)[0], "finding")
     confirmed = cluster.python(*revoke)
     assert confirmed.returncode == 0, confirmed.stderr
     assert "was denied already" in confirmed.stdout and "not confirmed" not in confirmed.stdout
     cluster.python(*revoke, "--lift").check_returncode()
+
+
+@takes_long
+@on(KRAFT, SIX_HOSTS)
+def test_revoke_restores_deny_acls_that_only_a_cut_off_first_broker_still_has(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    revoke = issue_bundle_to_revoke(cluster, tmp_path)
+    principal = f"User:{revoke[-1]}"
+
+    def is_denied() -> bool:
+        acls = cluster.ssh("kafka1", f"kafka-cli acls --list --principal {principal}")
+        return "permissionType=DENY" in acls
+
+    cluster.python(*revoke).check_returncode()
+    with fenced(cluster, 1):
+        assert "is still denied by kafka1.lab.test:9093 " in said(cluster.python(*revoke, "--lift"))
+        revoked = cluster.python(*revoke)
+        assert revoked.returncode == 0, said(revoked)
+        assert "was denied already" not in revoked.stdout
+    assert is_denied()
+    cluster.python(*revoke, "--lift").check_returncode()
+    assert not is_denied()

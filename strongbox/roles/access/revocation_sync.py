@@ -20,6 +20,7 @@ from strongbox.engine.operations import (
     report_change,
     should_print_changes,
 )
+from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl
@@ -121,7 +122,7 @@ def compare_revocations(
 
 
 def select_operators(principals: Sequence[str]) -> list[str]:
-    return [name for name in principals if name.endswith("@operators")]
+    return [name for name in principals if name.endswith(OPERATOR_SUFFIX)]
 
 
 @operation()

@@ -11,10 +11,11 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from strongbox.engine.file_plan import ManagedFile
+from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.roles.connect.host.operator_revocations import REVOCATION_TEXT, RevocationFile
 from strongbox.roles.connect.settings import ConnectSettings
 
-SUFFIX = "@operators"
+SUFFIX = OPERATOR_SUFFIX
 _USER = ConnectSettings.unit
 _CONFIG, _RUN = f"/etc/strongbox/{_USER}", f"/run/strongbox-{_USER}"
 LIST = f"{_CONFIG}/operators"

@@ -1,8 +1,7 @@
-"""Waits until changed ACLs have reached every broker. Runs on a broker.
+"""Selects a broker whose ACLs are current, and waits for changes to reach all. Runs on a broker.
 
 Each broker enforces its own copy of the ACLs. One that is cut off from the controllers or ZooKeeper
-keeps serving with its previous copy, and drops out of the cluster's metadata. So the brokers of the
-inventory are asked, rather than those that Kafka lists.
+keeps serving with its previous copy, and drops out of the other brokers' metadata.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from strongbox.protocol.any_server_query import ServerConnection, query_any_server
+from strongbox.protocol.kafka_api import Transport, metadata_request, parse_metadata
 from strongbox.protocol.polling import poll
 from strongbox.roles.access.admin_requests import fetch_acls
 from strongbox.roles.access.plan import DesiredAccess, ObservedAccess, plan_access_changes
@@ -32,8 +32,38 @@ class UnconfirmedBrokers:
     silent: Sequence[str] = ()
 
 
+def prefer_registered_brokers(connection: ServerConnection) -> ServerConnection:
+    """Reorder a connection, so that brokers that another one no longer lists come last.
+
+    Only those that the first answer lists are asked, so that a host that is down costs no timeout.
+
+    :raises OSError: if no broker answers.
+    """
+
+    def list_peers_of(server: str) -> set[str]:
+        try:
+            return query_any_server(connection.to(server), _fetch_registered_brokers)
+        except OSError:
+            return set()
+
+    first = query_any_server(connection, _fetch_registered_brokers)
+    with ThreadPoolExecutor(_PARALLEL_BROKERS) as pool:
+        answers = pool.map(list_peers_of, first.intersection(connection.servers))
+        lists = [first, *filter(None, answers)]
+    return connection.to(
+        *sorted(connection.servers, key=lambda server: sum(server not in it for it in lists))
+    )
+
+
+def _fetch_registered_brokers(ask: Transport) -> set[str]:
+    return {*parse_metadata(ask(metadata_request([]))).brokers.values()}
+
+
 def wait_for_acls(connection: ServerConnection, wanted: DesiredAccess) -> UnconfirmedBrokers:
-    """Wait up to a minute for the brokers that answer with other ACLs than the desired ones."""
+    """Wait up to a minute for the brokers that answer with other ACLs than the desired ones.
+
+    All brokers of the inventory are asked, rather than those that Kafka lists.
+    """
 
     def is_current(server: str) -> bool | None:
         try:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import subprocess
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -53,6 +54,7 @@ from strongbox.roles.access.admin_requests import (
     fetch_acls,
     fetch_quotas,
 )
+from strongbox.roles.access.host.acl_propagation import prefer_registered_brokers
 from strongbox.roles.access.plan import (
     INTERNAL,
     PARTS,
@@ -366,9 +368,9 @@ def fetch_access_listing(ask: Transport) -> AccessListing:
 
 
 def list_access(connection: ServerConnection) -> AccessListing:
-    """Return all ACLs, quotas and SCRAM users, from the first broker that responds."""
+    """Return all ACLs, quotas and SCRAM users, if possible from a broker that is not cut off."""
     try:
-        return query_any_server(connection, fetch_access_listing)
+        return query_any_server(prefer_registered_brokers(connection), fetch_access_listing)
     except _QUERY_ERRORS as error:
         raise CallError(str(error)) from None
 
@@ -376,7 +378,7 @@ def list_access(connection: ServerConnection) -> AccessListing:
 def compare_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
     """Return the result of `diff_access`, or raise CallError."""
     try:
-        return diff_access(connection, wanted)
+        return diff_access(prefer_registered_brokers(connection), wanted)
     except _QUERY_ERRORS as error:
         raise CallError(str(error)) from None
 
@@ -384,6 +386,8 @@ def compare_access(connection: ServerConnection, wanted: DesiredAccess) -> Acces
 def apply_access(connection: ServerConnection, wanted: DesiredAccess, holder: str) -> None:
     """Run `reconcile_access`, and raise CallError if it fails."""
     try:
+        with suppress(OSError):  # `reconcile_access` waits for a broker
+            connection = prefer_registered_brokers(connection)
         reconcile_access(connection, wanted, holder)
     except _QUERY_ERRORS as error:
         raise CallError(

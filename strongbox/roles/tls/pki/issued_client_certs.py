@@ -23,7 +23,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from strongbox.engine.settings import CLIENT_NAME
+from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode_text
@@ -120,7 +120,7 @@ class ClientIdentity:
 
 def format_client_principal(name: str, operator: bool) -> str:
     """Return the Kafka principal of an application or operator, without ``User:``."""
-    return f"{name}@operators" if operator else name
+    return name + OPERATOR_SUFFIX if operator else name
 
 
 def _issued_cert_record_path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:

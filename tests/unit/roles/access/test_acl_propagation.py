@@ -1,4 +1,4 @@
-"""Waiting until every broker enforces changed ACLs."""
+"""Selecting a broker with current ACLs, and waiting until every broker enforces a change."""
 
 from contextlib import contextmanager
 from types import SimpleNamespace
@@ -8,7 +8,12 @@ import pytest
 from strongbox.protocol import any_server_query, polling
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import admin_requests
-from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
+from strongbox.roles.access.host import acl_propagation
+from strongbox.roles.access.host.acl_propagation import (
+    UnconfirmedBrokers,
+    prefer_registered_brokers,
+    wait_for_acls,
+)
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
 
 DENIED = frozenset(revocation_acls("User:leaked"))
@@ -53,3 +58,53 @@ def test_lagging_broker_is_waited_for_but_not_one_that_is_down(wait):
 @pytest.mark.parametrize("down_s", [{}, {TWO: 10}], ids=["answers", "stops answering"])
 def test_broker_with_the_previous_acls_is_reported_after_a_minute(wait, down_s):
     assert wait({ONE: 0, TWO: NEVER, THREE: 5}, down_s) == (UnconfirmedBrokers([TWO], []), 60)
+
+
+@pytest.fixture
+def reorder(monkeypatch):
+    """Reorder the brokers, given what each lists; return the order and the brokers contacted."""
+    monkeypatch.setattr(
+        acl_propagation, "parse_metadata", lambda it: SimpleNamespace(brokers=dict(enumerate(it)))
+    )
+
+    def run(listed_by):
+        contacted = set()
+
+        @contextmanager
+        def connect(server):
+            contacted.add(server)
+            if server not in listed_by:
+                raise ConnectionRefusedError
+            yield lambda _: listed_by[server]
+
+        monkeypatch.setattr(any_server_query, "make_server_connect_function", lambda _: connect)
+        return prefer_registered_brokers(ServerConnection(BROKERS)).servers, contacted
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("listed_by", "expected"),
+    [
+        pytest.param(dict.fromkeys(BROKERS, BROKERS), BROKERS, id="healthy"),
+        pytest.param(
+            {ONE: BROKERS, TWO: (TWO, THREE), THREE: (TWO, THREE)},
+            (TWO, THREE, ONE),
+            id="first cut off",
+        ),
+        pytest.param(
+            {ONE: BROKERS, TWO: BROKERS, THREE: (THREE,)}, (THREE, ONE, TWO), id="two cut off"
+        ),
+        pytest.param({ONE: BROKERS, THREE: (THREE,)}, (THREE, ONE, TWO), id="cut off and down"),
+        pytest.param({ONE: BROKERS}, BROKERS, id="others silent"),
+        pytest.param({ONE: BROKERS, TWO: (), THREE: BROKERS}, BROKERS, id="one starting"),
+        pytest.param(dict.fromkeys(BROKERS, ("old:9092",)), BROKERS, id="other names"),
+    ],
+)
+def test_broker_that_another_no_longer_lists_is_asked_last(reorder, listed_by, expected):
+    assert reorder(listed_by)[0] == expected
+
+
+def test_broker_that_is_known_to_be_down_is_not_contacted(reorder):
+    up = (ONE, THREE)
+    assert reorder(dict.fromkeys(up, up)) == ((ONE, THREE, TWO), {*up})
