@@ -38,12 +38,14 @@ class OpenBao:
     address: str
     ca: Path
 
-    def call(self, path: str, method: str = "POST", **body: Any) -> dict[str, Any]:
-        """Call the API as its administrator. This is faster than `ask`, which starts a program."""
+    def call(
+        self, path: str, method: str = "POST", caller: str = ROOT, **body: Any
+    ) -> dict[str, Any]:
+        """Call the API with the token *caller*. Faster than `ask`, which starts a program."""
         asked = request.Request(
             f"{self.address}/v1/{path}",
             json.dumps(body).encode() if body else None,
-            {"X-Vault-Token": ROOT},
+            {"X-Vault-Token": caller},
             method=method,
         )
         tls = ssl.create_default_context(cafile=self.ca)

@@ -16,6 +16,8 @@ from strongbox.roles.messages.settings import MessagesSettings
 
 # Lets the libraries look up when their token expires.
 _LOOKUP_SELF_RULE = 'path "auth/token/lookup-self" {\n  capabilities = ["read"]\n}\n'
+# Vault ignores line breaks when it decodes base64, but not when it compares that with a policy.
+_WITH_LINE_BREAK = ("*\n*", "*\r*")
 
 
 def build_message_kms_statements(
@@ -97,10 +99,9 @@ def _render_vault_rule_for_topics(
         if any(_matches_pattern(topic, name) for topic in topics)
         and not any(own == name or _matches_pattern(name, own) for own in topics)
     ]
-    data, denied = (
-        [item for name in names for item in _vault_associated_data_globs(settings.domain, name)]
-        for names in (topics, others)
-    )
+    data = [item for name in topics for item in _vault_associated_data_globs(settings.domain, name)]
+    denied = [item for name in others for item in _list_all_spellings(settings.domain, name)]
+    denied += _WITH_LINE_BREAK if denied else ()
     return f"{render_transit_policy_rule(action, key, data, denied)}\n"
 
 
@@ -119,6 +120,18 @@ def _vault_associated_data_globs(domain: str, topic: str) -> list[str]:
     return sorted(
         {f"{b64encode(text + suffix).decode()[:prefix_length]}*" for suffix in next_bytes}
     )
+
+
+def _list_all_spellings(domain: str, topic: str) -> list[str]:
+    """Return the values, or globs, of ``associated_data`` that a policy must deny for a topic or
+    topic pattern.
+
+    Policies compare the base64 text, but Vault ignores the unused bits of its last character.
+    """
+    text = f"{domain}/{topic.removesuffix('*')}".encode()
+    length = -(-len(text) * 4 // 3)
+    end = "*" if topic.endswith("*") else "=" * (-length % 4)
+    return sorted({b64encode(text + bytes([byte])).decode()[:length] + end for byte in range(256)})
 
 
 def _key_ids_with_scheme(keys: tuple[str, ...], scheme: str) -> list[str]:

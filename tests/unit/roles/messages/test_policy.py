@@ -1,7 +1,11 @@
 """The printed KMS and Vault policies for topic keys, as AWS and Vault evaluate them."""
 
 import json
+from base64 import b64decode, b64encode
+from contextlib import suppress
 from fnmatch import fnmatchcase
+from string import ascii_letters, digits
+from urllib.error import HTTPError
 
 import pytest
 from hypothesis import given
@@ -144,6 +148,40 @@ def test_vault_policy_limits_each_application_to_its_topics(site, bao, tmp_path)
         for name, client in clients.items():
             wanted = name in item["writers"], name in item["readers"]
             assert served(client, head) == wanted, (name, topic)
+
+
+def list_base64_spellings(data):
+    """Return texts that Vault decodes to *data*: it ignores line breaks and unused bits."""
+    text = b64encode(data).decode()
+    end = len(text.rstrip("=")) - 1
+    changed = (text[:end] + char + text[end + 1 :] for char in ascii_letters + digits + "+/")
+    broken = (text[:at] + char + text[at:] for at in range(len(text) + 1) for char in "\r\n")
+    return [*(item for item in changed if b64decode(item) == data), *broken]
+
+
+@pytest.mark.parametrize("excluded", ["shop.a", "shop.ab", "shop.abc", "shop.a*", "shop.ab*"])
+def test_vault_policy_denies_an_excluded_topic_in_every_base64_spelling(bao, excluded):
+    key = {"keys": ["vault:transit/spelled"]}
+    topics = {"shop*": ORDERS | key, excluded: ORDERS | key | {"readers": ["till"]}}
+    settings = load(topics)
+    policy = kms_vault_policies.build_message_vault_policies(settings)["billing"]
+    bao.call("transit/keys/spelled", type="aes256-gcm96")
+    bao.call("sys/policies/acl/spelled", policy=policy)
+    token = bao.call("auth/token/create", policies=["spelled"])["auth"]["client_token"]
+
+    def list_accepted_spellings(topic):
+        spellings = list_base64_spellings(f"{settings.domain}/{topic}".encode())
+        sealed = bao.call("transit/encrypt/spelled", plaintext="AA==", associated_data=spellings[0])
+        body = {"ciphertext": sealed["data"]["ciphertext"]}
+        accepted = []
+        for text in spellings:
+            with suppress(HTTPError):
+                bao.call("transit/decrypt/spelled", caller=token, **body, associated_data=text)
+                accepted.append(text)
+        return accepted
+
+    assert list_accepted_spellings("shop.z")
+    assert list_accepted_spellings(excluded.rstrip("*")) == []
 
 
 @pytest.mark.parametrize(
