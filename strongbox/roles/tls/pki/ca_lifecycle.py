@@ -46,6 +46,7 @@ from strongbox.roles.tls.pki.cluster_cas import (
     load_cluster_cas,
 )
 from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
+from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
 
 def create_initial_cas(
@@ -94,6 +95,7 @@ def create_initial_cas(
     def load_directory() -> CaDirectory:
         return CaDirectory(load_cluster_cas(authority_dir, cluster, partial=True), keyring, now)
 
+    earlier = trust_anchor.read_anchor(load_directory().anchor_path)
     if load_directory().cas.generations:
         load_directory().update_anchor()
     # An anchor that remains from lost CAs is replaced, but a key that it has retired stays so.
@@ -113,6 +115,7 @@ def create_initial_cas(
 
     for name, path in paths.items():
         if not path.exists():
+            _abandon_unlisted_key(key_paths[name], cluster, f"{name}-g1", keyring, earlier)
             _create_ca_generation(
                 folder,
                 cluster,
@@ -126,6 +129,21 @@ def create_initial_cas(
                 record,
             )
     return load_cluster_cas(authority_dir, cluster)
+
+
+def _abandon_unlisted_key(
+    path: Path, cluster: str, ca_id: str, keyring: CaKeyring, anchor: TrustAnchor | None
+) -> None:
+    """Set aside the reference to a key in a key service, unless the trust anchor lists that key.
+
+    Whoever could use the service may have planted it, and signed certificates in advance.
+    """
+    if path.suffix == ".json" and path.exists():
+        entry = trust_anchor.format_key_entry(
+            ca_id, ca_key_reference.read_key_reference(path, cluster)
+        )
+        if not (anchor and entry in anchor.entries):
+            ca_key_creation.abandon_uncertified_ca_key(path, cluster, keyring.services)
 
 
 def create_next_ca_generation(
@@ -242,8 +260,7 @@ def _create_ca_generation(
     key_path, key_reference = find_ca_key_path(folder, name, generation), None
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # As in `_create_encrypted_ca_key_file`, only `ca init` reuses a key left by a killed
-        # command.
+        # As in `_create_encrypted_ca_key_file`, only `ca init` may reuse a key.
         if key_path.suffix == ".json":
             kind = keyring.service.kind if keyring.service else ""
             if (

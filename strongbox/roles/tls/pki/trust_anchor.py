@@ -27,6 +27,7 @@ from urllib.parse import quote
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import confirm_before_change
 from strongbox.operator_io.text import abbreviate, decode_text
+from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
 from strongbox.roles.tls.pki import external_ca, issued_client_certs, producer_public_keys
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import (
@@ -90,8 +91,12 @@ def make_ca_entries(ca: CertificateAuthority) -> dict[str, str]:
     kinds = ("ca",) if ca.stage is RotationStage.RETIRED else ("ca", "trusted")
     entries = {f"{kind} {ca.id} {digest}": f"{ca.path.name} (sha256 {digest})" for kind in kinds}
     if ca.reference:
-        entries[f"key {ca.id} {ca.reference.kind} {ca.reference.name}"] = ca.key_path.name
+        entries[format_key_entry(ca.id, ca.reference)] = ca.key_path.name
     return entries
+
+
+def format_key_entry(ca_id: str, key: KeyReference) -> str:
+    return f"key {ca_id} {key.kind} {key.name}"
 
 
 def make_writer_entry(writer: str, key: str) -> dict[str, str]:

@@ -161,12 +161,21 @@ def test_rerun_finishes_a_killed_init_or_rotation(tmp_path, service, monkeypatch
     ca = Ca(tmp_path, service)
     killed(monkeypatch, ca_lifecycle, "build_ca_certificate", ca.init)
     left = ca_key_reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER)
-    assert ca.init().current.reference == left
-    # A rotation does not reuse a key that someone may already have signed with.
+    # Someone may have planted the key, and already signed with it.
+    assert ca.init().current.reference != left
+    assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
     killed(monkeypatch, ca_lifecycle, "build_ca_certificate", ca.announce)
     left = ca_key_reference.read_key_reference(ca.folder / "cluster-g2.key.json", CLUSTER)
     assert ca.announce().reference != left
     assert ca.service.destroy_command(left.name, unfinished=True) in caplog.text
+
+
+@EVERYWHERE
+def test_init_reuses_a_key_that_the_trust_anchor_lists(tmp_path, service):
+    ca = Ca(tmp_path, service).init()
+    before = ca.current
+    before.path.unlink()
+    assert ca.init().current.reference == before.reference
 
 
 @pytest.mark.parametrize(
@@ -180,11 +189,8 @@ def test_existing_vault_key_of_the_wrong_type_or_exportable_is_refused(
     tmp_path, transit, bao, monkeypatch, key, reason
 ):
     ca = Ca(tmp_path, transit)
-    killed(monkeypatch, ca.service, "create", ca.init)
-    bao.call(
-        "transit/keys/"
-        + ca_key_reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name,
-        **key,
+    monkeypatch.setattr(
+        ca.service, "create", lambda name, _: bao.call(f"transit/keys/{name}", **key)
     )
     with refused(reason):
         ca.init()

@@ -123,10 +123,11 @@ def test_keys_that_cannot_sign_are_findings(ca, client):
     ],
 )
 def test_an_unsuitable_key_under_the_alias_is_refused(ca, client, monkeypatch, key, reason):
-    killed(monkeypatch, ca.service, "create", ca.init)
-    name = ca_key_reference.read_key_reference(ca.folder / "cluster-g1.key.json", CLUSTER).name
-    made = client.create_key(**key)["KeyMetadata"]["KeyId"]
-    client.create_alias(AliasName=f"alias/{name}", TargetKeyId=made)
+    def create_another_key(name, _):
+        made = client.create_key(**key)["KeyMetadata"]["KeyId"]
+        client.create_alias(AliasName=f"alias/{name}", TargetKeyId=made)
+
+    monkeypatch.setattr(ca.service, "create", create_another_key)
     with refused(reason):
         ca.init()
 
