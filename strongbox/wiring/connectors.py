@@ -356,15 +356,23 @@ def _fetch_or_create_signing_keys(
 ) -> tuple[dict[str, bytes], set[str]]:
     """Return each encrypting connector's signing key, and the connectors whose key is new.
 
-    A key is read from the workers, and generated if none of them has it.
+    A key is read from the workers, and generated if none of them has it. A worker that missed a
+    rotation still has the former key, so the most recently recorded one is taken.
     """
     encrypted = [name for name, item in cluster.all_connectors.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationEncryption(cluster, name).writes]
-    existing: dict[str, str] = {}
-    for name in _build_present_workers(cluster) if writers else ():
-        existing |= fetch_newest_secret(name, folder, USER, writers, SIGNING_KEY)
+    existing: dict[str, list[bytes]] = {}
+    for worker in _build_present_workers(cluster) if writers else ():
+        for name, key in fetch_newest_secret(worker, folder, USER, writers, SIGNING_KEY).items():
+            existing.setdefault(name, []).append(key.encode(errors="surrogateescape"))
+
+    def position_in_record(name: str, key: bytes) -> int:
+        public = signing_keys.derive_public_signing_key(name, key)
+        recorded = ApplicationEncryption(cluster, name).list_public_signing_keys()
+        return [*recorded, public].index(public)
+
     keys = {
-        name: existing[name].encode(errors="surrogateescape")
+        name: min(existing[name], key=partial(position_in_record, name))
         if name in existing
         else signing_keys.generate_signing_key()
         for name in writers

@@ -25,6 +25,7 @@ from strongbox.roles.clients.client_bundle import (
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
+from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
 _ENCRYPT = {"value.serializer": "strongbox.messages.EncryptingSerializer"}
@@ -86,10 +87,22 @@ class ApplicationEncryption:
             extra_files[SIGNING_KEY] = (
                 key.read_bytes() if key.exists() else signing_keys.generate_signing_key()
             )
+            if key.exists():
+                self._refuse_replaced_key(key)
             register_writer_signing_key(
                 issuer, self.name, extra_files[SIGNING_KEY], is_new=not key.exists()
             )
         return extra_files | {MESSAGES: self.render_properties(place)}
+
+    def _refuse_replaced_key(self, path: Path) -> None:
+        """Raise an error if readers accept other keys of this writer, but not the one in *path*."""
+        accepted = self.list_public_signing_keys()
+        public = signing_keys.derive_public_signing_key(self.name, path.read_bytes())
+        if accepted and public not in accepted:
+            raise SigningKeyError(
+                f"{path}: readers do not accept this signing key, so it may have been replaced "
+                f"after a leak: put the current {SIGNING_KEY} there, or delete it to get a new key"
+            )
 
     def render_properties(self, place: str) -> bytes:
         """Render the settings file of the encryption libraries, which contains no secret."""

@@ -73,11 +73,11 @@ def test_connector_signing_key_is_recorded_only_once_workers_have_it(
     hosts.record()
     stores = inventory.data("connect1")["fake_responses"]
 
-    def recorded(code, option, *said, variables=variables, held=None, **changed):
+    def recorded(code, option, *said, variables=variables, held=None, on_last=None, **changed):
         answer(inventory, changes=["+ connector shop-db"], **changed)
-        for name in ("connect1", "connect2"):
+        for name, secrets in (("connect1", held), ("connect2", on_last or held)):
             inventory.data(name)["fake_responses"] |= (
-                replies(probe_newest_secret=held or {}) | stores
+                replies(probe_newest_secret=secrets or {}) | stores
             )
         ended(pyinfra(inventory, CONNECTORS, option, variables=variables), code, *said)
         return [path.name for path in (tmp_path / "ca").rglob("writer-*")]
@@ -92,6 +92,12 @@ def test_connector_signing_key_is_recorded_only_once_workers_have_it(
     (folder / "issued/writer-shop-db.pem").unlink()
     assert recorded(0, "-y", variables={}) == ["writer-shop-db.pem"]
     assert "writer shop-db " in (anchor_of(folder) / "client-shop-db.txt").read_text()
+    # A worker that missed a rotation must not bring the former key back.
+    current, former = ({"shop-db": signing_keys.generate_signing_key()} for _ in range(2))
+    recorded(0, "-y", held=current)
+    accepted = (folder / "issued/writer-shop-db.pem").read_text()
+    recorded(0, "-y", held=current, on_last=former)
+    assert (folder / "issued/writer-shop-db.pem").read_text() == accepted
     signing_keys.add_accepted_public_key(
         folder / "issued", "shop-db", signing_keys.generate_signing_key()
     )

@@ -150,6 +150,21 @@ def test_readers_accept_an_old_signing_key_and_the_new_one(site):
     assert [reader.decrypt(value, "orders") for value in (old, new)] == [b"old", b"new"]
 
 
+def test_renewal_from_an_old_bundle_does_not_restore_a_replaced_signing_key(site):
+    site.client("payments")
+    key = site.bundle("payments", "writer.pem")
+    leaked = key.read_bytes()
+    key.unlink()
+    (record,) = site.folder.rglob("writer-payments.pem")
+    record.unlink()
+    site.client("--renew", "payments")
+    accepted = record.read_bytes()
+    key.write_bytes(leaked)
+    result = site.run("clients", "renew", "payments", *INVENTORY)
+    assert result.exit_code == 1 and "readers do not accept this signing key" in result.output
+    assert (key.read_bytes(), record.read_bytes()) == (leaked, accepted)
+
+
 def test_messages_settings_command_reuses_the_location_of_the_bundle(site):
     site.client("payments", "--location", "/etc/payments")
     before = site.bundle("payments", "messages.properties").read_text()
