@@ -113,6 +113,31 @@ def test_invalid_pcr_list_is_refused(value):
         VolumesSettings.load({"volumes_unencrypted": True, "volumes_unlock_pcrs": value})
 
 
+@pytest.mark.parametrize("used", ["tpm2", "host", ""])
+def test_unused_sealed_credential_is_removed_with_the_advice_to_replace_it(tmp_path, used):
+    for kind in files.IDENTITIES:
+        (tmp_path / f"key-service.{kind}").touch()
+
+    def remove():
+        def read_states(paths):
+            return {path: read_path_state(str(tmp_path / Path(path).name)) for path in paths}
+
+        advise = Mock()
+        with patch.multiple(
+            operations, get_path_states=read_states, host=Mock(), report_change=Mock(),
+            add_next_step=advise,
+        ):  # fmt: skip
+            commands = [*operations.remove_unused_credentials._inner(files.IDENTITIES.get(used))]
+        for command in commands:
+            script = command.get_raw_value().replace("/etc/strongbox", str(tmp_path))
+            subprocess.run(["sh", "-c", script], check=True)
+        return bool(commands), advise.called
+
+    assert remove() == (True, used == "tpm2")
+    assert [path.suffix for path in tmp_path.iterdir()] == [f".{used}"] * bool(used)
+    assert remove() == (False, False)
+
+
 def test_pcrs_without_a_tpm_are_refused():
     data = {"volumes_unencrypted": True, "volumes_unlock_sealed_by": "host"}
     VolumesSettings.load(data)

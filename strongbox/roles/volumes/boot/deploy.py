@@ -7,6 +7,7 @@ from strongbox.roles.volumes.boot import files
 from strongbox.roles.volumes.boot.operations import (
     enable_unlock_socket,
     install_key_service_credential,
+    remove_unused_credentials,
     uninstall_unlock_service,
 )
 
@@ -19,16 +20,15 @@ def install_boot_unlock(service: files.BootUnlockConfig) -> None:
         install_key_service_credential(
             name="Volumes: install the host credential for unlocking at boot", service=service
         )
-    used = service.sealed_credential_path if service.custody.by_identity else ""
     ensure_files_and_folders(
         name="Volumes: install the boot unlock service",
         wanted=files.render_boot_unlock_files(service),
         # Restarting the socket does not interrupt a request that is being served.
-        after=[
-            "systemctl daemon-reload",
-            "systemctl try-restart strongbox-key.socket",
-            f"rm -f {' '.join(path for path in files.IDENTITIES.values() if path != used)}",
-        ],
+        after=["systemctl daemon-reload", "systemctl try-restart strongbox-key.socket"],
+    )
+    remove_unused_credentials(
+        name="Volumes: remove unused host credentials",
+        used=service.sealed_credential_path if service.custody.by_identity else None,
     )
     enable_unlock_socket(name="Volumes: enable the boot unlock socket")
 

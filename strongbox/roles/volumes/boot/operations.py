@@ -12,6 +12,7 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import CallCommand
+from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
@@ -127,6 +128,26 @@ def build_systemd_creds_seal_command(
         return StringCommand(_UNSEAL.format(path=path) + seal)
     encoded = base64.b64encode(content).decode()
     return StringCommand(_RECEIVE.format(size=len(encoded)) + seal, _stdin=encoded)
+
+
+@operation()
+def remove_unused_credentials(used: str | None) -> Commands:
+    """Remove the sealed host credentials that the boot unlock service does not load.
+
+    + used: the path of the one that it loads, if any
+    """
+    installed = files.find_installed_unlock_paths(get_path_states(files.STATE_PATHS))
+    unused = [path for path in files.IDENTITIES.values() if path != used and path in installed]
+    if not unused:
+        host.noop("no unused host credential is installed")
+    for path in unused:
+        report_change(f"{path}: remove")
+        yield StringCommand(f"rm -f {path}")
+    if unused and used == files.IDENTITIES["tpm2"]:
+        add_next_step(
+            "revoke the host credentials that were sealed without the TPM, as the disks may still "
+            "yield them (strongbox help boot-unlock)"
+        )
 
 
 @operation()
