@@ -50,6 +50,7 @@ def test_dry_run_shows_sysctl_and_swap_changes(inventory, pyinfra):
         pyinfra(inventory, PROTECT, "--dry", "--diff"), 0,
         "fs.suid_dumpable: 2 -> 0",
         "turn off swap on /dev/sda5",
+        "/dev/sda5 keeps what was swapped to it",
         f"-{line}",
         f"+# strongbox, as swap is off: {line}",
     )  # fmt: skip

@@ -92,6 +92,12 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
     if should_print_changes():
         for description, _ in commands:
             host.log(description)
+        for swap in seen.swaps:
+            if swap.path in steps.swap_off and not plan.is_swap_encrypted(swap, seen):
+                logger.warning(
+                    f"{host.name}: {swap.path} keeps what was swapped to it: if this host has "
+                    "handled keys or messages, overwrite it once swap is off"
+                )
         if steps.fstab and state.config.DIFF:
             commented = [f"{plan.COMMENT}{line}" for line in steps.fstab]
             show_diff("/etc/fstab", list(steps.fstab), commented)

@@ -13,7 +13,7 @@ _SETTINGS, _UNITS = Path("/proc/sys"), Path("/etc/systemd/system")
 _BLOCK = Path("/sys/class/block")
 _FSTAB, _CRYPTTAB = Path("/etc/fstab"), Path("/etc/crypttab")
 _NAMES_SWAP = re.compile(r"\s*[^#\s]\S*\s+\S+\s+swap(\s|$)")
-_OPENS_AT_RANDOM = re.compile(r"\s*([^#\s]\S*)\s+\S+\s+/dev/u?random(\s|$)")
+_OPENS_AT_RANDOM = re.compile(r"\s*([^#\s]\S*)\s+\S+\s+/dev/u?random(?!.*cipher=[^,]*null)(\s|$)")
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class KernelState:
     :param sysctl: the value of each requested sysctl that this kernel has.
     :param available_kib: the memory that is available without swapping.
     :param fstab: the swap entries of /etc/fstab, without comments.
-    :param random: the mappings that crypttab opens with a random key.
+    :param random: the mappings that crypttab opens with a random key and a real cipher.
     :param masked: those of the requested systemd units that are masked.
     :param crash_kernel: whether a crash kernel (kdump) is loaded, which saves all memory after a
         panic.

@@ -45,6 +45,18 @@ def test_indented_swap_line_in_fstab_is_found_and_disabled(tmp_path, monkeypatch
     assert fstab.read_text().count("\n") == 3
 
 
+@pytest.mark.parametrize("cipher", ["cipher_null-ecb", "null", "capi:ecb(cipher_null)-null"])
+def test_crypttab_entry_with_the_null_cipher_does_not_count_as_encrypted(
+    tmp_path, monkeypatch, cipher
+):
+    crypttab = tmp_path / "crypttab"
+    crypttab.write_text(
+        f"a /dev/a /dev/urandom swap,cipher={cipher}\nb /dev/b /dev/urandom cipher=aes-xts\n"
+    )
+    monkeypatch.setattr(kernel_probe, "_CRYPTTAB", crypttab)
+    assert probe_kernel_state([], []).random == {"b"}
+
+
 def test_swap_areas_are_resolved_to_their_backing_devices(tmp_path, monkeypatch):
     monkeypatch.setattr(kernel_probe, "_BLOCK", tmp_path)
     for path, text in {
