@@ -152,6 +152,18 @@ def test_kms_error_codes_map_to_the_librarys_exceptions(
         scripted.kms.new_key(ARN, "production", "orders")
 
 
+@pytest.mark.parametrize("variable", ["AWS_CA_BUNDLE", "REQUESTS_CA_BUNDLE"])
+@pytest.mark.parametrize("bundle", ["", "/etc/company-ca.pem"])
+def test_server_certificate_is_verified_even_if_the_ca_bundle_variable_is_empty(
+    variable: str, bundle: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("AWS_CA_BUNDLE", raising=False)
+    monkeypatch.delenv("REQUESTS_CA_BUNDLE", raising=False)
+    monkeypatch.setenv(variable, bundle)
+    client: Any = AwsKms()._client("eu-central-1")
+    assert client._endpoint.http_session._verify == (bundle or True)
+
+
 def test_unreachable_kms_is_an_outage(scripted: Scripted) -> None:
     with serving(lambda *_: (200, {})) as gone:
         pass

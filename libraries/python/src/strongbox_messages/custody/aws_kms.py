@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
+from os import getenv
 from threading import Lock, local
 from typing import TYPE_CHECKING
 
@@ -15,6 +16,7 @@ from boto3.session import Session
 from botocore import exceptions as failures
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
+from botocore.session import get_session
 
 from strongbox_messages import forks
 from strongbox_messages.custody.protocol import Away, Closed, DataKey, Denied, Disabled, NotServed
@@ -124,10 +126,14 @@ class AwsKms:
     def _client(self, region: str) -> KMSClient:
         with self._lock:
             if region not in self._clients:
-                self._clients[region] = Session().client(
+                session = get_session()
+                # Older versions of botocore verify no certificate if one of these is empty.
+                bundle = session.get_config_variable("ca_bundle") or getenv("REQUESTS_CA_BUNDLE")
+                self._clients[region] = Session(botocore_session=session).client(
                     "kms",
                     region_name=region,
                     endpoint_url=self._endpoint or None,
+                    verify=bundle or True,
                     config=_OPTIONS,
                 )
             return self._clients[region]
