@@ -312,10 +312,18 @@ def test_clients_commands_say_that_a_bundle_is_not_recorded(cluster):
     assert "`strongbox clients list" in said and "renew" not in said
 
 
-def test_ca_init_refuses_the_leftover_key_of_a_replaced_ca(cluster):
+@pytest.mark.parametrize("deleted", ["", "clients-"], ids=["all CAs", "one CA"])
+def test_ca_init_refuses_the_leftover_key_of_a_replaced_ca(cluster, deleted):
     rotate(CA, CaName.CLIENTS, RotationStage.ISSUING)
-    restore_ca({path: data for path, data in snapshot(CA).items() if "-g1.key" in path.name})
-    refused(cluster, "clients-g1.key.age is the key of a replaced CA", "ca", "init")
+    restore_ca(
+        {
+            path: data
+            for path, data in snapshot(CA).items()
+            if "-g1.key" in path.name or not path.name.startswith(deleted)
+        }
+    )
+    for _ in ("first run", "rerun"):
+        refused(cluster, "clients-g1.key.age is the key of a replaced CA", "ca", "init")
     shutil.rmtree(CA)
     works(cluster, "ca", "init")
     works(cluster, *BILLING)

@@ -95,15 +95,14 @@ def create_initial_cas(
     def load_directory() -> CaDirectory:
         return CaDirectory(load_cluster_cas(authority_dir, cluster, partial=True), keyring, now)
 
-    earlier = trust_anchor.read_anchor(load_directory().anchor_path)
-    if load_directory().cas.generations:
-        load_directory().update_anchor()
     # An anchor that remains from lost CAs is replaced, but a key that it has retired stays so.
     former = trust_anchor.read_anchor(load_directory().anchor_path)
     for entry in former.entries if former else ():
         for name, key_path in key_paths.items():
             if entry.startswith(f"ca {name}-g2 ") and key_path.exists():
                 raise CaError(f"{key_path} is the key of a replaced CA: {trust_anchor.RESTORE}")
+    if load_directory().cas.generations:
+        load_directory().update_anchor()  # only now, as it drops the entries of missing files
 
     def record(made: CertificateAuthority) -> None:
         directory, entries = load_directory(), trust_anchor.make_ca_entries(made)
@@ -115,7 +114,7 @@ def create_initial_cas(
 
     for name, path in paths.items():
         if not path.exists():
-            _abandon_unlisted_key(key_paths[name], cluster, f"{name}-g1", keyring, earlier)
+            _abandon_unlisted_key(key_paths[name], cluster, f"{name}-g1", keyring, former)
             _create_ca_generation(
                 folder,
                 cluster,
