@@ -31,6 +31,7 @@ from strongbox.roles.tls.deploy import authenticate_ca_directory, prepare_anchor
 from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.pki import issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.system.archive_spec import (
@@ -356,23 +357,23 @@ def _fetch_or_create_signing_keys(
 ) -> tuple[dict[str, bytes], set[str]]:
     """Return each encrypting connector's signing key, and the connectors whose key is new.
 
-    A key is read from the workers, and generated if none of them has it. A worker that missed a
-    rotation still has the former key, so the most recently recorded one is taken.
+    A key is read from the workers, and generated if none of them has it.
+
+    :raises SigningKeyError: if workers have different keys, as after one has missed a rotation.
     """
     encrypted = [name for name, item in cluster.all_connectors.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationEncryption(cluster, name).writes]
-    existing: dict[str, list[bytes]] = {}
+    existing: dict[str, tuple[str, str]] = {}
     for worker in _build_present_workers(cluster) if writers else ():
         for name, key in fetch_newest_secret(worker, folder, USER, writers, SIGNING_KEY).items():
-            existing.setdefault(name, []).append(key.encode(errors="surrogateescape"))
-
-    def position_in_record(name: str, key: bytes) -> int:
-        public = signing_keys.derive_public_signing_key(name, key)
-        recorded = ApplicationEncryption(cluster, name).list_public_signing_keys()
-        return [*recorded, public].index(public)
-
+            first, first_key = existing.setdefault(name, (worker, key))
+            if key != first_key:
+                raise SigningKeyError(
+                    f"{first} and {worker} have different signing keys for {name}: as root on the "
+                    f"worker with the older one, run `rm -f {folder}/{name}/*/{SIGNING_KEY}`"
+                )
     keys = {
-        name: min(existing[name], key=partial(position_in_record, name))
+        name: existing[name][1].encode(errors="surrogateescape")
         if name in existing
         else signing_keys.generate_signing_key()
         for name in writers

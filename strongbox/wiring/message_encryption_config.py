@@ -25,6 +25,7 @@ from strongbox.roles.clients.client_bundle import (
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
+from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
@@ -88,15 +89,19 @@ class ApplicationEncryption:
                 key.read_bytes() if key.exists() else signing_keys.generate_signing_key()
             )
             if key.exists():
-                self._refuse_replaced_key(key)
+                self._refuse_replaced_key(issuer, key)
             register_writer_signing_key(
                 issuer, self.name, extra_files[SIGNING_KEY], is_new=not key.exists()
             )
         return extra_files | {MESSAGES: self.render_properties(place)}
 
-    def _refuse_replaced_key(self, path: Path) -> None:
+    def _refuse_replaced_key(self, issuer: ClientCertIssuer, path: Path) -> None:
         """Raise an error if readers accept other keys of this writer, but not the one in *path*."""
-        accepted = self.list_public_signing_keys()
+        anchor = CaDirectory(issuer.authorities, issuer.keyring, issuer.now).read_anchor()
+        # The anchor permits deleting the writer's file in ``issued/``.
+        accepted = self.list_public_signing_keys() or (
+            anchor.list_writer_keys(self.name) if anchor else []
+        )
         public = signing_keys.derive_public_signing_key(self.name, path.read_bytes())
         if accepted and public not in accepted:
             raise SigningKeyError(

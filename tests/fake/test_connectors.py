@@ -96,7 +96,7 @@ def test_connector_signing_key_is_recorded_only_once_workers_have_it(
     current, former = ({"shop-db": signing_keys.generate_signing_key()} for _ in range(2))
     recorded(0, "-y", held=current)
     accepted = (folder / "issued/writer-shop-db.pem").read_text()
-    recorded(0, "-y", held=current, on_last=former)
+    recorded(1, "-y", "different signing keys for shop-db: as root", held=current, on_last=former)
     assert (folder / "issued/writer-shop-db.pem").read_text() == accepted
     signing_keys.add_accepted_public_key(
         folder / "issued", "shop-db", signing_keys.generate_signing_key()

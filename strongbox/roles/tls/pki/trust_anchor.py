@@ -74,6 +74,10 @@ class TrustAnchor:
     def describe_unlisted(self, entries: Entries) -> list[str]:
         return list(dict.fromkeys(entries[it] for it in entries if it not in self.entries))
 
+    def list_writer_keys(self, writer: str) -> list[str]:
+        prefix = f"writer {writer} "
+        return [it.removeprefix(prefix) for it in self.entries if it.startswith(prefix)]
+
     def require_listed(self, entries: Entries) -> None:
         of_cas = {it: entries[it] for it in entries if it.startswith(_CA_KINDS)}
         if unlisted := self.describe_unlisted(of_cas):  # `ca sign` never adds these

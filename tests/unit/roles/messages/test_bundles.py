@@ -163,6 +163,8 @@ def test_renewal_from_an_old_bundle_does_not_restore_a_replaced_signing_key(site
     result = site.run("clients", "renew", "payments", *INVENTORY)
     assert result.exit_code == 1 and "readers do not accept this signing key" in result.output
     assert (key.read_bytes(), record.read_bytes()) == (leaked, accepted)
+    record.unlink()
+    assert "readers do not accept" in site.run("clients", "renew", "payments", *INVENTORY).output
 
 
 def test_messages_settings_command_reuses_the_location_of_the_bundle(site):
