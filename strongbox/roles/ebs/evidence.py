@@ -132,13 +132,16 @@ def _list_possible_luks_leftovers(
     report. Only a declared volume's attached disk is known to.
     """
     disks = [disk for disk in storage.volumes.get(place, ()) if _holds_unencrypted_data(disk)]
-    in_use = {
-        disk.id
-        for disk in disks
-        if is_declared and disk.is_attached and disk.stage is ReencryptionStage.CURRENT
-    }
+    current = [disk for disk in disks if is_declared and disk.stage is ReencryptionStage.CURRENT]
+    in_use = {disk.id for disk in current}
     snapshots = storage.unencrypted_snapshots.get(place, ())
-    return [
+    detached = [
+        f"{disk.id} ({_describe_owner(place)}) is detached, so nothing shows that it holds LUKS: "
+        "attach it, as deploys/ebs.py does"
+        for disk in current
+        if not disk.is_attached
+    ]
+    return detached + [
         f"{name} ({_describe_owner(place)}) is unencrypted unless it holds LUKS: if it does, "
         f"remove its tag {CLUSTER} (for a snapshot, also its volume's); otherwise delete it once "
         "nobody needs the data"

@@ -127,8 +127,10 @@ def test_of_a_luks_volume_only_the_attached_disk_and_its_snapshots_are_exempt(br
     broker.provision()
     place = replace(broker.place, volume="data1").tags()
     in_use = broker.create_volume(place)
-    broker.attach(in_use)
     broker.ec2.create_snapshot(VolumeId=in_use)
+    (line,) = verify(luks=["data1"])["UNKNOWN"]
+    assert line.startswith(in_use) and "attach it" in line and "remove" not in line
+    broker.attach(in_use)
     assert [*verify(luks=["data1"])] == ["HOLDS"]
     earlier = broker.create_volume({**place, STATE: "replaced"})
     snapshot = broker.ec2.create_snapshot(VolumeId=earlier)["SnapshotId"]
