@@ -8,6 +8,7 @@ from __future__ import annotations
 import datetime
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -209,17 +210,26 @@ def _find_kafka_4_lockouts(hosts: HostConnections, notes: Mapping[str, object]) 
 
 def query_any_broker_for_access(hosts: HostConnections, without: str) -> tuple[str, AccessListing]:
     """Return the name of the first broker that responds, and the ACLs, quotas and SCRAM users it
-    reports.
+    reports. If its host reaches no other broker, the next one that responds is preferred.
 
     :param without: the first line of the error that is raised if no broker responds.
     """
     by_name = build_broker_connections(hosts.cluster)
-    try:
+    names = iter(by_name)
+
+    def query_next() -> tuple[str, AccessListing]:
         return hosts.query_first_available(
-            by_name, lambda host: query_access_listing(host, by_name[host.name])
+            names, lambda host: query_access_listing(host, by_name[host.name])
         )
+
+    try:
+        name, listing = query_next()
     except NoResponseError as reasons:
         raise OperatorError(f"{without}:\n{reasons}") from None
+    if listing.is_isolated:
+        with suppress(NoResponseError):
+            return query_next()
+    return name, listing
 
 
 def _list_auth_methods(

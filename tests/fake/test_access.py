@@ -70,6 +70,24 @@ def test_drift_lists_additions_and_removals_and_exits_with_2(inventory, pyinfra)
     assert {*BOTH} <= {*result.stdout.splitlines()}
 
 
+@pytest.mark.parametrize("next_answers", [True, False])
+def test_listing_of_an_isolated_host_is_used_only_if_no_other_answers(
+    inventory, pyinfra, tmp_path, next_answers
+):
+    recorded = Recorded(inventory, tmp_path / "ca")
+
+    def reply(user, **more):
+        acl = ["TOPIC", "orders", "LITERAL", f"User:{user}", "*", "READ", True]
+        return {".list_access": answers.answer({"acls": [acl], **more})}
+
+    away = {".list_access": answers.problem("away")}
+    replies = (reply("outdated", is_isolated=True), away, reply("new") if next_answers else away)
+    for number, responses in enumerate(replies, 1):
+        inventory.data(f"kafka{number}")["fake_responses"] = responses
+    found = holders(recorded, pyinfra).keys() & {"outdated", "new"}
+    assert found == {"new" if next_answers else "outdated"}
+
+
 def holders(recorded, pyinfra):
     result = pyinfra(recorded.inventory, "--json", before=LIST)
     assert result.returncode == 0, result.stderr

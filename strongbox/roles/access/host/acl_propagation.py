@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from strongbox.protocol.any_server_query import ServerConnection, query_any_server
 from strongbox.protocol.kafka_api import Transport, metadata_request, parse_metadata
@@ -32,7 +33,18 @@ class UnconfirmedBrokers:
     silent: Sequence[str] = ()
 
 
-def prefer_registered_brokers(connection: ServerConnection) -> ServerConnection:
+class BrokerSurvey(NamedTuple):
+    """The order in which to ask the brokers.
+
+    :param is_isolated: the only broker that answered lists others, so it may be cut off together
+        with this host.
+    """
+
+    connection: ServerConnection
+    is_isolated: bool
+
+
+def survey_brokers(connection: ServerConnection) -> BrokerSurvey:
     """Reorder a connection, so that brokers that another one no longer lists come last.
 
     Only those that the first answer lists are asked, so that a host that is down costs no timeout.
@@ -47,12 +59,11 @@ def prefer_registered_brokers(connection: ServerConnection) -> ServerConnection:
             return set()
 
     first = query_any_server(connection, _fetch_registered_brokers)
+    listed = first.intersection(connection.servers)
     with ThreadPoolExecutor(_PARALLEL_BROKERS) as pool:
-        answers = pool.map(list_peers_of, first.intersection(connection.servers))
-        lists = [first, *filter(None, answers)]
-    return connection.to(
-        *sorted(connection.servers, key=lambda server: sum(server not in it for it in lists))
-    )
+        answers = [*filter(None, pool.map(list_peers_of, listed))]
+    order = sorted(connection.servers, key=lambda it: sum(it not in peers for peers in answers))
+    return BrokerSurvey(connection.to(*order), is_isolated=len(answers) == 1 < len(listed))
 
 
 def _fetch_registered_brokers(ask: Transport) -> set[str]:

@@ -10,7 +10,7 @@ import subprocess
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -54,7 +54,7 @@ from strongbox.roles.access.admin_requests import (
     fetch_acls,
     fetch_quotas,
 )
-from strongbox.roles.access.host.acl_propagation import prefer_registered_brokers
+from strongbox.roles.access.host.acl_propagation import survey_brokers
 from strongbox.roles.access.plan import (
     INTERNAL,
     PARTS,
@@ -120,11 +120,13 @@ class AccessListing:
     """All ACLs, quotas and SCRAM users in Kafka.
 
     :param scram_users: the name and mechanism of each credential.
+    :param is_isolated: see `BrokerSurvey`. Another host may then get a more recent listing.
     """
 
     acls: frozenset[Acl] = frozenset()
     quotas: Sequence[tuple[Entity, Mapping[str, float]]] = ()
     scram_users: Sequence[tuple[str, str]] = ()
+    is_isolated: bool = False
 
 
 def fetch_access_state(topics: Sequence[str], ask: Transport) -> ObservedAccess:
@@ -370,7 +372,9 @@ def fetch_access_listing(ask: Transport) -> AccessListing:
 def list_access(connection: ServerConnection) -> AccessListing:
     """Return all ACLs, quotas and SCRAM users, if possible from a broker that is not cut off."""
     try:
-        return query_any_server(prefer_registered_brokers(connection), fetch_access_listing)
+        survey = survey_brokers(connection)
+        listing = query_any_server(survey.connection, fetch_access_listing)
+        return replace(listing, is_isolated=survey.is_isolated)
     except _QUERY_ERRORS as error:
         raise CallError(str(error)) from None
 
@@ -378,7 +382,7 @@ def list_access(connection: ServerConnection) -> AccessListing:
 def compare_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
     """Return the result of `diff_access`, or raise CallError."""
     try:
-        return diff_access(prefer_registered_brokers(connection), wanted)
+        return diff_access(survey_brokers(connection).connection, wanted)
     except _QUERY_ERRORS as error:
         raise CallError(str(error)) from None
 
@@ -387,7 +391,7 @@ def apply_access(connection: ServerConnection, wanted: DesiredAccess, holder: st
     """Run `reconcile_access`, and raise CallError if it fails."""
     try:
         with suppress(OSError):  # `reconcile_access` waits for a broker
-            connection = prefer_registered_brokers(connection)
+            connection = survey_brokers(connection).connection
         reconcile_access(connection, wanted, holder)
     except _QUERY_ERRORS as error:
         raise CallError(

@@ -11,7 +11,7 @@ from strongbox.roles.access import admin_requests
 from strongbox.roles.access.host import acl_propagation
 from strongbox.roles.access.host.acl_propagation import (
     UnconfirmedBrokers,
-    prefer_registered_brokers,
+    survey_brokers,
     wait_for_acls,
 )
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
@@ -62,7 +62,7 @@ def test_broker_with_the_previous_acls_is_reported_after_a_minute(wait, down_s):
 
 @pytest.fixture
 def reorder(monkeypatch):
-    """Reorder the brokers, given what each lists; return the order and the brokers contacted."""
+    """Reorder the brokers, given what each lists; return the result and the brokers contacted."""
     monkeypatch.setattr(
         acl_propagation, "parse_metadata", lambda it: SimpleNamespace(brokers=dict(enumerate(it)))
     )
@@ -78,7 +78,7 @@ def reorder(monkeypatch):
             yield lambda _: listed_by[server]
 
         monkeypatch.setattr(any_server_query, "make_server_connect_function", lambda _: connect)
-        return prefer_registered_brokers(ServerConnection(BROKERS)).servers, contacted
+        return survey_brokers(ServerConnection(BROKERS)), contacted
 
     return run
 
@@ -102,9 +102,12 @@ def reorder(monkeypatch):
     ],
 )
 def test_broker_that_another_no_longer_lists_is_asked_last(reorder, listed_by, expected):
-    assert reorder(listed_by)[0] == expected
+    survey, _ = reorder(listed_by)
+    assert survey.connection.servers == expected
+    assert survey.is_isolated == (len(listed_by) == 1)
 
 
 def test_broker_that_is_known_to_be_down_is_not_contacted(reorder):
     up = (ONE, THREE)
-    assert reorder(dict.fromkeys(up, up)) == ((ONE, THREE, TWO), {*up})
+    survey, contacted = reorder(dict.fromkeys(up, up))
+    assert (survey.connection.servers, contacted) == ((ONE, THREE, TWO), {*up})
