@@ -17,7 +17,7 @@ from strongbox.protocol.polling import poll
 from strongbox.roles.access.admin_requests import fetch_acls
 from strongbox.roles.access.plan import DesiredAccess, ObservedAccess, plan_access_changes
 
-_SETTLES_S, _PAUSE_S = 60.0, 0.2
+_PROPAGATION_S, _POLL_S = 60.0, 0.2
 _PARALLEL_BROKERS = 16
 
 
@@ -87,7 +87,7 @@ def wait_for_acls(connection: ServerConnection, wanted: DesiredAccess) -> Unconf
     with ThreadPoolExecutor(_PARALLEL_BROKERS) as pool:
         states = dict(zip(connection.servers, pool.map(is_current, connection.servers)))
         outdated = [server for server, current in states.items() if current is False]
-        for _ in poll(_SETTLES_S, _PAUSE_S):
+        for _ in poll(_PROPAGATION_S, _POLL_S):
             answers = zip(outdated, pool.map(is_current, outdated))
             outdated = [server for server, current in answers if not current]
             if not outdated:
