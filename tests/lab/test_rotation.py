@@ -166,6 +166,9 @@ def test_broker_that_missed_a_ca_rotation_rejoins_the_cluster(cluster: Cluster) 
         cluster.tool("start", down)
     cluster.ssh(down, "systemctl start --no-block kafka")
     rotate(cluster)
+    # A KRaft broker exits when the controllers reject it, and systemd starts it again.
+    lagging = ("topics", "--describe", "--under-replicated-partitions")
+    until(lambda: not cluster.kafka(*lagging).strip(), "full ISRs")
     assert cluster.active(down) == "active"
     serves(cluster, "rotation")
     cluster.assert_in_step()
