@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shutil
 import sys
 from contextlib import suppress
 
@@ -72,6 +73,13 @@ def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
     for test in tests:
         if test in changed and not (PROJECT / test).exists():
             raise click.ClickException(f"{test} no longer exists: update {selection.MAP_FILE}")
+    unavailable = [it for it, program in test_map.needs.items() if not shutil.which(program)]
+    untested = [
+        f"{test} is not run: it needs {test_map.needs[test]} in PATH"
+        for test in tests
+        if test in unavailable
+    ]
+    tests = [test for test in tests if test not in unavailable]
     total = 0.0
     for test in tests:
         is_over = total > 0 and total + test_map.minutes[test] > minutes
@@ -79,6 +87,8 @@ def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
         click.echo(f"{test_map.minutes[test]:6.1f} min  {test}{' (over MINUTES)' * is_over}")
     click.echo(f"{total:6.1f} min  in all")
     if list_only or not tests:
+        for line in untested:
+            click.echo(line)
         return
     results = list(
         budget.run_within(
@@ -93,15 +103,16 @@ def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
     click.echo("--> long tests")
     for result in results:
         click.echo(f"{result.outcome:<8}{result.minutes:6.1f} min  {result.test}")
+    for line in untested:
+        click.echo(line)
     outcomes = [result.outcome for result in results]
     if left := outcomes.count("not run"):
         click.echo(
             f"{left} did not fit into {minutes:.0f} minutes and are untested: "
             f"`make test-changed BASE={base[:8]}` runs the whole selection"
         )
-    click.echo(
-        f"{outcomes.count('passed')} passed, {outcomes.count('FAILED')} failed, {left} skipped"
-    )
+    passed, failed = outcomes.count("passed"), outcomes.count("FAILED")
+    click.echo(f"{passed} passed, {failed} failed, {left + len(untested)} skipped")
     sys.exit("FAILED" in outcomes)
 
 

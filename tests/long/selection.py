@@ -28,12 +28,14 @@ class LongTestMap:
     """:ivar minutes: duration of each long test: the path of a test file, or ``make TARGET``.
     :ivar parts: the patterns of the files in each part of ``make test-long``.
     :ivar shared: the files that use the shared clusters of ``tests/lab``.
+    :ivar needs: the program without which a file runs no test.
     """
 
     minutes: Mapping[str, float]
     rules: tuple[Rule, ...]
     parts: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     shared: frozenset[str] = frozenset()
+    needs: Mapping[str, str] = field(default_factory=dict)
 
     def split_into_parts(self, files: Iterable[str]) -> dict[str, list[str]]:
         """Return the files of each part. A file is in the first part that matches it."""
@@ -72,7 +74,8 @@ def load(project: Path) -> LongTestMap:
         name: tuple(map(_full_name, _expand(it))) for name, it in data.get("parts", {}).items()
     }
     shared = frozenset(map(_full_name, _expand(data.get("shared", ()))))
-    return LongTestMap(minutes, tuple(rules), parts, shared)
+    needs = {_full_name(name): program for name, program in data.get("needs", {}).items()}
+    return LongTestMap(minutes, tuple(rules), parts, shared, needs)
 
 
 def _full_name(name: str) -> str:

@@ -1,19 +1,17 @@
-"""Runs the tests of key services against HashiCorp Vault instead of OpenBao, if it is in PATH.
-
-conda-forge has it: ``micromamba create -p DIRECTORY -c conda-forge vault``.
-"""
+"""Runs the tests of key services against HashiCorp Vault, from conda-forge, instead of OpenBao."""
 
 import os
 import shutil
 import subprocess
 import sys
+from tempfile import TemporaryDirectory
 
 import pytest
 
 from lab.state import PROJECT
 from tests.examples import takes_long
 
-VAULT = shutil.which("vault")
+PACKAGE = "vault=2.0"  # the version in docs/support-matrix.md
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 FILES = (
     "compliance/test_key_age",
@@ -36,12 +34,27 @@ SUITES = {
     ),
 }
 
-pytestmark = [takes_long, pytest.mark.skipif(not VAULT, reason="vault is not in PATH")]
+pytestmark = [
+    takes_long,
+    pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not in PATH"),
+]
+
+
+@pytest.fixture(scope="module")
+def vault():
+    """The program. It takes 600 MB, so it is not left in pytest's temporary folders."""
+    with TemporaryDirectory(prefix="vault-") as folder:
+        subprocess.run(
+            ["micromamba", "create", "--yes", "--quiet", f"--root-prefix={folder}/root",
+             f"--prefix={folder}/env", "--override-channels", "--channel=conda-forge", PACKAGE],
+            check=True,
+        )  # fmt: skip
+        yield f"{folder}/env/bin/vault"
 
 
 @pytest.mark.parametrize("suite", SUITES)
-def test_key_service_tests_pass_against_hashicorp_vault(suite):
+def test_key_service_tests_pass_against_hashicorp_vault(suite, vault):
     folder, command = SUITES[suite]
     # Without the thorough run's thousands of examples, which do not depend on the server.
-    environment = os.environ | {"STRONGBOX_TEST_VAULT": VAULT, "STRONGBOX_THOROUGH": ""}
+    environment = os.environ | {"STRONGBOX_TEST_VAULT": vault, "STRONGBOX_THOROUGH": ""}
     subprocess.run(command, cwd=PROJECT / folder, env=environment, check=True)

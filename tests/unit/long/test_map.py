@@ -1,5 +1,6 @@
 """The map of long tests is complete, and selects the tests that a change affects."""
 
+import ast
 import re
 from fnmatch import fnmatchcase
 
@@ -45,6 +46,22 @@ def test_the_map_lists_as_shared_exactly_the_files_that_use_the_shared_cluster()
         if path.startswith("tests/lab/test_")
         and re.search(r"^def test_\w+\([^)]*\bcluster\b", text, re.M)
         and not re.search(r"^def cluster\(", text, re.M)
+    }
+
+
+def test_the_map_names_the_program_of_each_long_file_that_can_be_skipped_as_a_whole():
+    """Otherwise the file fails in CI's fresh Debian, as a long run in which no test ran."""
+    conditions = {
+        (path, ast.unparse(call.args[0]))
+        for path in MAP.minutes.keys() & SOURCES.keys()
+        for statement in ast.parse(SOURCES[path]).body
+        if isinstance(statement, ast.Assign) and ast.unparse(statement.targets) == "pytestmark"
+        for call in ast.walk(statement)
+        if isinstance(call, ast.Call) and ast.unparse(call.func) == "pytest.mark.skipif"
+    }
+    false_in_ci = ("os.geteuid() != 0", "not THOROUGH", "not java_compiles()")
+    assert {it for it in conditions if it[1] not in false_in_ci} == {
+        (path, f"not shutil.which({program!r})") for path, program in MAP.needs.items()
     }
 
 

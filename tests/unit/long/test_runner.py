@@ -203,6 +203,17 @@ def test_tests_that_exceed_the_time_budget_are_listed_as_not_run(project, invoke
     assert f"not run   30.0 min  {SLOW}\n1 did not fit into 10 minutes" in result.output
 
 
+@pytest.mark.parametrize(("program", "ran"), [("sh", [QUICK, SLOW]), ("no-such-program", [SLOW])])
+def test_file_is_listed_as_not_run_only_if_its_program_is_missing(project, invoke, program, ran):
+    commit(project, "tests/long.toml", 1, f'{MAP}[needs]\n"lab/test_quick" = "{program}"')
+    commit(project, "code/a.py", 10)
+    result, started = invoke()
+    assert (result.exit_code, started) == (0, ran)
+    assert result.output.endswith(f"{len(ran)} passed, 0 failed, {2 - len(ran)} skipped\n")
+    for output in (result.output, invoke("--list")[0].output):
+        assert (f"{QUICK} is not run: it needs {program} in PATH" in output) == (QUICK not in ran)
+
+
 def test_list_option_marks_tests_that_exceed_the_time_budget(project, invoke):
     commit(project, "code/a.py", 10)
     result, started = invoke("--minutes", "10", "--list")
