@@ -402,12 +402,10 @@ class EbsAwsClient:
     def list_volumes(self, cluster: str) -> dict[VolumeRef, list[EbsDisk]]:
         """Return all EBS volumes with the cluster's tag, grouped by their host and volume tags."""
         where = {f"tag:{CLUSTER}": [cluster]}
-        return self._list_when_consistent(
-            "vol-",
-            lambda: group_by_volume_ref(
-                cluster, self._describe_resources("volumes", where), parse_volume
-            ),
+        tagged = self._list_when_consistent(
+            "vol-", lambda: self._describe_resources("volumes", where), parse_volume
         )
+        return group_by_volume_ref(cluster, tagged, parse_volume)
 
     def expect_volumes(self, cluster: str, names: Sequence[str]) -> None:
         """Make `list_volumes` wait until it shows the cluster's volumes among these, which are
@@ -430,30 +428,30 @@ class EbsAwsClient:
         """Return this account's snapshots with the cluster's tag, by host and volume,
         oldest first.
         """
+        tagged = self._describe_own_snapshots({f"tag:{CLUSTER}": [cluster]})
+        return group_by_volume_ref(cluster, tagged, parse_snapshot)
 
-        def fetch() -> dict[VolumeRef, list[EbsSnapshot]]:
-            tagged = self._describe_own_snapshots({f"tag:{CLUSTER}": [cluster]})
-            return group_by_volume_ref(cluster, tagged, parse_snapshot)
-
-        return self._list_when_consistent("snap-", fetch)
-
-    def list_reencryption_snapshots(self, place: VolumeRef) -> list[EbsSnapshot]:
-        """Return the snapshots that may be of a volume's re-encryption, oldest first.
+    def list_reencryption_snapshots(self) -> list[EbsSnapshot]:
+        """Return the snapshots that may be of a re-encryption, oldest first.
 
         They are found by their description, as removing a tag must not hide an outdated one.
         """
-        where = {"description": ["vol-* of *"]}
-        return self._list_when_consistent(
-            "snap-", lambda: {place: [*map(parse_snapshot, self._describe_own_snapshots(where))]}
-        )[place]
+        return [*map(parse_snapshot, self._describe_own_snapshots({"description": ["vol-* of *"]}))]
 
     def _describe_own_snapshots(self, where: Mapping[str, Sequence[str]]) -> list[Any]:
-        described = self._describe_resources("snapshots", where, OwnerIds=["self"])
+        described = self._list_when_consistent(
+            "snap-",
+            lambda: self._describe_resources("snapshots", where, OwnerIds=["self"]),
+            parse_snapshot,
+        )
         return sorted(described, key=lambda item: (item["StartTime"], item["SnapshotId"]))
 
     def _list_when_consistent(
-        self, kind: str, look: Callable[[], dict[VolumeRef, list[T]]]
-    ) -> dict[VolumeRef, list[T]]:
+        self,
+        kind: str,
+        look: Callable[[], list[Any]],
+        parse: Callable[[Any], EbsDisk | EbsSnapshot],
+    ) -> list[Any]:
         """List EBS volumes or snapshots repeatedly, until AWS's eventually consistent response
         shows this deploy's changes.
 
@@ -462,8 +460,8 @@ class EbsAwsClient:
         :param kind: the prefix of the resource IDs, ``vol-`` or ``snap-``.
         """
 
-        def stale_ids(found: Mapping[VolumeRef, list[Any]]) -> list[str]:
-            by_id = {item.id: item for items in found.values() for item in items}
+        def stale_ids(found: list[Any]) -> list[str]:
+            by_id = {item.id: item for item in map(parse, found)}
             return [
                 name
                 for name, fields in self._changed.items()

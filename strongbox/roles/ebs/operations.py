@@ -378,7 +378,7 @@ def fetch_reencryption_state(
         host_state = ReencryptionHostState(
             observed.running, at_mount if device else "", recorded, in_sync, expected
         )
-        snapshots = aws.list_reencryption_snapshots(place)
+        snapshots = aws.list_reencryption_snapshots()
         return derive_reencryption_state(place, key, instance, host_state, tagged, snapshots, size)
 
     # Right after a killed run, AWS may still report the old volume as attached.
