@@ -100,38 +100,30 @@ def _render_vault_rule_for_topics(
         and not any(own == name or _matches_pattern(name, own) for own in topics)
     ]
     data = [item for name in topics for item in _vault_associated_data_globs(settings.domain, name)]
-    denied = [item for name in others for item in _list_all_spellings(settings.domain, name)]
+    denied = [
+        item
+        for name in others
+        for item in _vault_associated_data_globs(settings.domain, name, to_deny=True)
+    ]
     denied += _WITH_LINE_BREAK if denied else ()
     return f"{render_transit_policy_rule(action, key, data, denied)}\n"
 
 
-def _vault_associated_data_globs(domain: str, topic: str) -> list[str]:
-    """Return the values, or globs, of Vault's ``associated_data`` parameter that a policy must
-    allow for a topic or topic pattern.
+def _vault_associated_data_globs(domain: str, topic: str, to_deny: bool = False) -> list[str]:
+    """Return the values, or globs, of Vault's ``associated_data`` parameter for a topic or pattern.
 
     The data is `DOMAIN/TOPIC` in base64, which encodes three bytes as four characters. A pattern's
     prefix may therefore end within a character, and then needs a glob for each possible one.
+
+    :param to_deny: return every spelling. Policies compare the base64 text, but Vault ignores the
+        unused bits of its last character.
     """
+    allowed_next = b"\0-.09AZ_az" if topic.endswith("*") else b"\0"  # zero is base64's padding
     text = f"{domain}/{topic.removesuffix('*')}".encode()
-    if not topic.endswith("*"):
-        return [b64encode(text).decode()]
-    prefix_length = -(-len(text) * 4 // 3)  # base64 characters that depend on the text
-    next_bytes = (b"", *(bytes([byte]) for byte in b"-.09AZ_az"))
-    return sorted(
-        {f"{b64encode(text + suffix).decode()[:prefix_length]}*" for suffix in next_bytes}
-    )
-
-
-def _list_all_spellings(domain: str, topic: str) -> list[str]:
-    """Return the values, or globs, of ``associated_data`` that a policy must deny for a topic or
-    topic pattern.
-
-    Policies compare the base64 text, but Vault ignores the unused bits of its last character.
-    """
-    text = f"{domain}/{topic.removesuffix('*')}".encode()
-    length = -(-len(text) * 4 // 3)
+    length = -(-len(text) * 4 // 3)  # base64 characters that depend on the text
     end = "*" if topic.endswith("*") else "=" * (-length % 4)
-    return sorted({b64encode(text + bytes([byte])).decode()[:length] + end for byte in range(256)})
+    next_bytes = range(256) if to_deny else allowed_next
+    return sorted({b64encode(text + bytes([byte])).decode()[:length] + end for byte in next_bytes})
 
 
 def _key_ids_with_scheme(keys: tuple[str, ...], scheme: str) -> list[str]:
