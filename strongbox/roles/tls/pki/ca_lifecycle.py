@@ -46,7 +46,6 @@ from strongbox.roles.tls.pki.cluster_cas import (
     load_cluster_cas,
 )
 from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
 
 def create_initial_cas(
@@ -114,7 +113,6 @@ def create_initial_cas(
 
     for name, path in paths.items():
         if not path.exists():
-            _abandon_unlisted_key(key_paths[name], cluster, f"{name}-g1", keyring, former)
             _create_ca_generation(
                 folder,
                 cluster,
@@ -126,23 +124,9 @@ def create_initial_cas(
                 days,
                 key_type,
                 record,
+                former.entries if former else (),
             )
     return load_cluster_cas(authority_dir, cluster)
-
-
-def _abandon_unlisted_key(
-    path: Path, cluster: str, ca_id: str, keyring: CaKeyring, anchor: TrustAnchor | None
-) -> None:
-    """Set aside the reference to a key in a key service, unless the trust anchor lists that key.
-
-    Whoever could use the service may have planted it, and signed certificates in advance.
-    """
-    if path.suffix == ".json" and path.exists():
-        entry = trust_anchor.format_key_entry(
-            ca_id, ca_key_reference.read_key_reference(path, cluster)
-        )
-        if not (anchor and entry in anchor.entries):
-            ca_key_creation.abandon_uncertified_ca_key(path, cluster, keyring.services)
 
 
 def create_next_ca_generation(
@@ -251,21 +235,22 @@ def _create_ca_generation(
     days: int,
     key_type: KeyType,
     record: Callable[[CertificateAuthority], None],
+    reusable: Collection[str] = (),
 ) -> CertificateAuthority:
     """Create the key, trust anchor entries and certificate of a CA generation.
 
     The certificate is written last, so it never exists without the other two.
+
+    :param reusable: trust anchor entries. A leftover key in a key service is reused only if they
+        list it: whoever could use the service may have planted it, and signed certificates with it.
     """
     key_path, key_reference = find_ca_key_path(folder, name, generation), None
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # As in `_create_encrypted_ca_key_file`, only `ca init` may reuse a key.
         if key_path.suffix == ".json":
-            kind = keyring.service.kind if keyring.service else ""
-            if (
-                generation > 1
-                or ca_key_reference.read_key_reference(key_path, cluster).kind != kind
-            ):
+            leftover = ca_key_reference.read_key_reference(key_path, cluster)
+            is_listed = trust_anchor.format_key_entry(f"{name}-g{generation}", leftover) in reusable
+            if not (is_listed and keyring.service and leftover.kind == keyring.service.kind):
                 ca_key_creation.abandon_uncertified_ca_key(key_path, cluster, keyring.services)
                 key_path = find_ca_key_path(folder, name, generation)
         if keyring.service:
