@@ -25,7 +25,6 @@ from strongbox.roles.clients.client_bundle import (
 from strongbox.roles.messages import files, signing_keys
 from strongbox.roles.messages.files import KEY_FILE
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 
@@ -85,29 +84,30 @@ class ApplicationEncryption:
         }
         if self.writes:
             key = former / SIGNING_KEY
-            extra_files[SIGNING_KEY] = (
-                key.read_bytes() if key.exists() else signing_keys.generate_signing_key()
+            is_new = not key.exists()
+            private = (
+                signing_keys.generate_signing_key()
+                if is_new
+                else self._read_current_key(issuer, key)
             )
-            if key.exists():
-                self._refuse_replaced_key(issuer, key)
-            register_writer_signing_key(
-                issuer, self.name, extra_files[SIGNING_KEY], is_new=not key.exists()
-            )
+            register_writer_signing_key(issuer, self.name, private, is_new=is_new)
+            extra_files[SIGNING_KEY] = private
         return extra_files | {MESSAGES: self.render_properties(place)}
 
-    def _refuse_replaced_key(self, issuer: ClientCertIssuer, path: Path) -> None:
-        """Raise an error if readers accept other keys of this writer, but not the one in *path*."""
-        anchor = CaDirectory(issuer.authorities, issuer.keyring, issuer.now).read_anchor()
+    def _read_current_key(self, issuer: ClientCertIssuer, path: Path) -> bytes:
+        """Return the signing key in *path*; raise if readers accept only others of this writer."""
+        private, anchor = path.read_bytes(), issuer.directory.read_anchor()
         # The anchor permits deleting the writer's file in ``issued/``.
         accepted = self.list_public_signing_keys() or (
             anchor.list_writer_keys(self.name) if anchor else []
         )
-        public = signing_keys.derive_public_signing_key(self.name, path.read_bytes())
+        public = signing_keys.derive_public_signing_key(self.name, private)
         if accepted and public not in accepted:
             raise SigningKeyError(
                 f"{path}: readers do not accept this signing key, so it may have been replaced "
                 f"after a leak: put the current {SIGNING_KEY} there, or delete it to get a new key"
             )
+        return private
 
     def render_properties(self, place: str) -> bytes:
         """Render the settings file of the encryption libraries, which contains no secret."""

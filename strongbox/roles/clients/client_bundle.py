@@ -208,11 +208,14 @@ class ClientCertIssuer:
         spec = replace(spec, key_type=self.key_type)
         return self.keyring.issue_certificate(spec, self.issuing_ca(spec), self.lifetime, self.now)
 
+    @property
+    def directory(self) -> CaDirectory:
+        return CaDirectory(self.authorities, self.keyring, self.now)
+
     def authenticate(self, name: CaName) -> TrustAnchor:
         """Return a trust anchor that covers the CA's files, or raise."""
-        directory = CaDirectory(self.authorities, self.keyring, self.now)
         try:
-            return directory.authenticate([name])
+            return self.directory.authenticate([name])
         except SecretError as error:
             raise SecretError(
                 f"{error}. {self.authorities.folder} has no trust anchor yet, so only the CA "
@@ -231,7 +234,7 @@ class ClientCertIssuer:
         return (*cas.trusted_certificates(name, self.now), *roots)
 
     def add_to_anchor(self, entries: Entries) -> None:
-        CaDirectory(self.authorities, self.keyring, self.now).add_entries(entries)
+        self.directory.add_entries(entries)
 
     def sign(self, name: CaName, entries: Entries) -> None:
         """The former form of `add_to_anchor`."""
