@@ -39,6 +39,7 @@ from tests.lab.conftest import (
     said,
 )
 from tests.lab.kraft_support import cut_off_from_quorum
+from tests.lab.outage import fully_replicated
 from tests.lab.secrets_support import _LEFT, assert_none, sshd_pids, traced
 from tests.lab.verify_support import VERIFY, answers, verify
 from tests.provider import Provider
@@ -332,8 +333,7 @@ def fenced(cluster: Cluster, broker_id: int) -> Iterator[None]:
             yield
     finally:
         until(is_registered, "the broker's return")
-        lagging = ("topics", "--describe", "--under-replicated-partitions")
-        until(lambda: not cluster.kafka(*lagging).strip(), "full ISRs")
+        until(lambda: fully_replicated(cluster), "full ISRs")
 
 
 def issue_bundle_to_revoke(cluster: Cluster, folder: Path) -> tuple[str, ...]:

@@ -22,6 +22,7 @@ from strongbox.roles.tls.pki.private_keys import PrivateKey
 from tests.examples import takes_long
 from tests.lab import handshakes
 from tests.lab.conftest import INVENTORY, KRAFT, ZOOKEEPER, Cluster, nothing_lost, on, said, serves
+from tests.lab.outage import fully_replicated
 from tests.lab.refused_support import attempt, probe
 from tests.lab.rotation_support import AT_ONCE, ROTATE, _write, renew_identities, rotate
 from tests.lab.verify_support import serve
@@ -167,8 +168,7 @@ def test_broker_that_missed_a_ca_rotation_rejoins_the_cluster(cluster: Cluster) 
     cluster.ssh(down, "systemctl start --no-block kafka")
     rotate(cluster)
     # A KRaft broker exits when the controllers reject it, and systemd starts it again.
-    lagging = ("topics", "--describe", "--under-replicated-partitions")
-    until(lambda: not cluster.kafka(*lagging).strip(), "full ISRs")
+    until(lambda: fully_replicated(cluster), "full ISRs")
     assert cluster.active(down) == "active"
     serves(cluster, "rotation")
     cluster.assert_in_step()
