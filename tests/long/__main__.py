@@ -67,12 +67,6 @@ def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
         click.echo(
             "warning: in a shallow clone all files may count as changed: git fetch --unshallow"
         )
-    if rotate and not tests:
-        tests = [test_map.next_in_rotation(commits)]
-        click.echo("--> taking the next long test in turn")
-    for test in tests:
-        if test in changed and not (PROJECT / test).exists():
-            raise click.ClickException(f"{test} no longer exists: update {selection.MAP_FILE}")
     unavailable = [it for it, program in test_map.needs.items() if not shutil.which(program)]
     untested = [
         f"{test} is not run: it needs {test_map.needs[test]} in PATH"
@@ -80,6 +74,12 @@ def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
         if test in unavailable
     ]
     tests = [test for test in tests if test not in unavailable]
+    if rotate and not tests:
+        tests = [test_map.next_in_rotation(commits, without=unavailable)]
+        click.echo("--> taking the next long test in turn")
+    for test in tests:
+        if test in changed and not (PROJECT / test).exists():
+            raise click.ClickException(f"{test} no longer exists: update {selection.MAP_FILE}")
     total = 0.0
     for test in tests:
         is_over = total > 0 and total + test_map.minutes[test] > minutes

@@ -58,9 +58,10 @@ class LongTestMap:
                 selected.update(rule.tests)
         return sorted(selected, key=lambda test: (self.minutes[test], test))
 
-    def next_in_rotation(self, commit_count: int) -> str:
+    def next_in_rotation(self, commit_count: int, without: Collection[str] = ()) -> str:
         """Return the long test whose turn it is: each commit advances the rotation by one."""
-        return sorted(self.minutes)[commit_count % len(self.minutes)]
+        tests = sorted(self.minutes.keys() - without)
+        return tests[commit_count % len(tests)]
 
 
 def load(project: Path) -> LongTestMap:

@@ -244,6 +244,13 @@ def test_rotate_option_runs_the_next_long_test_when_no_change_selects_one(projec
     assert invoke("--rotate")[1] == [SLOW]
 
 
+def test_rotation_passes_over_a_file_whose_program_is_missing(project, invoke):
+    commit(project, "tests/long.toml", 1, f'{MAP}[needs]\n"lab/test_quick" = "no-such-program"')
+    for name in ("README.md", "NOTICE"):
+        commit(project, name, 10)
+        assert invoke("--rotate")[1] == [SLOW]
+
+
 def test_a_shallow_clone_is_named_as_the_cause_of_a_full_selection(project, invoke):
     (project / ".git/shallow").write_text(commit(project, "README.md", 10) + "\n")
     assert "git fetch --unshallow" in invoke("--list")[0].output
