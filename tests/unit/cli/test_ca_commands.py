@@ -329,6 +329,36 @@ def test_ca_init_refuses_the_leftover_key_of_a_replaced_ca(cluster, deleted):
     works(cluster, *BILLING)
 
 
+def test_ca_init_refuses_the_first_key_also_if_the_anchor_lists_only_the_third_ca(cluster):
+    key = CA / "clients-g1.key.age"
+    leaked = key.read_bytes()
+    for _ in range(2):
+        rotate(CA, CaName.CLIENTS, RotationStage.ISSUING)
+    for path in CA.glob("clients-g[12]*"):
+        path.unlink()
+    works(cluster, *BILLING, "--out", "elsewhere")  # updates the anchor
+    assert "clients-g2" not in (ANCHOR / "cas.txt").read_text()
+    for path in CA.glob("clients-*"):
+        path.unlink()
+    key.write_bytes(leaked)
+    refused(cluster, "clients-g1.key.age is the key of a replaced CA", "ca", "init")
+
+
+def test_dangling_link_as_ca_key_does_not_make_the_anchor_forget_a_rotation(cluster):
+    rotate(CA, CaName.CLIENTS, RotationStage.ISSUING)
+    for path in CA.glob("clients-*"):
+        path.unlink()
+    (CA / "clients-g1.key.age").symlink_to("nowhere")
+    refused(cluster, "clients-g1.key.age is the key of a replaced CA", "ca", "init")
+    assert "ca clients-g2 " in (ANCHOR / "cas.txt").read_text()
+
+
+def test_ca_init_warns_when_it_certifies_an_existing_key_file(cluster, caplog):
+    (CA / "clients-g1.crt").unlink()
+    said = works(cluster, "ca", "init").stderr + caplog.text
+    assert "clients-g1.key.age had no certificate, and gets one" in said
+
+
 @pytest.mark.parametrize("data_format", [4, 5])
 def test_deleted_trust_anchor_is_refused_even_if_the_ca_directory_is_reverted_to_an_old_format(
     cluster, data_format

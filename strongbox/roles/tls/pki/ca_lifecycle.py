@@ -6,6 +6,8 @@ No key or certificate is ever overwritten, as it may be the only copy.
 from __future__ import annotations
 
 import datetime
+import os
+import re
 import secrets
 from collections.abc import Callable, Collection
 from dataclasses import replace
@@ -15,6 +17,7 @@ import pyrage
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
+from pyinfra import logger
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.confirmation import confirm_before_change
@@ -98,7 +101,7 @@ def create_initial_cas(
     former = trust_anchor.read_anchor(load_directory().anchor_path)
     for entry in former.entries if former else ():
         for name, key_path in key_paths.items():
-            if entry.startswith(f"ca {name}-g2 ") and key_path.exists():
+            if re.match(rf"ca {name}-g(?!1 )", entry) and os.path.lexists(key_path):
                 raise CaError(f"{key_path} is the key of a replaced CA: {trust_anchor.RESTORE}")
     if load_directory().cas.generations:
         load_directory().update_anchor()  # only now, as it drops the entries of missing files
@@ -293,6 +296,11 @@ def _create_encrypted_ca_key_file(
             generation == 1
             and (existing := decrypt_ca_key_with_label(path, passphrase))[1] == label
         ):
+            logger.warning(
+                f"{path} had no certificate, and gets one. Unless it is from an interrupted "
+                "`ca init` or its certificate was lost, find out who put it there, and do not "
+                "commit the trust anchor"
+            )
             return existing[0]
         path.rename(f"{path}.unused-{secrets.token_hex(4)}")
     key = private_keys.generate_private_key(key_type)
