@@ -95,14 +95,14 @@ class ApplicationEncryption:
         return extra_files | {MESSAGES: self.render_properties(place)}
 
     def _read_current_key(self, issuer: ClientCertIssuer, path: Path) -> bytes:
-        """Return the signing key in *path*; raise if readers accept only others of this writer."""
+        """Return the signing key in *path*; raise unless it is one of this writer's keys."""
         private, anchor = path.read_bytes(), issuer.directory.read_anchor()
         # The anchor permits deleting the writer's file in ``issued/``.
         accepted = self.list_public_signing_keys() or (
             anchor.list_writer_keys(self.name) if anchor else []
         )
         public = signing_keys.derive_public_signing_key(self.name, private)
-        if accepted and public not in accepted:
+        if (accepted or anchor) and public not in accepted:
             raise SigningKeyError(
                 f"{path}: readers do not accept this signing key, so it may have been replaced "
                 f"after a leak: put the current {SIGNING_KEY} there, or delete it to get a new key"

@@ -167,6 +167,19 @@ def test_renewal_from_an_old_bundle_does_not_restore_a_replaced_signing_key(site
     assert "readers do not accept" in site.run("clients", "renew", "payments", *INVENTORY).output
 
 
+def test_renewal_does_not_restore_a_writers_only_signing_key_after_its_removal(site):
+    site.client("payments")
+    (record,) = site.folder.rglob("writer-payments.pem")
+    record.unlink()
+    assert site.run("ca", "sign", "--yes", *INVENTORY).exit_code == 0
+    result = site.run("clients", "renew", "payments", *INVENTORY)
+    assert result.exit_code == 1 and "readers do not accept this signing key" in result.output
+    assert not record.exists()
+    site.bundle("payments", "writer.pem").unlink()
+    site.client("--renew", "payments")
+    assert record.exists()
+
+
 def test_messages_settings_command_reuses_the_location_of_the_bundle(site):
     site.client("payments", "--location", "/etc/payments")
     before = site.bundle("payments", "messages.properties").read_text()
