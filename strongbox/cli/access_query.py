@@ -210,7 +210,7 @@ def _find_kafka_4_lockouts(hosts: HostConnections, notes: Mapping[str, object]) 
 
 def query_any_broker_for_access(hosts: HostConnections, without: str) -> tuple[str, AccessListing]:
     """Return the name of the first broker that responds, and the ACLs, quotas and SCRAM users it
-    reports. If its host reaches no other broker, the next one that responds is preferred.
+    reports. If its host reaches no other broker, the next one is preferred if its host does.
 
     :param without: the first line of the error that is raised if no broker responds.
     """
@@ -228,7 +228,9 @@ def query_any_broker_for_access(hosts: HostConnections, without: str) -> tuple[s
         raise OperatorError(f"{without}:\n{reasons}") from None
     if listing.is_isolated:
         with suppress(NoResponseError):
-            return query_next()
+            other, other_listing = query_next()
+            if not other_listing.is_isolated:
+                return other, other_listing
     return name, listing
 
 

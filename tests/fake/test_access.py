@@ -70,9 +70,9 @@ def test_drift_lists_additions_and_removals_and_exits_with_2(inventory, pyinfra)
     assert {*BOTH} <= {*result.stdout.splitlines()}
 
 
-@pytest.mark.parametrize("next_answers", [True, False])
-def test_listing_of_an_isolated_host_is_used_only_if_no_other_answers(
-    inventory, pyinfra, tmp_path, next_answers
+@pytest.mark.parametrize("next_host", ["connected", "isolated", "down"])
+def test_listing_of_an_isolated_host_is_replaced_only_by_that_of_a_connected_one(
+    inventory, pyinfra, tmp_path, next_host
 ):
     recorded = Recorded(inventory, tmp_path / "ca")
 
@@ -81,11 +81,12 @@ def test_listing_of_an_isolated_host_is_used_only_if_no_other_answers(
         return {".list_access": answers.answer({"acls": [acl], **more})}
 
     away = {".list_access": answers.problem("away")}
-    replies = (reply("outdated", is_isolated=True), away, reply("new") if next_answers else away)
+    last = away if next_host == "down" else reply("new", is_isolated=next_host == "isolated")
+    replies = (reply("outdated", is_isolated=True), away, last)
     for number, responses in enumerate(replies, 1):
         inventory.data(f"kafka{number}")["fake_responses"] = responses
     found = holders(recorded, pyinfra).keys() & {"outdated", "new"}
-    assert found == {"new" if next_answers else "outdated"}
+    assert found == {"new" if next_host == "connected" else "outdated"}
 
 
 def holders(recorded, pyinfra):
