@@ -135,13 +135,19 @@ def _list_possible_luks_leftovers(
     current = [disk for disk in disks if is_declared and disk.stage is ReencryptionStage.CURRENT]
     in_use = {disk.id for disk in current}
     snapshots = storage.unencrypted_snapshots.get(place, ())
-    detached = [
+    unclear = [
         f"{disk.id} ({_describe_owner(place)}) is detached, so nothing shows that it holds LUKS: "
         "attach it, as deploys/ebs.py does"
         for disk in current
         if not disk.is_attached
     ]
-    return detached + [
+    if len(current) > 1:
+        unclear = [
+            f"{' and '.join(sorted(in_use))} are all tagged as {_describe_owner(place)}, and only "
+            "one is known to hold LUKS: keep the one that the host has mounted, and delete the "
+            "others and their snapshots once nobody needs the data"
+        ]
+    return unclear + [
         f"{name} ({_describe_owner(place)}) is unencrypted unless it holds LUKS: if it does, "
         f"remove its tag {CLUSTER} (for a snapshot, also its volume's); otherwise delete it once "
         "nobody needs the data"

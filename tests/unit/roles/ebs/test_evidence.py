@@ -137,6 +137,18 @@ def test_of_a_luks_volume_only_the_attached_disk_and_its_snapshots_are_exempt(br
     assert [line.split()[0] for line in verify(luks=["data1"])["UNKNOWN"]] == [earlier, snapshot]
 
 
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_second_disk_with_the_tags_of_a_luks_volume_is_not_exempt(broker, verify, is_attached):
+    broker.provision()
+    tags = replace(broker.place, volume="data1").tags()
+    in_use, other = broker.create_volume(tags), broker.create_volume(tags)
+    broker.attach(in_use)
+    if is_attached:
+        broker.attach(other)
+    (line,) = verify(luks=["data1"])["UNKNOWN"]
+    assert in_use in line and other in line and "attach it" not in line
+
+
 @pytest.mark.parametrize("why", ["was denied", "check the network"])
 def test_check_is_unknown_when_aws_denies_access_or_is_unreachable(cloud, broker, verify, why):
     def away(**_):
