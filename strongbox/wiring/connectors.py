@@ -368,10 +368,11 @@ def _fetch_or_create_signing_keys(
         for name, key in fetch_newest_secret(worker, folder, USER, writers, SIGNING_KEY).items():
             first, first_key = existing.setdefault(name, (worker, key))
             if key != first_key:
-                outdated = _name_outdated_workers(cluster, name, {first: first_key, worker: key})
+                # Nothing proves which is newer, and the other may have leaked.
                 raise SigningKeyError(
-                    f"{first} and {worker} have different signing keys for {name}: as root on "
-                    f"{outdated}, run `rm -f {folder}/{name}/*/{SIGNING_KEY}`"
+                    f"{first} and {worker} have different signing keys for {name}: replace both, "
+                    f"by running `rm -f {folder}/{name}/*/{SIGNING_KEY}` as root on every worker; "
+                    "`strongbox help key-inventory` has all steps"
                 )
     keys = {
         name: existing[name][1].encode(errors="surrogateescape")
@@ -380,18 +381,3 @@ def _fetch_or_create_signing_keys(
         for name in writers
     }
     return keys, keys.keys() - existing.keys()
-
-
-def _name_outdated_workers(cluster: Cluster, writer: str, keys: Mapping[str, str]) -> str:
-    """Return which of two workers has the older signing key, or all workers if that is unknown.
-
-    A key that is not recorded may have been removed, or be from an interrupted rotation.
-    """
-    recorded = ApplicationEncryption(cluster, writer).list_public_signing_keys()  # newest first
-    holders = {
-        signing_keys.derive_public_signing_key(writer, key.encode(errors="surrogateescape")): worker
-        for worker, key in keys.items()
-    }
-    if holders.keys() <= {*recorded}:
-        return holders[max(holders, key=recorded.index)]
-    return "every worker (the connector then gets a new key: see `strongbox help key-inventory`)"

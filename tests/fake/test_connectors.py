@@ -96,12 +96,8 @@ def test_connector_signing_key_is_recorded_only_once_workers_have_it(
     current, former = ({"shop-db": signing_keys.generate_signing_key()} for _ in range(2))
     recorded(0, "-y", held=current)
     accepted = (folder / "issued/writer-shop-db.pem").read_text()
-    recorded(1, "-y", "keys for shop-db: as root on every worker", held=current, on_last=former)
+    recorded(1, "-y", "signing keys for shop-db: replace both", held=current, on_last=former)
     assert (folder / "issued/writer-shop-db.pem").read_text() == accepted
-    newest = {"shop-db": signing_keys.generate_signing_key()}
-    recorded(0, "-y", held=newest)
-    recorded(1, "-y", "connect2, run `rm", held=newest, on_last=current)
-    recorded(1, "-y", "connect1, run `rm", held=current, on_last=newest)
     signing_keys.add_accepted_public_key(
         folder / "issued", "shop-db", signing_keys.generate_signing_key()
     )
