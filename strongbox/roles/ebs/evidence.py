@@ -20,6 +20,7 @@ from strongbox.roles.ebs.settings import KEY_ARN, EbsSettings
 
 # How long a verification waits while AWS throttles it.
 _WAIT_S = 60
+_DELETED = ("deleting", "deleted")
 
 
 @dataclass(frozen=True)
@@ -131,7 +132,8 @@ def _list_possible_luks_leftovers(
     """Return a line for each unencrypted volume or snapshot that may hold LUKS, which AWS does not
     report. Only a declared volume's attached disk is known to.
     """
-    disks = [disk for disk in storage.volumes.get(place, ()) if _holds_unencrypted_data(disk)]
+    tagged = [disk for disk in storage.volumes.get(place, ()) if disk.state not in _DELETED]
+    disks = [*filter(_holds_unencrypted_data, tagged)]
     current = [disk for disk in disks if is_declared and disk.stage is ReencryptionStage.CURRENT]
     in_use = {disk.id for disk in current}
     snapshots = storage.unencrypted_snapshots.get(place, ())
@@ -141,11 +143,12 @@ def _list_possible_luks_leftovers(
         for disk in current
         if not disk.is_attached
     ]
-    if len(current) > 1:
+    claiming = sorted(disk.id for disk in tagged if disk.stage is ReencryptionStage.CURRENT)
+    if current and len(claiming) > 1:
         unclear = [
-            f"{' and '.join(sorted(in_use))} are all tagged as {_describe_owner(place)}, and only "
-            "one is known to hold LUKS: keep the one that the host has mounted, and delete the "
-            "others and their snapshots once nobody needs the data"
+            f"{' and '.join(claiming)} are each tagged as {_describe_owner(place)}, so one may be "
+            "unencrypted: keep the one with the host's current data, and delete the others and "
+            "their snapshots once nobody needs them"
         ]
     return unclear + [
         f"{name} ({_describe_owner(place)}) is unencrypted unless it holds LUKS: if it does, "
@@ -159,7 +162,7 @@ def _list_possible_luks_leftovers(
 
 
 def _holds_unencrypted_data(disk: EbsDisk) -> bool:
-    return not disk.encrypted and disk.state not in ("deleting", "deleted")
+    return not disk.encrypted and disk.state not in _DELETED
 
 
 def _describe_owner(place: VolumeRef) -> str:

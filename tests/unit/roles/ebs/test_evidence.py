@@ -138,10 +138,16 @@ def test_of_a_luks_volume_only_the_attached_disk_and_its_snapshots_are_exempt(br
 
 
 @pytest.mark.parametrize("is_attached", [False, True])
-def test_second_disk_with_the_tags_of_a_luks_volume_is_not_exempt(broker, verify, is_attached):
+@pytest.mark.parametrize("is_first_encrypted", [False, True])
+def test_second_disk_with_the_tags_of_a_luks_volume_is_not_exempt(
+    broker, verify, is_attached, is_first_encrypted
+):
     broker.provision()
     tags = replace(broker.place, volume="data1").tags()
-    in_use, other = broker.create_volume(tags), broker.create_volume(tags)
+    in_use, other = (
+        broker.create_volume(tags, Encrypted=is_first_encrypted),
+        broker.create_volume(tags),
+    )
     broker.attach(in_use)
     if is_attached:
         broker.attach(other)
