@@ -297,9 +297,9 @@ def _create_encrypted_ca_key_file(
             and (existing := decrypt_ca_key_with_label(path, passphrase))[1] == label
         ):
             logger.warning(
-                f"{path} had no certificate, and gets one. Unless it is from an interrupted "
-                "`ca init` or its certificate was lost, find out who put it there, and do not "
-                "commit the trust anchor"
+                f"{path} had no certificate, and gets one. Unless your interrupted `ca init` left "
+                "it, someone may have planted it: before any other command, restore the CA "
+                "directory and the trust anchor from the same commit"
             )
             return existing[0]
         path.rename(f"{path}.unused-{secrets.token_hex(4)}")
