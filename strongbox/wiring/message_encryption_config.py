@@ -105,7 +105,9 @@ class ApplicationEncryption:
         if (accepted or anchor) and public not in accepted:
             raise SigningKeyError(
                 f"{path}: readers do not accept this signing key, so it may have been replaced "
-                f"after a leak: put the current {SIGNING_KEY} there, or delete it to get a new key"
+                f"after a leak: put the current {SIGNING_KEY} there, or delete it to get a new "
+                "key. If it was removed by mistake, restore the CA directory and the trust anchor "
+                "from Git"
             )
         return private
 

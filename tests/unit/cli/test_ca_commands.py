@@ -141,9 +141,10 @@ def test_external_root_ca_is_trusted_only_after_ca_sign_confirms_it(cluster):
 @pytest.mark.parametrize("words", [BILLING, SETTINGS, ("client", "payments", "--renew")])
 def test_writer_public_key_planted_in_the_ca_directory_is_refused(cluster, words):
     works(cluster, "client", "payments")
+    genuine = (CA / "issued/writer-payments.pem").read_bytes()
     plant_writer_key()
     refused(cluster, "in issued/writer-payments.pem", *words)
-    (CA / "issued/writer-payments.pem").unlink()
+    (CA / "issued/writer-payments.pem").write_bytes(genuine)
     works(cluster, *SIGN)
     works(cluster, "client", "payments", "--renew")
     as_format_5(CA)
