@@ -383,9 +383,12 @@ def test_audit_event_has_the_operation_and_outcome_of_each_rest_request(
 
 def test_worker_exports_the_metrics_for_lost_and_omitted_audit_events(worker: Worker) -> None:
     file = worker.folder / "kafka.prom"
-    until(lambda: file.exists() and "kafka_connect_" in file.read_text(), "the metrics")
+    # The first file can be written before the worker starts its audit log.
+    until(lambda: file.exists() and file.read_text().count("strongbox_audit_") > 1, "the counters")
+    metrics = file.read_text()
+    assert "kafka_connect_" in metrics
     for name in ("lost", "omitted"):
-        assert f"strongbox_audit_{name}{{}} 0.0\n" in file.read_text()
+        assert f"strongbox_audit_{name}{{}} 0.0\n" in metrics
 
 
 def test_converter_compiled_on_a_worker_encrypts_record_values(
