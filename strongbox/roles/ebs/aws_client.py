@@ -34,6 +34,7 @@ from strongbox.roles.ebs.aws_error_messages import (
 from strongbox.roles.ebs.aws_resource_types import (
     CLUSTER,
     COPY_OF,
+    DELETED_STATES,
     NODE,
     REQUEST,
     STATE,
@@ -67,7 +68,6 @@ _EXPECTED: dict[str, dict[str, object]] = {
     "in-use": {"state": "in-use", "attachment": "attached"},
     CREATED: {"is_created": True},
 }
-_GONE = ("deleting", "deleted")
 _ATTEMPTS = 7
 # The pause between polls doubles each time.
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1.0, 15.0
@@ -684,9 +684,11 @@ class EbsAwsClient:
             "volume",
             volume,
             parse_volume,
-            lambda disk: disk.state in ("error", *_GONE) or _has_field_values(disk, expected),
+            lambda disk: (
+                disk.state in ("error", *DELETED_STATES) or _has_field_values(disk, expected)
+            ),
         )
-        if disk is None or disk.state in _GONE:
+        if disk is None or disk.state in DELETED_STATES:
             remedy = key_remedy or (
                 "check ebs_key_users, then run again in ten minutes, as AWS returns this same "
                 "volume until then"

@@ -19,6 +19,7 @@ NODE = f"{TAG_PREFIX}node"
 STATE = f"{TAG_PREFIX}state"
 #: Tag of a snapshot or volume: the ID of the volume that it was copied from.
 COPY_OF = f"{TAG_PREFIX}copy-of"
+DELETED_STATES = ("deleting", "deleted")
 #: Tag of a volume: the token of the `VolumeRequest` that created it.
 REQUEST = f"{TAG_PREFIX}request"
 DEVICE_LINK = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"

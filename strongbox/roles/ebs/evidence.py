@@ -11,6 +11,7 @@ from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import (
     CLUSTER,
+    DELETED_STATES,
     EbsDisk,
     EbsSnapshot,
     ReencryptionStage,
@@ -20,7 +21,6 @@ from strongbox.roles.ebs.settings import KEY_ARN, EbsSettings
 
 # How long a verification waits while AWS throttles it.
 _WAIT_S = 60
-_DELETED = ("deleting", "deleted")
 
 
 @dataclass(frozen=True)
@@ -132,8 +132,8 @@ def _list_possible_luks_leftovers(
     """Return a line for each unencrypted volume or snapshot that may hold LUKS, which AWS does not
     report. Only a declared volume's attached disk is known to.
     """
-    tagged = [disk for disk in storage.volumes.get(place, ()) if disk.state not in _DELETED]
-    disks = [*filter(_holds_unencrypted_data, tagged)]
+    tagged = [disk for disk in storage.volumes.get(place, ()) if disk.state not in DELETED_STATES]
+    disks = [disk for disk in tagged if not disk.encrypted]
     current = [disk for disk in disks if is_declared and disk.stage is ReencryptionStage.CURRENT]
     in_use = {disk.id for disk in current}
     snapshots = storage.unencrypted_snapshots.get(place, ())
@@ -162,7 +162,7 @@ def _list_possible_luks_leftovers(
 
 
 def _holds_unencrypted_data(disk: EbsDisk) -> bool:
-    return not disk.encrypted and disk.state not in _DELETED
+    return not disk.encrypted and disk.state not in DELETED_STATES
 
 
 def _describe_owner(place: VolumeRef) -> str:
