@@ -18,7 +18,7 @@ Use = tuple[str, str]
 UNITS = re.compile(r".*\.(service|socket|timer)(\.j2)?|.*sandbox\.j2")
 
 _WORD = re.compile(r"(?:/usr)?(?:/s?bin/)?([a-z][a-z0-9._-]*[a-z0-9])")
-_OPTION = re.compile(r"--[a-z][a-z0-9.-]*[a-z0-9]|-[a-zA-Z]+(?![\w.:+-])")
+_OPTION = re.compile(r"--[a-z][a-z0-9._-]*[a-z0-9]|-[a-zA-Z]+(?![\w.:+-])")
 _SEPARATOR = re.compile(r"(\$\(|&&|\|\|| \| |[;\n(){}`])")
 _SURELY_SHELL = ("$(", "&&", "||", " | ")
 _BEFORE = {"if", "then", "else", "elif", "do", "while", "until", "!", "exec", "sudo"}

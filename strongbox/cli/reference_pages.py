@@ -146,6 +146,7 @@ _OTHERS_HEAD = """
 """
 # The placeholders that the manual shows for the fields of refusal messages.
 _PLACEHOLDERS = {
+    "close": "COMMANDS",
     "device": "DEVICE",
     "detail": "…",
     "mount": "MOUNT",

@@ -31,6 +31,7 @@ from strongbox.roles.tls.missed_renewals import has_missed_renewal, parse_missed
 from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
+from strongbox.roles.volumes.host.volume_setup import is_substituted
 from strongbox.roles.volumes.keys.operations import find_header_deviations
 from strongbox.roles.volumes.keys.reencrypt import (
     is_reencryption_in_progress,
@@ -38,7 +39,7 @@ from strongbox.roles.volumes.keys.reencrypt import (
 )
 from strongbox.roles.volumes.keys.rotation_requests import list_unrotated_keys
 from strongbox.roles.volumes.operations import find_size_deviations, plan_or_refuse_volumes
-from strongbox.roles.volumes.plan import needs_unlocking
+from strongbox.roles.volumes.plan import VolumeAction, is_open_with_other_key, needs_unlocking
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.roles.zookeeper.restart_safety import ServerMode, parse_server_state
 from strongbox.runtime.cli_host_queries import (
@@ -183,6 +184,8 @@ def _describe_host(here: HostContext, observed: _Observed) -> HostStatus:
         for volume, header in headers.items()
         if header.claimed == {volume.uuid}
         and (is_reencryption_in_progress(header) or needs_recovery_key_readded(header))
+        and not is_substituted(observed.volumes.get_disk(volume.volume), volume.uuid)
+        and not is_open_with_other_key(volume.uuid, observed.volumes.get_disk(volume.volume))
     ]
     for volume in reencrypting:
         if observed.volumes.get_disk(volume.volume).mount_point.state == "mounted":
@@ -201,6 +204,12 @@ def _describe_host(here: HostContext, observed: _Observed) -> HostStatus:
         for volume, header in headers.items()
         if steps.get(volume.volume) == []
         for problem in find_header_deviations(volume, header, here.volumes)[:1]
+    ]
+    key_problems += [
+        f"volume {name!r}: its open mapping is not authenticated, as {step.why.value}"
+        for name, plan in steps.items()
+        for step in plan
+        if step.action is VolumeAction.AUTHENTICATE
     ]
     return HostStatus(
         here.name, here.node.unit, service=service,

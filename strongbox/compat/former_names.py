@@ -1537,6 +1537,9 @@ NAMES: dict[str, dict[str, Target]] = {
         "guard": "get_unit_mounts_and_check_command", "known_volumes": "describe_volumes_by_uuid",
         "packages": "list_volume_packages", "wanted": "render_mount_check_files",
     },
+    "roles.volumes.host.aligned_device": {
+        "open_at_boot": "roles.volumes.boot.open_at_boot:open_at_boot",
+    },
     "roles.volumes.host.block_device": {
         "BLOCK": "BLOCK_DELIMITERS", "HEAD": "LUKS_DATA_OFFSET", "Looked": "ObservedVolumes",
         "MARK": "FORMAT_MARKER", "NOTHING": "BLKID_NOTHING", "SEVERAL": "BLKID_AMBIVALENT",

@@ -10,6 +10,8 @@ Examples:
     pyinfra INVENTORY deploys/unlock.py --data skip_hosts=kafka3
 """
 
+import shlex
+
 from pyinfra import host, logger
 
 from strongbox.engine.deploy_needs import DeployNeeds
@@ -21,6 +23,7 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.volumes import deploy as volumes
+from strongbox.roles.volumes.operations import has_volume_to_set_up
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, get_host_context
@@ -46,9 +49,19 @@ def unlock() -> None:
             logger.warning,
         )
         add_next_step("install and start the services: pyinfra INVENTORY deploys/site.py")
+    # A service cannot start without the volume that deploys/site.py is about to replace.
+    all_volumes = host_site.volumes_of_all_hosts
+    wipe = host_site.volumes.settings.wipe_confirm
+    awaits_wipe = wipe and any(has_volume_to_set_up(name, all_volumes) for name in all_volumes)
+    if awaits_wipe:
+        option = shlex.quote(f"volumes_wipe_confirm={wipe}")
+        add_next_step(
+            "format the disk and start the services: pyinfra INVENTORY deploys/site.py --data "
+            f"{option}"
+        )
     volumes.unlock_volumes(host_site.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
-    if not_installed:
+    if not_installed or awaits_wipe:
         return
     for role, hosts in ((zookeeper, host_site.ensemble), (controller, host_site.controllers)):
         if hosts:

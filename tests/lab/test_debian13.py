@@ -12,6 +12,7 @@ from strongbox.roles.volumes.boot import files
 from strongbox.system.distros import DEBIAN
 from tests.examples import takes_long
 from tests.lab import outage
+from tests.lab.substitution_support import assert_refused_and_replaced
 from tests.lab.verify_support import VERIFY, answers
 from tests.lab.volumes_boot_support import BOOT, Booting, provisioned
 from tests.speed import until
@@ -21,7 +22,7 @@ pytestmark = [pytest.mark.own_kernel, takes_long]
 
 @pytest.fixture(scope="module")
 def booting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booting]:
-    size = ("--brokers", "2", "--debian", "13")
+    size = ("--brokers", "2", "--data-disks", "1", "--debian", "13")
     yield from provisioned("t", tmp_path_factory.mktemp("aws"), *size)
 
 
@@ -36,6 +37,11 @@ def test_broker_unlocks_at_boot_and_verification_passes(booting: Booting) -> Non
     report = json.loads(result.stdout)
     assert answers(report, "finding") == answers(report, "could not tell") == {}
     assert result.returncode == 0
+
+
+@pytest.mark.parametrize("volume", ["data1", "main"])
+def test_substituted_disk_stays_closed_and_is_replaced(booting: Booting, volume: str) -> None:
+    assert_refused_and_replaced(booting, volume)
 
 
 def test_missing_systemd_cryptsetup_package_is_reported_as_a_prerequisite(booting: Booting) -> None:

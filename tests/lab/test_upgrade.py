@@ -7,13 +7,10 @@ import base64
 import gzip
 import json
 import os
-import subprocess
-import sys
 
 import pytest
 
 from lab.dist.__main__ import KAFKA_3
-from lab.state import PROJECT
 from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
@@ -23,10 +20,10 @@ from tests.examples import takes_long
 from tests.fake.conftest import ended
 from tests.lab import outage
 from tests.lab.conftest import INVENTORY, SITE, Cluster, changed, lab_beside, nothing_lost, said
+from tests.lab.release_support import extract_release, run_release
 from tests.lab.verify_support import answers, verify
 from tests.lab.volumes_support import ROTATE, UNLOCK, unlock
 from tests.luks import edited, null_cipher
-from tests.speed import HANGS_S
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
@@ -45,15 +42,7 @@ def drop_driver_import(inventory):
 @pytest.fixture(scope="module")
 def upgraded(ready, tmp_path_factory, request):
     """Hosts, ca/, custody/ and client bundles as `RELEASE` leaves them."""
-    tree = tmp_path_factory.mktemp("release")
-    archive = subprocess.run(["git", "archive", RELEASE], cwd=PROJECT, capture_output=True)
-    assert archive.returncode == 0, f"this clone lacks commit {RELEASE}: git fetch --unshallow"
-    subprocess.run(
-        ["tar", "-x", "-C", tree, "--anchored", "--exclude", "lab"],
-        input=archive.stdout,
-        check=True,
-    )
-    (tree / "lab").symlink_to(PROJECT / "lab")
+    tree = extract_release(RELEASE, tmp_path_factory.mktemp("release"))
     drop_driver_import(tree / INVENTORY)
     cluster = Cluster(lab_beside("u"), ready=ready)
     request.addfinalizer(cluster.down)
@@ -68,10 +57,7 @@ def upgraded(ready, tmp_path_factory, request):
         (*client, "admin", "--operator"),
         (*client, "demo"),
     ):
-        done = subprocess.run(
-            [sys.executable, "-m", *words], cwd=tree, env=cluster.environment(PYTHONPATH=str(tree)),
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=HANGS_S,
-        )  # fmt: skip
+        done = run_release(cluster, tree, *words)
         assert done.returncode == 0, (done.stdout + done.stderr)[-4000:]
     assert cluster.ssh(HOST, "ls /etc/strongbox/luks", check=False) == ""
     return cluster

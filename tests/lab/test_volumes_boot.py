@@ -6,7 +6,9 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import shutil
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,7 +16,9 @@ import pytest
 from strongbox.roles.volumes.boot import files
 from tests.examples import takes_long
 from tests.lab import outage
-from tests.lab.conftest import INVENTORY, SITE, Cluster, changed, nothing_lost
+from tests.lab import substitution_support as substitution
+from tests.lab.conftest import INVENTORY, SITE, Cluster, changed, nothing_lost, said
+from tests.lab.release_support import extract_release
 from tests.lab.volumes_boot_support import (
     ACTIVE,
     BOOT,
@@ -33,8 +37,16 @@ CONTROLLER = BOOT | {"volumes_unlock": "controller"}
 
 
 @pytest.fixture(scope="module")
-def booting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Booting]:
-    yield from provisioned("b", tmp_path_factory.mktemp("aws"), "--brokers", "0")
+def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The last release that opened a substituted disk at boot."""
+    return extract_release("f72c95e8", tmp_path_factory.mktemp("release"))
+
+
+@pytest.fixture(scope="module")
+def booting(tmp_path_factory: pytest.TempPathFactory, release: Path) -> Iterator[Booting]:
+    """Installed by `release`. The first test upgrades it."""
+    size = ("--brokers", "0", "--data-disks", "1")
+    yield from provisioned("b", tmp_path_factory.mktemp("aws"), *size, release=release)
 
 
 @pytest.fixture(scope="module")
@@ -51,6 +63,33 @@ def whole(booting: Booting) -> Cluster:
                                 "--out", str(cluster.lab.clients), *options)  # fmt: skip
         assert result.returncode == 0, result.stdout + result.stderr
     return cluster
+
+
+def test_upgrade_refuses_a_substituted_disk_that_the_earlier_release_opened(
+    booting: Booting, release: Path, tmp_path: Path
+) -> None:
+    """Also after that release has restored the header. The original disk is then put back."""
+    cluster, saved = booting.cluster, tmp_path / "original.img"
+    assert "its open mapping is not authenticated" in booting.status().stdout
+    image = cluster.lab.disks(cluster.lab.host(HOST))[0].image
+    substitution.substitute(cluster, HOST, "main", original=saved)
+    booting.boot()
+    booting.until(ACTIVE, "active")
+    assert "stop the services that use it now" in booting.status().stdout
+    restore = (substitution.RESTORE, BOOT | {"volumes_restore": f"{HOST}.lab.test/main"})
+    assert "open with another volume key" in said(booting.deploy(*restore))
+    replace(booting, release=release).works(*restore)
+    assert substitution.OTHER_KEY in said(booting.deploy(SITE, BOOT))
+    assert substitution.OTHER_KEY in booting.status().stdout
+    cluster.tool("stop", HOST)
+    shutil.move(saved, image)
+    cluster.tool("start", HOST)
+    booting.until(ACTIVE, "active")
+    # The host has never seen the original's first block, and learns it from the next unlock.
+    substitution.close_as_printed(cluster, HOST, booting.status().stdout)
+    booting.works("tests/lab/volumes_only.py", BOOT | {"x_step": "unlock"})
+    booting.works(SITE, BOOT)
+    assert booting.ssh(ACTIVE).strip() == "active"
 
 
 def test_a_second_run_changes_nothing(booting: Booting) -> None:
@@ -132,6 +171,13 @@ def test_switch_back_to_operator_unlock_removes_the_boot_unlock_files(booting: B
     assert "empty when they were unlocked: run deploys/site.py" in result.stdout + result.stderr
     booting.works(SITE, CONTROLLER)
     assert booting.ssh(ACTIVE).strip() == "active"
+
+
+@pytest.mark.parametrize("volume", ["data1", "main"])
+def test_substituted_disk_stays_closed_and_is_replaced(
+    booting: Booting, whole: Cluster, volume: str
+) -> None:
+    substitution.assert_refused_and_replaced(booting, volume)
 
 
 def test_hosts_reboot_one_at_a_time_and_unlock_themselves_without_message_loss(

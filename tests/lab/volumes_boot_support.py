@@ -6,13 +6,14 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lab.network import inside
 from lab.state import GATEWAY, PROJECT
 from tests import aws
-from tests.lab.conftest import SITE, Cluster, lab_beside
+from tests.lab.conftest import INVENTORY, SITE, Cluster, lab_beside, lab_with
+from tests.lab.release_support import run_release
 from tests.speed import until
 
 HOST, MOUNT = "zk1", "/srv/strongbox"
@@ -56,6 +57,8 @@ class Booting:
     cluster: Cluster
     state: Path
     server: aws.FakeAws
+    #: The tree of an earlier release that runs the deploys instead of this one.
+    release: Path | None = None
 
     def aws(self, kms: str) -> None:
         temporary = self.state.with_suffix(".new")
@@ -80,11 +83,18 @@ class Booting:
     ) -> subprocess.CompletedProcess[str]:
         data = [word for item in settings.items() for word in ("--data", "=".join(item))]
         operator = self.server.operator()
-        return self.cluster.pyinfra(
-            "-y", *data, *options, deploy=deploy,
-            AWS_ACCESS_KEY_ID=operator["aws_access_key_id"],
-            AWS_SECRET_ACCESS_KEY=operator["aws_secret_access_key"],
-        )  # fmt: skip
+        environment = {
+            "AWS_ACCESS_KEY_ID": operator["aws_access_key_id"],
+            "AWS_SECRET_ACCESS_KEY": operator["aws_secret_access_key"],
+        }
+        words = ("pyinfra", INVENTORY, deploy, "-y", *data, *options)
+        if self.release:
+            return run_release(self.cluster, self.release, *words, **environment)
+        return self.cluster.python("-m", *words, **environment)
+
+    def status(self) -> subprocess.CompletedProcess[str]:
+        inventory = lab_with(self.state.parent, **BOOT)
+        return self.cluster.python("-m", "strongbox", "status", str(inventory))
 
     def works(self, deploy: str, settings: dict[str, str], *options: str) -> str:
         result = self.deploy(deploy, settings, *options)
@@ -92,11 +102,14 @@ class Booting:
         return result.stdout
 
 
-def provisioned(kind: str, folder: Path, *size: str) -> Iterator[Booting]:
+def provisioned(
+    kind: str, folder: Path, *size: str, release: Path | None = None
+) -> Iterator[Booting]:
     """Provision one ZooKeeper server, and the hosts that *size* adds.
 
     :param kind: as for `lab_beside`.
     :param folder: holds the state of the simulated AWS.
+    :param release: the tree of an earlier release that installs the hosts.
     """
     cluster = Cluster(lab_beside(kind))
     cluster.up("--driver", "uml", "--zookeepers", "1", *size)
@@ -111,7 +124,7 @@ def provisioned(kind: str, folder: Path, *size: str) -> Iterator[Booting]:
         assert server.stdout is not None
         assert server.stdout.readline().startswith("KMS ")
         cluster.everywhere(FORWARD)
-        made.works(SITE, BOOT)
+        replace(made, release=release).works(SITE, BOOT)
         yield made
     finally:
         server.terminate()

@@ -13,6 +13,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.ciphers import Cipher
+from cryptography.hazmat.primitives.ciphers.algorithms import AES
+from cryptography.hazmat.primitives.ciphers.modes import XTS
 
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
@@ -22,6 +25,7 @@ from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import LUKS_DATA_OFFSET, ObservedVolumes
+from strongbox.roles.volumes.host.key_check_values import compute_check_value, read_uncached_block
 from strongbox.roles.volumes.host.luks_keyslots import list_keyslots_opened_by_key
 from strongbox.roles.volumes.host.volume_setup import open_luks_volume
 from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
@@ -594,8 +598,47 @@ def in_keyring(name, key):
         keyutils.keyctl_invalidate(serial)
 
 
-def test_erasing_a_disk_with_a_foreign_header_keeps_the_volumes_key_backups(host, template):
+def write_first_block(host, key):
+    """Write the start of an XFS file system, as dm-crypt would with this keyslot's volume key."""
+    dump = cryptsetup("luksDump", "-q", "--dump-master-key", "-d", "-", host.device, key=key)
+    volume_key, plaintext = bytes.fromhex(dump.split("dump:")[1]), b"XFSB" + os.urandom(4092)
+    ciphertext = Cipher(AES(volume_key), XTS(bytes(16))).encryptor().update(plaintext)
+    write_start(host.device, read_start(host.device, LUKS_DATA_OFFSET) + ciphertext)
+    return plaintext
+
+
+def test_header_is_restored_over_another_only_if_it_decrypts_the_data(host, template):
+    write_first_block(host, host.key(Purpose.VOLUME))
     strangers_header(host, template)
+    header_restore.recover_luks_header(host.life())
+    assert host.findings() == []
+    strangers_header(host, template)
+    write_first_block(host, STRANGERS)
+    before = host.stored()
+    with pytest.raises(OperatorError, match="does not decrypt its data"):
+        header_restore.recover_luks_header(host.life())
+    assert host.stored() == before
+
+
+def test_reencryption_records_the_check_value_of_the_new_volume_key(host):
+    plaintext = write_first_block(host, host.key(Purpose.VOLUME))
+    list(Reencryption(host.life(), offline=True).run_to_completion())
+    ciphertext = read_uncached_block(host.device, LUKS_DATA_OFFSET)
+    pinned = json.loads(host.pin.read_text())["volume_key"]
+    lines = host.pin.with_suffix(".check").read_text().splitlines()
+    assert f"{compute_check_value(plaintext, ciphertext)} {pinned}" in lines
+
+
+def test_disk_with_a_backed_up_header_is_not_offered_for_wiping_if_the_pin_is_older(host):
+    host.pin.write_text(json.dumps(json.loads(host.pin.read_text()) | {"volume_key": "older"}))
+    refusal = host.unlock_plan()
+    assert "another volume key" in refusal and "wipe" not in refusal
+
+
+@pytest.mark.parametrize("change", [lambda _: None, null_cipher], ids=["AES", "null cipher"])
+def test_erasing_a_disk_with_a_foreign_header_keeps_the_volumes_key_backups(host, template, change):
+    strangers_header(host, template)
+    edit_header(host.device, change)
     before = host.stored()[1:]
     assert "are kept" in crypto_erase.crypto_erase_volume(host.life())
     assert not opens(host.device, STRANGERS)

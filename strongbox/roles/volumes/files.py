@@ -6,7 +6,7 @@ The mount check is a script that keeps a service from starting unless its direct
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
@@ -15,7 +15,7 @@ from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.volumes import plan, scripts
 from strongbox.roles.volumes.boot.files import SOCKET as KEY_SOCKET
 from strongbox.roles.volumes.header_digest_check import DECLARED
-from strongbox.roles.volumes.names import luks_uuid
+from strongbox.roles.volumes.names import MAIN, luks_uuid
 from strongbox.roles.volumes.plan import MOUNT_OPTIONS, DesiredVolume
 from strongbox.roles.volumes.settings import VolumesSettings
 from strongbox.system.distros import PackageNeed
@@ -98,7 +98,14 @@ class VolumesHost:
 
     @property
     def desired_volumes(self) -> list[DesiredVolume]:
-        return plan.list_desired_volumes(self.settings, self.cluster, self.hostname, self.base_dir)
+        volumes = plan.list_desired_volumes(
+            self.settings, self.cluster, self.hostname, self.base_dir
+        )
+        if not self.unit:
+            return volumes
+        # systemctl ignores a pattern that matches no unit.
+        on_main = (self.unit, *self.further_units, "host-audit*", "host-metrics*")
+        return [replace(it, units=on_main if it.name == MAIN else (self.unit,)) for it in volumes]
 
     def make_machine_key_wrap_context(self, volume: str) -> KeyContext:
         return KeyContext(self.cluster, self.hostname, volume, "volume")
@@ -127,7 +134,9 @@ def render_mount_check_files(host: VolumesHost) -> list[ManagedDirectory | Manag
         )
         declared += f"{kind} {volume.mount} {name}\n"
     declared += "".join(
-        f"pinned {volume.mapping}\n" for volume in host.desired_volumes if volume.is_luks
+        f"pinned {volume.mapping}\nchecked {volume.mapping} {volume.uuid}\n"
+        for volume in host.desired_volumes
+        if volume.is_luks
     )
     return [
         ManagedDirectory("/usr/local/libexec", "root", "root", "755"),

@@ -21,9 +21,11 @@ from typing import Any
 
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token, seen
 
-#: Has one pin for each volume, ``UUID.json``, and the dates of its keys, ``UUID.dates``.
+#: Has one pin for each volume, ``UUID.json``, the dates of its keys, ``UUID.dates``, and the check
+#: value of its volume key, ``UUID.check``.
 PIN_DIR = "/etc/strongbox/luks"
-#: Lists the volumes that were set up on a host. Releases with pins add ``pinned MAPPING``.
+#: Lists the volumes that were set up on a host. Releases with pins add ``pinned MAPPING``, and
+#: those with key check values ``checked MAPPING UUID``.
 DECLARED = "/etc/strongbox/volumes"
 CIPHER, CIPHER_KEY_BYTES = "aes-xts-plain64", 64
 #: The purpose of a pinned header backup.
@@ -265,6 +267,24 @@ def check_no_swap_or_rollback(found: Pin, known: Pin) -> None:
             )
 
 
+def list_volume_key_digests(metadata: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the header's digests of the keys that encrypt its data, by their values in a pin."""
+    return {_identify_volume_key(it): it for it in metadata["digests"].values() if it["segments"]}
+
+
+def has_other_volume_key(metadata: Mapping[str, Any], pin: Pin) -> bool:
+    """Return whether the pin has a volume key, and a header of any form lacks it."""
+    try:
+        keys = set(list_volume_key_digests(metadata))
+    except (AttributeError, KeyError, TypeError):
+        keys = set()
+    return bool(pin.volume_key) and not keys & {pin.volume_key, pin.next_volume_key}
+
+
+def _identify_volume_key(digest: Mapping[str, Any]) -> str:
+    return _json_digest(_omit_fields(digest, "keyslots", "segments"))
+
+
 def _digest_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVolumeKeys) -> Pin:
     """Validate the header's ciphers and keyslots, and return the digests of its volume keys and
     data layout as a `Pin`.
@@ -288,7 +308,7 @@ def _digest_volume_keys_and_layout(metadata: Mapping[str, Any], keys: ObservedVo
     digests.sort(key=lambda item: last in item["segments"])
     if len(digests) != (2 if required else 1):
         raise HeaderMismatchError(f"it has {len(digests)} volume keys")
-    volume_keys = [_json_digest(_omit_fields(item, "keyslots", "segments")) for item in digests]
+    volume_keys = [*map(_identify_volume_key, digests)]
     layout = _json_digest(
         [_omit_fields(segments[last], "flags"), config.get("flags", []), config["keyslots_size"]]
     )

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 
 from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
@@ -36,9 +38,11 @@ from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
 from strongbox.roles.volumes.host.online_growth import grow_filesystem, grow_mapping
 from strongbox.roles.volumes.host.volume_setup import (
+    OPEN_OPTIONS,
     FormatRequest,
     close_half_provisioned_volume,
     format_luks_volume,
+    is_substituted,
     label_volume_as_provisioned,
     make_filesystem_on_ebs,
     make_filesystem_on_luks,
@@ -67,12 +71,6 @@ _WHY = {
     VolumeStepReason.EMPTY: "empty",
     VolumeStepReason.INTERRUPTED: "interrupted",
     VolumeStepReason.WIPE_CONFIRMED: "wipe",
-}
-# cryptsetup's command-line option for each crypttab option.
-_OPEN_OPTIONS = {
-    "discard": "--allow-discards",
-    "no-read-workqueue": "--perf-no_read_workqueue",
-    "no-write-workqueue": "--perf-no_write_workqueue",
 }
 
 _CLOSED = (
@@ -106,7 +104,15 @@ def plan_or_refuse_volumes(
         }
     wanted, confirmed = volumes.desired_volumes, volumes.settings.wipe_confirm
     disks = {item.name: looked.get_disk(item.name) for item in wanted}
-    plans = plan.plan_host_volumes(wanted, disks, volumes.ours, looked.verified_ebs, confirmed)
+    # Header authentication decides about these disks, and no confirmation wipes them.
+    unpinned = {
+        it.volume: replace(disk, header=replace(disk.header, pins={}))
+        for it in volumes.luks_volumes
+        if is_substituted(disk := disks[it.volume], it.uuid) and _is_pin_outdated(volumes, it, disk)
+    }
+    plans = plan.plan_host_volumes(
+        wanted, disks | unpinned, volumes.ours, looked.verified_ebs, confirmed
+    )
     results: dict[str, StepsOrRefusal] = {
         name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in plans.items()
     }
@@ -122,6 +128,15 @@ def plan_or_refuse_volumes(
     return results
 
 
+def _is_pin_outdated(volumes: VolumesHost, volume: LuksVolume, disk: ObservedDisk) -> bool:
+    """Return whether the operator or a header backup vouches for a header that the pin lacks."""
+    with suppress(OperatorError):
+        backups = header_authentication.list_header_backups(volume, volumes.key_backup_store)
+        if any(backup.sha256 == disk.header.image for backup in backups):
+            return True
+    return volume.confirmed
+
+
 def _verify_header_and_add_pin_step(
     volumes: VolumesHost, volume: LuksVolume, disk: ObservedDisk, steps: list[VolumeStep]
 ) -> list[VolumeStep]:
@@ -130,6 +145,8 @@ def _verify_header_and_add_pin_step(
 
     :raises OperatorError: if the header or the key backups are not authentic.
     """
+    if VolumeStep(VolumeAction.FORMAT, VolumeStepReason.WIPE_CONFIRMED) in steps:
+        return steps
     if any(step.action is VolumeAction.FORMAT for step in steps):
         header_authentication.check_volume_never_used(volume, disk.header, volumes.key_backup_store)
     elif header_authentication.needs_first_header_pin(
@@ -177,7 +194,11 @@ def check_all_volumes_unlocked(hosts: Hosts) -> None:
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
     locked = [name for name in sorted(hosts) if had_locked_volume_at_planning(name, hosts)]
     if locked:
-        raise OperationError(f"{', '.join(locked)}: {_CLOSED}")
+        advice = _CLOSED
+        if confirmed := hosts[locked[0]].settings.wipe_confirm:  # or unlock refuses that disk
+            option = shlex.quote(f"volumes_wipe_confirm={confirmed}")
+            advice = advice.replace("deploys/unlock.py", f"deploys/unlock.py --data {option}")
+        raise OperationError(f"{', '.join(locked)}: {advice}")
 
 
 def had_locked_volume_at_planning(name: str, hosts: Hosts) -> bool:
@@ -193,7 +214,19 @@ def had_locked_volume_at_planning(name: str, hosts: Hosts) -> bool:
 def has_volume_with_data(name: str, hosts: Hosts) -> bool:
     """Return whether the named host had a volume that is set up when the run was planned."""
     return any(
-        isinstance(answer, list) and (not answer or plan.needs_unlocking(answer))
+        isinstance(answer, list)
+        and (
+            plan.needs_unlocking(answer)
+            or all(it.action is VolumeAction.AUTHENTICATE for it in answer)
+        )
+        for answer in _get_cached_volume_plans(name, hosts).values()
+    )
+
+
+def has_volume_to_set_up(name: str, hosts: Hosts) -> bool:
+    """Return whether the named host had a new or replaced disk when the run was planned."""
+    return any(
+        isinstance(answer, list) and plan.is_new_volume_setup(answer)
         for answer in _get_cached_volume_plans(name, hosts).values()
     )
 
@@ -490,13 +523,18 @@ def _build_volume_step_commands(
                     max_bytes=round(item.settings.max_gib * plan.GIB),
                 )  # fmt: skip
                 call = host_call(format_luks_volume, request, key, token.to_json())
+            case VolumeAction.AUTHENTICATE:
+                key = _unwrap_machine_key(volumes, item, step.token, "cannot be authenticated")
+                call = host_call(open_luks_volume, device, uuid, mapping, [], key)
             case VolumeAction.OPEN:
                 key = key or _unwrap_machine_key(volumes, item, step.token)
                 flags = plan.choose_dm_crypt_flags(item.settings, seen.rotational)
-                options = [_OPEN_OPTIONS[flag] for flag in flags]
+                options = [OPEN_OPTIONS[flag] for flag in flags]
                 call = host_call(open_luks_volume, device, uuid, mapping, options, key)
             case VolumeAction.MAKE_FILESYSTEM if item.is_luks:
-                call = host_call(make_filesystem_on_luks, device, uuid, new_label, mapping, kind)
+                call = host_call(
+                    make_filesystem_on_luks, device, uuid, new_label, mapping, kind, key or b""
+                )
             case VolumeAction.MAKE_FILESYSTEM:
                 call = host_call(make_filesystem_on_ebs, device, uuid, kind)
             case VolumeAction.MOUNT | VolumeAction.REMOUNT:

@@ -6,17 +6,20 @@ Each of these rules prevents data loss:
   holds: it has no signature and only zero bytes; it is to become LUKS and the operator has
   confirmed its serial number for this host and run; or strongbox's own formatting was interrupted
   before the first mount.
+- A volume that was in use is replaced only with that confirmation, by an empty disk too.
 - Anything that could not be read is unknown, and stops the run.
-- An existing strongbox volume is never formatted again, whatever was confirmed.
+- An existing strongbox volume is never formatted again, whatever was confirmed. A disk with its
+  UUID and another volume key than the pinned one is not that volume.
 """
 
 from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
+from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
     BLKID_NOTHING,
@@ -24,10 +27,11 @@ from strongbox.roles.volumes.host.block_device import (
     ObservedDisk,
     OpenMapping,
 )
+from strongbox.roles.volumes.host.volume_setup import is_substituted
 from strongbox.roles.volumes.luks2_header import LuksSummary
 from strongbox.roles.volumes.names import label, luks_uuid, mapping
 from strongbox.roles.volumes.settings import Volume, VolumesSettings
-from strongbox.roles.volumes.token import Token
+from strongbox.roles.volumes.token import Purpose, Token
 
 MOUNT_OPTIONS = frozenset({"noatime", "nodev", "nosuid", "noexec"})
 GIB = 1 << 30
@@ -49,7 +53,8 @@ def make_unfinished_volume_label(volume: str) -> str:
 @dataclass(frozen=True)
 class DesiredVolume:
     """A declared volume. ``mount`` is its mount point, and ``host`` the host's
-    ``volumes_host``, by default its ``common_hostname``.
+    ``volumes_host``, by default its ``common_hostname``. ``units`` are the services that use it,
+    if strongbox manages them.
     """
 
     host: str
@@ -57,6 +62,7 @@ class DesiredVolume:
     settings: Volume
     mount: str
     uuid: str
+    units: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def luks_label(self) -> str:
@@ -91,6 +97,11 @@ def list_desired_volumes(
 _RESTORE = (
     "restore the header: pyinfra INVENTORY deploys/restore_header.py --data "
     "volumes_restore={host}/{name}"
+)
+SUBSTITUTION_PAGE = "see 'Replace a substituted disk' in strongbox help volume-keys"
+_STOP_AND_CLOSE = (
+    "stop the services that use it now, and close it: run `{close}` on the host, then pyinfra "
+    f"INVENTORY deploys/unlock.py, which opens it or prints the next step ({SUBSTITUTION_PAGE})"
 )
 
 
@@ -202,6 +213,26 @@ class VolumeRefusalReason(Enum):
         "{device} has lost its LUKS header while the volume is open",
         f"do not close it or reboot before you {_RESTORE}",
     )
+    OTHER_KEY = (
+        "/dev/mapper/{mapping} is open with another volume key than the pinned one, so whoever "
+        "has that key can read what is written to it",
+        _STOP_AND_CLOSE,
+    )
+    SUBSTITUTED_OPEN = (
+        "{device} is open, and its LUKS header is not authentic: it has another volume key, so "
+        "whoever made it may be able to read what is written to it",
+        _STOP_AND_CLOSE,
+    )
+    SUBSTITUTED = (
+        "the LUKS header of {device} is not authentic: it has another volume key, so the disk may "
+        "have been substituted",
+        "do not open it, and first rule out a restored snapshot or an overwritten header "
+        f"({SUBSTITUTION_PAGE}); {{wipe}}",
+    )
+    ZEROED = (
+        "{device} is empty, but this volume was in use, so its disk was replaced or zeroed",
+        "{wipe}",
+    )
     KEY_UNKNOWN = (
         "the LUKS header of {device} has no usable machine key ({detail})",
         f"{_RESTORE} (see strongbox help volume-keys)",
@@ -258,8 +289,14 @@ class VolumeRefusal:
             filesystem=self.volume.settings.filesystem,
             ebs_volume=self.volume.settings.ebs_volume,
             wipe=self._format_wipe_advice(),
+            close=self._format_close_command(),
         )
         return f"volume {self.volume.name!r}: {text}"
+
+    def _format_close_command(self) -> str:
+        volume = self.volume
+        stop = f"sudo systemctl stop {shlex.join(volume.units)}; " if volume.units else ""
+        return f"{stop}sudo umount {volume.mount}; sudo cryptsetup close {volume.mapping}"
 
     def _format_wipe_advice(self) -> str:
         device = self.volume.settings.device
@@ -269,16 +306,19 @@ class VolumeRefusal:
                 "declare another disk, or, if nothing on it is needed, wipe it by hand: wipefs "
                 f"--all {device} && blkdiscard --zeroout {device}"
             )
-        if not self.serial:
+        is_zeroed = self.reason is VolumeRefusalReason.ZEROED
+        replaces = is_zeroed or self.reason is VolumeRefusalReason.SUBSTITUTED
+        instead = "attach the original disk" if replaces else "declare another disk"
+        if not self.serial and not is_zeroed:
+            return f"{instead}, or wipe it by hand (it has no unique serial number to confirm)"
+        confirmation = self.volume.format_wipe_confirmation(self.serial or self.volume.uuid)
+        option = shlex.quote(f"volumes_wipe_confirm={confirmation}")
+        if replaces:
             return (
-                "declare another disk, or wipe it by hand (it has no unique serial number to "
-                "confirm)"
+                f"{instead}, or, if other hosts have replicas of its data, start with an empty "
+                f"volume: pyinfra INVENTORY deploys/site.py --data {option}"
             )
-        option = f"volumes_wipe_confirm={self.volume.format_wipe_confirmation(self.serial)}"
-        return (
-            "declare another disk, or, if nothing on it is needed, run once with "
-            f"--data {shlex.quote(option)}"
-        )
+        return f"{instead}, or, if nothing on it is needed, run once with --data {option}"
 
 
 class VolumeAction(Enum):
@@ -296,6 +336,7 @@ class VolumeAction(Enum):
     MOUNT = "mount"
     REMOUNT = "remount"
     FINISH = "set its final label"
+    AUTHENTICATE = "authenticate its open mapping with the machine key"
 
 
 class VolumeStepReason(Enum):
@@ -312,6 +353,7 @@ class VolumeStepReason(Enum):
     OPTIONS = "its mount options differ"
     UNRECORDED = "its first mount was not recorded"
     UNPINNED = "the host has no pin that authenticates it"
+    UNCHECKED = "the host has no check value of its volume key"
     TORN = "one of the two copies is damaged, for example by a power failure"
 
 
@@ -319,7 +361,7 @@ class VolumeStepReason(Enum):
 class VolumeStep:
     """One planned action on a volume, with its reason.
 
-    :param token: for `VolumeAction.OPEN` of an existing volume, the LUKS token whose key opens it.
+    :param token: to open or authenticate an existing volume, the LUKS token whose key opens it.
     """
 
     action: VolumeAction
@@ -379,8 +421,9 @@ def plan_host_volumes(
         same_disk = (sharing_disk, VolumeRefusalReason.SAME_DISK, "".join(sharing_disk[:1]))
         # a shared serial number does not identify one disk
         is_shared = serials.count(disk.serial) > 1
+        is_ambiguous = is_shared and confirmed == volume.format_wipe_confirmation(disk.serial)
         result = _find_first_refusal(volume, disk, [same_disk]) or plan_volume(
-            volume, disk, ours, verified_ebs, "" if is_shared else confirmed
+            volume, disk, ours, verified_ebs, "" if is_ambiguous else confirmed
         )
         if is_shared and isinstance(result, VolumeRefusal):
             result = replace(result, serial="")
@@ -402,17 +445,36 @@ def plan_volume(
     is_this = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
     is_other = disk_uuid in ours and not is_this
     other = (is_other, VolumeRefusalReason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}")
-    if refusal := _find_first_refusal(
-        volume,
-        seen,
-        (*_list_device_problems(volume, seen), *_list_mount_point_problems(volume, seen), other),
-    ):
+    # Under a mapping with the pinned key, only the header was overwritten.
+    substituted = is_substituted(seen, volume.uuid) and not _has_pinned_key(volume.uuid, seen)
+    reasons: Reasons = (
+        (is_open_with_other_key(volume.uuid, seen), VolumeRefusalReason.OTHER_KEY, ""),
+        (substituted and seen.mapping, VolumeRefusalReason.SUBSTITUTED_OPEN, ""),
+        *_list_device_problems(volume, seen),
+        *_list_mount_point_problems(volume, seen),
+        other,
+    )
+    if refusal := _find_first_refusal(volume, seen, reasons):
         return refusal
     if not volume.is_luks:
         return _plan_ebs_volume(volume, seen, verified_ebs)
-    if seen.luks and is_this:
+    if seen.luks and is_this and not substituted:
         return _plan_existing_luks_volume(volume, seen, seen.luks)
     return _plan_new_disk(volume, seen, confirmed)
+
+
+def _has_pinned_key(uuid: str, seen: ObservedDisk) -> bool | None:
+    """Return whether the volume is open with its pinned key; None if it is closed or untested."""
+    return ((seen.mapping or _CLOSED).has_key_of or {}).get(uuid)
+
+
+def is_open_with_other_key(uuid: str, seen: ObservedDisk) -> bool:
+    """Return whether the volume's mapping does not have the check value of its pinned key.
+
+    Overwriting the start of the disk has that effect too, and is refused for what it has destroyed.
+    """
+    is_whole = seen.luks and not seen.luks.damaged and (seen.mapping or _CLOSED).filesystem
+    return bool(is_whole) and _has_pinned_key(uuid, seen) is False
 
 
 def has_volume_in_use(volume: DesiredVolume, seen: ObservedDisk) -> bool:
@@ -534,8 +596,12 @@ def _plan_existing_luks_volume(
         (not opened.filesystem, VolumeRefusalReason.NO_FILESYSTEM, ""),
         (is_other, VolumeRefusalReason.OTHER_FILESYSTEM, opened.filesystem),
     )
+    authenticate = []
+    if opened.has_key_of is not None and volume.uuid not in opened.has_key_of:
+        authenticate = [VolumeStep(VolumeAction.AUTHENTICATE, VolumeStepReason.UNCHECKED, key)]
     return _find_first_refusal(volume, seen, reasons) or [
         *repair,
+        *authenticate,
         *finish_steps,
         *_plan_mount_steps(volume, seen),
     ]
@@ -585,11 +651,16 @@ def _plan_new_disk(
     ):
         return refusal
     refusal = _find_first_refusal(volume, seen, _list_existing_data_problems(volume, seen))
+    is_confirmed = seen.serial and confirmed == volume.format_wipe_confirmation(seen.serial)
     if refusal is None:
+        pin = Pin.from_json(seen.header.pins.get(volume.uuid, ""))
+        # An empty disk needs no identifying, so the volume's UUID can stand for a serial number.
+        is_confirmed = is_confirmed or confirmed == volume.format_wipe_confirmation(volume.uuid)
+        if volume.is_luks and pin.list_entries(Purpose.RECOVERY) and not is_confirmed:
+            return VolumeRefusal(VolumeRefusalReason.ZEROED, volume, serial=seen.serial)
         return _plan_format_and_mount_steps(
             VolumeStepReason.INTERRUPTED if seen.mark else VolumeStepReason.EMPTY
         )
-    is_confirmed = seen.serial and confirmed == volume.format_wipe_confirmation(seen.serial)
     if refusal.reason in CONFIRMABLE and is_confirmed:
         return _plan_format_and_mount_steps(VolumeStepReason.WIPE_CONFIRMED)
     return refusal
@@ -623,6 +694,7 @@ def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> R
         (is_unread, VolumeRefusalReason.UNREADABLE, f"the header of {device} could not be read"),
         # It may be this very volume: its header's content is lost or unreliable.
         (luks.damaged, VolumeRefusalReason.DAMAGED_HEADER, luks.damaged),
+        (is_substituted(seen, volume.uuid), VolumeRefusalReason.SUBSTITUTED, ""),
         (is_strongbox, VolumeRefusalReason.OTHER_CLUSTER, luks.uuid),
         (seen.luks, VolumeRefusalReason.FOREIGN_LUKS, luks.uuid),
         (seen.blkid == BLKID_AMBIVALENT, VolumeRefusalReason.AMBIVALENT, ""),

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import strongbox
+from strongbox.engine.bundler import bundle_program
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.roles.custody.backend_base import BootUnwrapConfig
 from strongbox.roles.volumes import names
-from strongbox.roles.volumes.host import aligned_device
 from strongbox.roles.volumes.host.credential_trial import CredentialTrial, try_credential
 from strongbox.system.distros import PackageNeed
 
@@ -46,7 +46,7 @@ DEFAULT_PCRS = (16,)
 REFUSED = "/run/strongbox/refused"
 SOCKET_UNIT = "/etc/systemd/system/strongbox-key.socket"
 SERVICE_UNIT = "/etc/systemd/system/strongbox-key@.service"
-#: `host.aligned_device` as a program, and the drop-in that runs it before a volume is opened.
+#: `open_at_boot` as a program, and the drop-in that runs it before systemd-cryptsetup.
 ALIGN_PROGRAM = "/usr/local/sbin/strongbox-open-aligned"
 ALIGN_DROP_IN = "/etc/systemd/system/systemd-cryptsetup@.service.d/strongbox-aligned.conf"
 #: Links that `systemctl enable` creates. Debian does not enable the target by default, and without
@@ -110,7 +110,7 @@ def render_boot_unlock_files(service: BootUnlockConfig) -> list[ManagedDirectory
         ManagedFile(CONFIG, _render_config_json(service), "root", "root", "600"),
         _render_systemd_unit(SOCKET_UNIT),
         ManagedFile(
-            ALIGN_PROGRAM, Path(aligned_device.__file__).read_bytes(), "root", "root", "755"
+            ALIGN_PROGRAM, bundle_program(_HERE / "open_at_boot.py").encode(), "root", "root", "755"
         ),
         ManagedDirectory(str(Path(ALIGN_DROP_IN).parent), "root", "root", "755"),
         _render_systemd_unit(ALIGN_DROP_IN),

@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -I
-"""Unwraps a volume's machine key at boot and passes it to systemd-cryptsetup.
+"""Unwraps a volume's machine key at boot and passes it to the unit that opens the volume.
 
 Installed as strongbox-key-service. Runs on hosts, as root, with Python's standard library. systemd
 starts one instance for each connection to /run/strongbox/key.sock and passes the connection as
@@ -9,8 +9,10 @@ modules that unwrap it for this host. No key is unwrapped for a header that does
 (`strongbox.roles.volumes.header_digest_check`).
 
 While the key service is unreachable, denies access or cannot use its key, this program retries and
-lets systemd-cryptsetup wait: exiting without a key would fail the mount, and nothing would start it
+lets the unit wait: exiting without a key would fail the mount, and nothing would start it
 again. It writes one line to the journal each time the reason changes.
+
+It refuses by closing the connection, which `open_at_boot` honours and systemd-cryptsetup does not.
 
 Exit codes: 0 key delivered, or systemd-cryptsetup stopped waiting; 1 refused.
 """

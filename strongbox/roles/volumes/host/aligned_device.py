@@ -4,8 +4,7 @@ dm-crypt maps only whole sectors, and cryptsetup cannot open less than the whole
 is therefore opened on an *aligned device*: a linear mapping of the disk without its last few bytes,
 which disappears when the volume is closed. A partition that ends with its disk often needs one.
 
-Runs on hosts, as root. Hosts that unlock at boot also have this file as a program, so it imports
-nothing from strongbox.
+Runs on hosts, as root.
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ from __future__ import annotations
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -67,22 +65,3 @@ def extend_aligned_device(device: str, mapping: str) -> None:
     """Make the aligned device of an open volume cover all whole sectors of its disk."""
     _run("dmsetup", "reload", f"{mapping}-aligned", "--table", _format_table(device))
     _run("dmsetup", "resume", f"{mapping}-aligned")
-
-
-def open_at_boot(mapping: str) -> None:
-    """Open one of strongbox's volumes in crypttab if it needs an aligned device.
-
-    This runs before the volume's own systemd-cryptsetup, which accepts that it is open already.
-    """
-    if not mapping.startswith("strongbox-") or Path("/dev/mapper", mapping).exists():
-        return
-    rows = map(str.split, Path("/etc/crypttab").read_text(errors="replace").splitlines())
-    _, device, key, options = next(row for row in rows if row[:1] == [mapping])
-    with aligned_device(device, mapping) as source:
-        if source != device:
-            attach = ["/usr/lib/systemd/systemd-cryptsetup", "attach"]
-            subprocess.run([*attach, mapping, source, key, options], check=True)
-
-
-if __name__ == "__main__":
-    open_at_boot(sys.argv[1])

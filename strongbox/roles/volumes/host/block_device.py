@@ -83,6 +83,9 @@ class DiskBusyError(CallError):
 class OpenMapping:
     """An open device-mapper device with a volume's mapping name. Devices are given by their kernel
     names.
+
+    :param has_key_of: whether it has a volume's pinned key, by the UUID of each volume for which
+        the host has a key check value. None if that was not compared.
     """
 
     kernel: str
@@ -92,6 +95,7 @@ class OpenMapping:
     mounted: tuple[str, ...] = ()
     filesystem: str = ""
     size: int = 0
+    has_key_of: Mapping[str, bool] | None = None
 
     def has_luks_uuid(self, luks_uuid: str) -> bool:
         return self.uuid.startswith(f"CRYPT-LUKS2-{luks_uuid.replace('-', '')}-")

@@ -36,6 +36,11 @@ from strongbox.roles.volumes.host.block_device import (
     log_step,
 )
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins, write_header_pin
+from strongbox.roles.volumes.host.volume_key_test import (
+    OtherVolumeKeyError,
+    authenticate_open_mapping,
+    try_volume_keys,
+)
 from strongbox.roles.volumes.luks2_header import AREA, LuksHeader, parse_header_copies
 
 _KDF = {
@@ -242,6 +247,13 @@ def require_whole_sectors(disk: Disk) -> None:
         )
 
 
+def _authenticate_before_reencryption(disk: Disk, key: bytes) -> None:
+    """Refuse a mapping with another key, and record a new key's check value before it is in use."""
+    header = parse_header_copies(disk.read(0, 2 * AREA)).newest_intact_copy
+    assert header is not None  # the caller has authenticated it
+    authenticate_open_mapping(disk, header.uuid, header.metadata, key)
+
+
 def begin_reencryption(device: str, digest: str, slot: int, uuid: str, key: bytes) -> None:
     """Create a new volume key, mark the re-encryption in the header, and add the key's digest to
     the trusted digests of volume *uuid*. No data is touched.
@@ -251,6 +263,7 @@ def begin_reencryption(device: str, digest: str, slot: int, uuid: str, key: byte
     disk = lock_disk_if_header_matches(device, digest)
     require_whole_sectors(disk)
     require_key_opens(disk, key, slot)
+    _authenticate_before_reencryption(disk, key)
     options = ("--init-only", "--key-slot", str(slot), "--resilience", "checksum", *_KDF["pbkdf2"])
     disk.run_checked("re-encrypting it", *_REENCRYPT, *options, disk.path, given=key)
     # Pin the new key at once: a pin that waited for any next key would accept a planted one.
@@ -265,6 +278,7 @@ def resume_reencryption(device: str, digest: str, key: bytes) -> None:
     disk = lock_disk_if_header_matches(device, digest)
     require_whole_sectors(disk)
     require_key_opens(disk, key, None)
+    _authenticate_before_reencryption(disk, key)
     disk.run_checked("re-encrypting it", *_REENCRYPT, "--resume-only", disk.path, given=key)
     log_step("keys-reencrypt", device, digest, "go-on")
 
@@ -317,8 +331,20 @@ def repair_header(device: str, digest: str, uuid: str) -> None:
     log_step("keys-restore", device, digest, uuid, "repair")
 
 
-def restore_header(device: str, digest: str, uuid: str, sha256: str, packed: bytes) -> None:
-    """Restore the LUKS header from a gzipped backup, whose content must have this digest."""
+def restore_header(
+    device: str,
+    digest: str,
+    uuid: str,
+    sha256: str,
+    packed: bytes,
+    key: bytes = b"",
+    must_decrypt: bool = False,
+) -> None:
+    """Restore the LUKS header from a gzipped backup, whose content must have this digest.
+
+    :param key: opens a keyslot of the backup. With it, a mapping with another key is refused.
+    :param must_decrypt: also refuse a disk with data that the backup does not decrypt.
+    """
     disk = lock_disk_if_header_matches(device, digest)
     require_disk_safe_to_overwrite(disk, uuid)
     image = gzip.decompress(packed)
@@ -330,6 +356,20 @@ def restore_header(device: str, digest: str, uuid: str, sha256: str, packed: byt
     with tempfile.NamedTemporaryFile(dir="/run") as file:
         file.write(image)
         file.flush()
+        if key:
+            result = try_volume_keys(disk, file.name, parse_header_copies(image).metadata, key)
+            if result.is_open_with_other_key:
+                disk.raise_refusal(
+                    "it is open with another volume key than the backup's; nothing was changed: "
+                    "stop this host's services now, as whoever has that key can read their data",
+                    OtherVolumeKeyError,
+                )
+            if must_decrypt and not (result.has_filesystem or result.is_unwritten):
+                disk.raise_refusal(
+                    "the backup's volume key does not decrypt its data; nothing was changed: "
+                    "attach the original disk, or wipe this one",
+                    OtherVolumeKeyError,
+                )
         arguments = (
             "luksHeaderRestore",
             "--batch-mode",

@@ -21,6 +21,7 @@ from strongbox.roles.volumes.header_digest_check import (
     HeaderMismatchError,
     Pin,
     check_header,
+    has_other_volume_key,
     pin_of,
 )
 from strongbox.roles.volumes.host.aligned_device import aligned_device
@@ -53,6 +54,7 @@ from strongbox.roles.volumes.host.setup_records import (
     write_setup_record,
 )
 from strongbox.roles.volumes.host.trusted_header_digests import read_header_pins, write_header_pin
+from strongbox.roles.volumes.host.volume_key_test import authenticate_open_mapping
 
 OPTIONS = "noatime,nodev,nosuid,noexec"
 KEY = ("--key-file", "-", "--keyfile-size", "64")
@@ -61,6 +63,13 @@ FORMAT = (
     "--key-size", "512", "--hash", "sha256", "--pbkdf", "pbkdf2",
     "--pbkdf-force-iterations", "1000", "--key-slot", "0", *KEY,
 )  # fmt: skip
+OPEN = ("cryptsetup", "open", "--type", "luks2", *ONLY_THIS_KEY, *KEY)
+#: cryptsetup's command-line option for each crypttab option.
+OPEN_OPTIONS = {
+    "discard": "--allow-discards",
+    "no-read-workqueue": "--perf-no_read_workqueue",
+    "no-write-workqueue": "--perf-no_write_workqueue",
+}
 STORE_TOKEN = ("cryptsetup", "token", "import", "--batch-mode", "--token-id", "0")
 _NOT_EMPTY = (
     "it is not empty; no file system was created: inspect it with wipefs and lsblk, then run again"
@@ -84,6 +93,13 @@ class FormatRequest:
     serial: str
     min_bytes: int
     max_bytes: int
+
+
+def is_substituted(seen: ObservedDisk, uuid: str) -> bool:
+    """Return whether the disk has a LUKS header with the volume's UUID, but not its pinned key."""
+    pin = Pin.from_json(seen.header.pins.get(uuid, ""))
+    has_uuid = seen.luks is not None and seen.luks.uuid == uuid and not seen.luks.damaged
+    return has_uuid and has_other_volume_key(seen.header.metadata, pin)
 
 
 def inspect_and_require_unused_disk(disk: Disk) -> ObservedDisk:
@@ -139,6 +155,7 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
     disk = lock_disk(request.device)
     observed = inspect_and_require_unused_disk(disk)
     is_begun = observed.is_blank(but_for=uuid) or observed.is_unfinished_volume(uuid, label)
+    is_this_volume = observed.uuid == uuid and not is_substituted(observed, uuid)
     for applies, problem in (
         (
             why not in ("empty", "interrupted", "wipe"),
@@ -155,13 +172,12 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
         (why == "empty" and not observed.is_blank(), "it is not empty"),
         (why == "interrupted" and not is_begun, "it has no marker of an interrupted format"),
         (why == "wipe" and not serial, "no serial number was confirmed"),
-        (why == "wipe" and observed.uuid == uuid, "it already holds this volume"),
+        (why == "wipe" and is_this_volume, "it already holds this volume"),
     ):
         if applies:
             disk.raise_refusal(
                 f"{problem}; not formatted: inspect the disk with lsblk, then run again"
             )
-    write_header_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
     if why == "wipe":
         for path in (*(f"/dev/{name}" for name in observed.children), disk.path):
             disk.run_checked("wiping it", "wipefs", "--all", "--quiet", "--", path)
@@ -173,6 +189,7 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
                 "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
                 "then run again"
             )
+    write_header_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
     # Until there is a file system, this marker shows that strongbox may format the disk again.
     disk.write_checked(
         "marking it", f"{FORMAT_MARKER}{uuid}".encode().ljust(4096, b"\0"), at=LUKS_DATA_OFFSET
@@ -286,16 +303,18 @@ def read_authentic_metadata(disk: Disk, uuid: str, outcome: str) -> Any:
 def open_luks_volume(
     device: str, uuid: str, mapping: str, flags: Sequence[str], key: bytes
 ) -> None:
-    """Verify the LUKS header against the trusted digests on the root disk, and open the volume.
+    """Authenticate the LUKS header, open the volume if it is closed, and authenticate the mapping.
 
     :param flags: options for ``cryptsetup open``.
     """
     disk = flock_disk_with_luks_uuid(device, uuid)
-    if not find_open_dm_mapping(mapping):
-        read_authentic_metadata(disk, uuid, "it stays closed")
-        argv = ("cryptsetup", "open", "--type", "luks2", *ONLY_THIS_KEY, *KEY, *flags)
+    is_closed = not find_open_dm_mapping(mapping)
+    metadata = read_authentic_metadata(
+        disk, uuid, "it stays closed" if is_closed else "its mapping is not trusted"
+    )
+    if is_closed:
         with aligned_device(disk.path, mapping) as source:
-            status = disk.run_command(*argv, "--", source, mapping, given=key)
+            status = disk.run_command(*OPEN, *flags, "--", source, mapping, given=key)
         if status == WRONG_KEY:
             disk.raise_refusal(
                 "the machine key in its LUKS token does not open it; restore the header or use the "
@@ -309,6 +328,7 @@ def open_luks_volume(
             f"/dev/mapper/{mapping} is another volume: inspect it with `cryptsetup status "
             f"{mapping}`, and close it if nothing needs it"
         )
+    authenticate_open_mapping(disk, uuid, metadata, key)
     log_step("open", device, uuid, mapping, *flags)
 
 
@@ -326,8 +346,13 @@ def make_filesystem_on_ebs(device: str, uuid: str, kind: str) -> None:
     log_step("mkfs", device, uuid, kind)
 
 
-def make_filesystem_on_luks(device: str, uuid: str, label: str, mapping: str, kind: str) -> None:
-    """Create the file system on a newly formatted LUKS volume, which is open."""
+def make_filesystem_on_luks(
+    device: str, uuid: str, label: str, mapping: str, kind: str, key: bytes = b""
+) -> None:
+    """Create the file system on a newly formatted LUKS volume, which is open.
+
+    :param key: the machine key. Without it, the next run records the key check value.
+    """
     outer = flock_disk_with_luks_uuid(device, uuid, label)
     disk, serial = get_decrypted_device(outer, uuid, mapping), outer.serial_number
     if not disk.can_open_exclusively():
@@ -344,6 +369,9 @@ def make_filesystem_on_luks(device: str, uuid: str, label: str, mapping: str, ki
     ):
         disk.raise_refusal(_NOT_EMPTY)
     _run_mkfs(disk, kind)
+    if key:
+        metadata = read_authentic_metadata(outer, uuid, "it was not mounted")
+        authenticate_open_mapping(outer, uuid, metadata, key)
     write_setup_record(uuid, serial, MKFS_DONE)
     log_step("mkfs", device, uuid, label, mapping, kind)
 

@@ -18,6 +18,7 @@ from strongbox.roles.volumes.host.block_device import (
     split_fstab_managed_block,
 )
 from strongbox.roles.volumes.host.filesystem_size import measure_filesystem
+from strongbox.roles.volumes.host.key_check_values import compare_with_pinned_keys
 
 EBS_VERIFIED_FILE = Path("/etc/strongbox/ebs-verified")
 
@@ -38,6 +39,8 @@ def probe_volumes(asked: list[tuple[str, str, str, str]]) -> ObservedVolumes:
             finally:
                 disk.close()
             opened = find_open_dm_mapping(mapping)
+            if opened:
+                opened = replace(opened, has_key_of=compare_with_pinned_keys(opened.kernel))
             source, kind = (
                 (opened.kernel, opened.filesystem) if opened else (observed.kernel, observed.type)
             )

@@ -8,7 +8,7 @@ from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, pin_of
+from strongbox.roles.volumes.header_digest_check import Pin, has_other_volume_key
 from strongbox.roles.volumes.host.luks_keyslots import erase_luks_header
 from strongbox.roles.volumes.keys.header_authentication import parse_stored_header_pin
 from strongbox.roles.volumes.keys.step_executor import (
@@ -111,10 +111,5 @@ def _is_disk_replaced(volume: LuksVolume, found: LuksHeader) -> bool:
 
     Both disks have the same LUKS UUID; only the volume key tells them apart.
     """
-    pin = parse_stored_header_pin(volume, found)
-    if pin is None or not pin.volume_key:
-        return False
-    try:
-        return pin_of(found.metadata).volume_key not in (pin.volume_key, pin.next_volume_key)
-    except HeaderMismatchError:
-        return False
+    pin = parse_stored_header_pin(volume, found) or Pin()
+    return bool(found.metadata) and has_other_volume_key(found.metadata, pin)

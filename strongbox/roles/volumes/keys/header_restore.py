@@ -11,6 +11,7 @@ from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (
     BACKUP,
@@ -18,10 +19,13 @@ from strongbox.roles.volumes.header_digest_check import (
     Pin,
     PinEntry,
     check_no_swap_or_rollback,
+    has_other_volume_key,
     pin_of,
 )
 from strongbox.roles.volumes.host.luks_keyslots import repair_header, restore_header
+from strongbox.roles.volumes.host.volume_key_test import OtherVolumeKeyError
 from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.keys.plan import select_unlocking_token
 from strongbox.roles.volumes.keys.step_executor import (
     KeyExecutor,
     check_device_has_volume_uuid,
@@ -33,8 +37,9 @@ from strongbox.roles.volumes.luks2_header import (
     get_mandatory_requirements,
     parse_header_backup,
 )
+from strongbox.roles.volumes.plan import SUBSTITUTION_PAGE
 from strongbox.roles.volumes.scripts import ScriptError
-from strongbox.roles.volumes.token import Purpose
+from strongbox.roles.volumes.token import Purpose, seen
 
 
 class HeaderRemedy(Enum):
@@ -162,13 +167,35 @@ def _restore_from_backup(life: KeyExecutor, found: LuksHeader, is_authentic: boo
     backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
     pin = _build_pin_for_restored_header(life, found, backup, newest)
     packed = gzip.compress(image, mtime=0)
-    life.run_call(
-        host_call(restore_header, volume.device, found.digest, volume.uuid, newest.sha256, packed)
+    # Another volume's header is the only way to that volume's data.
+    must_decrypt = (
+        found.signature == "crypto_LUKS"
+        and has_other_volume_key(found.metadata, pin)
+        and not volume.confirmed
     )
+    key = _unwrap_key_of_backup(life, backup) if found.holders or must_decrypt else b""
+    target = volume.device, found.digest, volume.uuid
+    try:
+        life.run_call(host_call(restore_header, *target, newest.sha256, packed, key, must_decrypt))
+    except ScriptError as error:
+        if error.kind != OtherVolumeKeyError.__name__:
+            raise
+        raise header_authentication.NotAuthenticError(f"{error} ({SUBSTITUTION_PAGE})") from None
     if (
         life.get_stored_header_pin(found).volume_key or volume.confirmed
     ):  # otherwise the next run adopts the volume
         life.write_header_pin_to_host(fetch_luks_header(life.runner, volume), pin)
+
+
+def _unwrap_key_of_backup(life: KeyExecutor, backup: HeaderCopy) -> bytes:
+    """Return the machine key of a header backup or, if custody has changed, its recovery key."""
+    keys = seen(backup.metadata)
+    try:
+        return life.unwrap_token_key(select_unlocking_token(keys))
+    except CustodyError:
+        if token := keys.get_current_token(Purpose.RECOVERY):
+            return life.unwrap_token_key(token)
+        raise
 
 
 def _build_pin_for_restored_header(

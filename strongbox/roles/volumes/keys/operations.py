@@ -45,7 +45,12 @@ from strongbox.roles.volumes.keys.step_executor import (
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import make_volume_state_probe
-from strongbox.roles.volumes.plan import VolumeAction
+from strongbox.roles.volumes.plan import (
+    VolumeAction,
+    VolumeRefusal,
+    VolumeRefusalReason,
+    is_open_with_other_key,
+)
 from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 
 T = TypeVar("T")
@@ -243,6 +248,11 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Repair a damaged LUKS header or restore it from the newest backup, then test the
     machine key.
     """
+    disk = _probe_host_volumes(host.name, keys).get_disk(volume.volume)
+    if is_open_with_other_key(volume.uuid, disk):
+        desired = next(item for item in keys.desired_volumes if item.name == volume.volume)
+        refusal = VolumeRefusal(VolumeRefusalReason.OTHER_KEY, desired)
+        raise host_error(f"no header is restored: {refusal}")
     action = _call_with_current_header(
         volume,
         keys,

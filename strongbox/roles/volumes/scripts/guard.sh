@@ -1,13 +1,14 @@
 #!/bin/sh
 # guard DIR...: exits with 0 only if every folder lies on a volume that is declared for this host, is
-# mounted where it belongs, and is encrypted: dm-crypt with AES-256-XTS, or an EBS volume verified as
-# encrypted; and if nothing else is mounted anywhere below it.
+# mounted where it belongs, and is encrypted: dm-crypt with AES-256-XTS and the pinned volume key, or
+# an EBS volume verified as encrypted; and if nothing else is mounted anywhere below it.
 # Written by strongbox: a change made here is undone.
 set -eu
 LC_ALL=C
 PATH=$PATH:/usr/sbin:/sbin
 declared=/etc/strongbox/volumes
 verified=/etc/strongbox/ebs-verified
+pins=/etc/strongbox/luks
 
 refuse() { printf '%s\n' "strongbox guard: $1" >&2; exit 1; }
 
@@ -24,10 +25,48 @@ encrypted() { # SYS
     [ "$below" = 1 ]
 }
 
-# A unit's device policy also binds its ExecStartPre=+ commands, so dmsetup may need its own scope.
-table() { # MAJOR:MINOR
-    set -- dmsetup table -j "${1%:*}" -m "${1#*:}"
+# A unit's device policy also binds its ExecStartPre=+ commands, so these may need their own scope.
+with_devices() { # COMMAND...
     "$@" 2>/dev/null || systemd-run --quiet --collect --scope "$@" 2>/dev/null
+}
+
+table() { # MAJOR:MINOR
+    with_devices dmsetup table -j "${1%:*}" -m "${1#*:}"
+}
+
+# Prints bytes 32 to 47 from a sector on, in hexadecimal, as the disk has them now.
+sample() { # MAJOR:MINOR SECTOR
+    node=$(sed -n 's/^DEVNAME=//p' "/sys/dev/block/$1/uevent")
+    with_devices dd "if=/dev/$node" iflag=direct,skip_bytes "skip=$(($2 * 512))" bs=4096 count=1 |
+        od -An -v -tx1 | sed -n 3p | tr -d ' \n'
+}
+
+# Prints the sample of a mapping's first block as it is stored below dm-crypt.
+ciphertext() { # MAJOR:MINOR
+    table "$1" | sed -n 1p | while read -r _ _ target first second _ disk offset _; do
+        case $target:$second in
+            crypt:*) sample "$disk" "$offset" ;;
+            linear:0) ciphertext "$first" ;;
+        esac
+    done
+}
+
+# Refuses unless the mapping has the key check value of a volume key that its pin lists.
+authenticate() { # MAJOR:MINOR MAPPING
+    uuid=$(awk -v m="$2" '$1 == "checked" && $2 == m { print $3 }' "$declared")
+    # Verification also runs this script on hosts of earlier releases.
+    [ -n "$uuid" ] || return 0
+    pair=$(sample "$1" 0)$(ciphertext "$1")
+    [ "${#pair}" = 64 ] || refuse "$dir: the first block of /dev/mapper/$2 cannot be read: see dmesg"
+    measured=$(printf %s "$pair" | sha256sum)
+    problem="cannot be authenticated, as $pins has no check value of its volume key: run deploys/unlock.py"
+    [ -r "$pins/$uuid.check" ] || refuse "$dir: /dev/mapper/$2 $problem"
+    while read -r value key; do
+        [ -n "$key" ] && grep -qsF "volume_key\": \"$key\"" "$pins/$uuid.json" || continue
+        [ "$value" != "${measured%% *}" ] || return 0
+        problem="is open with another volume key than the pinned one: see 'Replace a substituted disk' in strongbox help volume-keys"
+    done <"$pins/$uuid.check"
+    refuse "$dir: /dev/mapper/$2 $problem"
 }
 
 # Whether all that a device maps is encrypted with AES-256-XTS. During a re-encryption, the volume
@@ -97,6 +136,7 @@ for dir; do
                 refuse "$dir: a device other than /dev/mapper/$what is mounted on $wanted: unmount it, and run deploys/unlock.py"
             [ "$mounted" = "$checked" ] || strong "$mounted" ||
                 refuse "$dir: /dev/mapper/$what does not encrypt with AES-256-XTS: see dmsetup table $what"
+            [ "$mounted" = "$checked" ] || authenticate "$mounted" "$what"
             checked=$mounted ;;
         ebs)
             encrypted "$sys" && strong "$mounted" && continue

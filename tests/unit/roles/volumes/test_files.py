@@ -81,6 +81,7 @@ def test_mount_guard_config_lists_every_volume() -> None:
         "luks /srv/strongbox strongbox-main",
         f"ebs /srv/strongbox-data0 {EBS}",
         "pinned strongbox-main",
+        f"checked strongbox-main {host().luks_volumes[0].uuid}",
     ]
     assert texts[files.GUARD].startswith(b"#!/bin/sh\n")
 

@@ -12,6 +12,8 @@ import pytest
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.kafka import files as kafka_files
 from strongbox.roles.volumes import scripts
+from strongbox.roles.volumes.header_digest_check import Pin
+from strongbox.roles.volumes.host.key_check_values import compute_check_value
 from strongbox.roles.zookeeper import files as zookeeper_files
 from strongbox.wiring import get_host_context
 
@@ -72,6 +74,7 @@ class Host:
         text = text.replace('stat -c %U "$verified"', "echo root")
         text = text.replace("dmsetup table -j", "dm").replace("systemd-run", "false")
         text = f'dm() {{ cat "{self.root}/table-$1:$3"; }}\n{text}'
+        text = text.replace("if=/dev/", f"if={self.root}/").replace("iflag=direct,", "iflag=")
         script = self.root / "guard"
         script.write_text(text)
         names = [str(item) for item in folders or (self.folder,)]
@@ -165,6 +168,57 @@ def test_active_mapping_must_use_aes_256_xts(host: Host, table: list[str], is_st
         assert host.guard().returncode == 0
     else:
         assert "does not encrypt with AES-256-XTS" in host.refusal()
+
+
+@pytest.fixture
+def checked(host: Host) -> Host:
+    """A host with a key check value. The files `plain` and `disk` are its devices."""
+    host.declare(f"luks {host.mount} strongbox-main\nchecked strongbox-main id")
+    host.device(dm__uuid=CRYPT, dm__name="strongbox-main", uevent="DEVNAME=plain")
+    Host(host.root, "8:16").device(uevent="DEVNAME=disk")
+    host.mounted()
+    host.table(AES.replace("32768", "8"))
+    plaintext, ciphertext = bytes(4096), os.urandom(4096)
+    (host.root / "plain").write_bytes(plaintext)
+    (host.root / "disk").write_bytes(os.urandom(4096) + ciphertext + os.urandom(4096))
+    pins = host.root / "etc/strongbox/luks"
+    pins.mkdir()
+    (pins / "id.json").write_text(Pin("a1").to_json())
+    (pins / "id.check").write_text(f"{compute_check_value(plaintext, ciphertext)} a1\n")
+    assert host.guard().returncode == 0
+    return host
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "reason"),
+    [
+        ("plain", "x" * 4096, "is open with another volume key"),
+        ("disk", "x" * 8192, "is open with another volume key"),
+        ("disk", None, "cannot be read"),
+        ("etc/strongbox/luks/id.check", None, "has no check value"),
+        ("etc/strongbox/luks/id.check", "", "has no check value"),
+        ("etc/strongbox/luks/id.json", None, "has no check value"),
+        ("etc/strongbox/luks/id.json", Pin("b2").to_json(), "has no check value"),
+    ],
+    ids=["plaintext", "ciphertext", "no disk", "no record", "empty", "no pin", "retired key"],
+)
+def test_mapping_without_the_pinned_key_is_refused(checked: Host, file, content, reason) -> None:
+    (checked.root / file).unlink()
+    if content is not None:
+        (checked.root / file).write_text(content)
+    assert reason in checked.refusal()
+
+
+def test_original_ciphertext_outside_the_mapping_does_not_authenticate_it(checked: Host) -> None:
+    checked.table(AES.replace("32768", "16"))
+    assert "is open with another volume key" in checked.refusal()
+
+
+def test_new_key_of_a_running_reencryption_passes(checked: Host) -> None:
+    (checked.root / "etc/strongbox/luks/id.json").write_text(Pin("b2", "a1").to_json())
+    checked.table("linear 250:7 0")
+    checked.table(AES.replace("32768", "8"), AES, number="250:7")
+    assert checked.guard().returncode == 0
 
 
 def test_other_mapping_at_the_mount_point_is_refused(host: Host) -> None:

@@ -104,4 +104,9 @@ def test_open_succeeds_if_systemd_opened_the_volume_concurrently(failing, monkey
     monkeypatch.setattr(
         volume_setup, "read_header_pins", lambda: {"0-a": pin_of(METADATA).to_json()}
     )
+    authenticated = []
+    monkeypatch.setattr(
+        volume_setup, "authenticate_open_mapping", lambda *it: authenticated.append(it)
+    )
     volume_setup.open_luks_volume("disk", "0-a", "x", [], b"k" * 64)
+    assert authenticated == [(there, "0-a", METADATA, b"k" * 64)]

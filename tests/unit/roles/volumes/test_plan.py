@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.roles.custody.protocol import WrappedKey
+from strongbox.roles.volumes.header_digest_check import Pin, PinEntry
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedDisk
 from strongbox.roles.volumes.luks2_header import LuksSummary
 from strongbox.roles.volumes.plan import (
@@ -200,7 +201,36 @@ def holding(type_: str) -> ObservedDisk:
     return replace(EMPTY, blkid=0, type=type_, signatures=(f"0x0 {type_}",), head_zero=None)
 
 
+def with_pin(seen, pin):
+    return replace(seen, header=replace(seen.header, pins={UUID: pin.to_json()}))
+
+
+def with_key(seen, **has_key_of):
+    return replace(seen, mapping=replace(seen.mapping, has_key_of=has_key_of))
+
+
+OTHER_PIN = Pin("another key", entries=(PinEntry("recovery", 1),))
+
+
+@pytest.mark.parametrize("seen", [EMPTY, replace(EMPTY, mark=UUID), replace(EMPTY, serial="")])
+def test_empty_disk_replaces_a_used_volume_only_with_the_printed_confirmation(seen) -> None:
+    found = refusal(with_pin(seen, OTHER_PIN))
+    assert found.reason is VolumeRefusalReason.ZEROED
+    confirmed = str(found).split("volumes_wipe_confirm=")[1]
+    assert steps(with_pin(seen, OTHER_PIN), confirmed) == steps(seen)
+    assert steps(with_pin(seen, Pin())) == steps(seen), "an erased volume needs no confirmation"
+
+
+def test_mapping_without_a_check_value_is_authenticated_before_it_is_mounted() -> None:
+    actions = [step.action for step in steps(with_key(OPEN, **{OTHER_UUID: True}))]
+    assert actions == [VolumeAction.AUTHENTICATE, VolumeAction.MOUNT]
+    assert steps(with_key(MOUNTED, **{UUID: True})) == []
+
+
 REFUSED = {
+    "substituted": (with_pin(CLOSED, OTHER_PIN), VolumeRefusalReason.SUBSTITUTED),
+    "substituted, open": (with_pin(MOUNTED, OTHER_PIN), VolumeRefusalReason.SUBSTITUTED_OPEN),
+    "other key": (with_key(MOUNTED, **{UUID: False}), VolumeRefusalReason.OTHER_KEY),
     "absent": (ObservedDisk(), VolumeRefusalReason.ABSENT),
     "unreadable": (
         replace(EMPTY, unknown=("blkid of /dev/vdb exits with 4",)),
