@@ -1798,14 +1798,17 @@ def test_cluster_ca_is_replaced_and_connections_under_the_old_ca_are_closed(
 
 
 @takes_long
-def test_audit_sequence_and_hash_chain_continue_across_a_crash(ours: Ours, tmp_path: Path) -> None:
+@pytest.mark.parametrize("zeros", [0, 23_800, 100_000])
+def test_audit_sequence_and_hash_chain_continue_across_a_crash(
+    ours: Ours, tmp_path: Path, zeros: int
+) -> None:
     folder = tmp_path / "kafka/audit"
     for number in range(2):
         with _recorder(ours, folder, 10**9) as process:
             _say(process, f"admin a DeleteTopics DELETE topic-{number}")
         newest = search.list_log_files(str(folder))[-1]
         whole = newest.read_bytes()
-        newest.write_bytes(whole + whole[:100])  # a partial line, as after a power cut
+        newest.write_bytes(whole + whole[:100] + bytes(zeros))  # as after a power cut
     newest.write_bytes(whole)
     assert [item["metadata"]["sequence"] for item in _records(folder)] == [*range(1, 7)]
     (server,) = search.verify_folder_hash_chains([str(folder)]).servers

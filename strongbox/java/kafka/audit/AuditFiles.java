@@ -396,6 +396,12 @@ final class AuditFiles {
                 existing.isEmpty()
                         ? ""
                         : existing.get(existing.size() - 1).getFileName().toString();
+        if (!existing.isEmpty()) {
+            // A power cut must not keep the next file and lose the end of this one.
+            try (FileChannel newest = FileChannel.open(folder.resolve(newestName))) {
+                newest.force(true);
+            }
+        }
         // File names must sort in the order of creation, even if the clock is set back.
         Instant time = Instant.now();
         if (FILE_NAME.format(time).compareTo(newestName) <= 0) {
@@ -432,17 +438,22 @@ final class AuditFiles {
     private static byte[] recoverLastLine(Path path) throws IOException {
         try (FileChannel file =
                 FileChannel.open(path, StandardOpenOption.READ, StandardOpenOption.WRITE)) {
-            long start = Math.max(0, file.size() - 3 * MAX_LINE_BYTES);
-            ByteBuffer tail = ByteBuffer.allocate((int) (file.size() - start));
-            while (tail.hasRemaining() && file.read(tail, start + tail.position()) > 0) {
-                // Read to the end of the file.
+            // A power cut can leave any number of zeros.
+            while (file.size() > 0) {
+                long start = Math.max(0, file.size() - 3 * MAX_LINE_BYTES);
+                ByteBuffer tail = ByteBuffer.allocate((int) (file.size() - start));
+                while (tail.hasRemaining() && file.read(tail, start + tail.position()) > 0) {
+                    // Read to the end of the file.
+                }
+                String text = new String(tail.array(), StandardCharsets.ISO_8859_1);
+                int end = text.lastIndexOf('\n');
+                if (end == text.length() - 1) {
+                    int begin = text.lastIndexOf('\n', end - 1) + 1;
+                    return Arrays.copyOfRange(tail.array(), begin, end);
+                }
+                file.truncate(start + end + 1);
             }
-            String text = new String(tail.array(), StandardCharsets.ISO_8859_1);
-            int end = text.lastIndexOf('\n');
-            file.truncate(start + end + 1);
-            return end < 0
-                    ? new byte[0]
-                    : Arrays.copyOfRange(tail.array(), text.lastIndexOf('\n', end - 1) + 1, end);
+            return new byte[0];
         }
     }
 

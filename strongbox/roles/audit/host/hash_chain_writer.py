@@ -95,11 +95,13 @@ class HashChainWriter:
             )
         is_large = self.size > min(_LARGEST_FILE, limit / _FILES_IN_LIMIT)
         if not self.file or is_large or (self.size and now - self.began > _FILE_LASTS_S):
+            newest = uncompressed_log_names(self.folder)[-1:]
+            # A power cut must not keep the next file and lose the end of this one.
+            for name in newest:
+                with Path(self.folder, name).open("rb") as file:
+                    os.fsync(file.fileno())
             # Names stay in order even if the clock goes back.
-            following = (
-                log_file_name(log_file_start_time(it) + 1)
-                for it in uncompressed_log_names(self.folder)[-1:]
-            )
+            following = (log_file_name(log_file_start_time(it) + 1) for it in newest)
             name = max(log_file_name(time.time()), *following, "")
             self.file, self.began, self.size = Path(self.folder, name), now, 0
         descriptor = os.open(self.file, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o640)

@@ -25,6 +25,7 @@ DeliveryOffsets = dict[str, Position]
 
 _OPEN = re.compile(r"audit-\d{8}T\d{6}Z\.jsonl")
 _DAY_S = 86_400
+_TAIL_BYTES = 1 << 15
 # Fractions of the size limit. Writers keep the space above the first for changes and logins.
 _FULL, _DAILY_SHARE = 0.9, 0.1
 
@@ -96,7 +97,7 @@ def apply_log_retention(config: Mapping[str, Any], folder: str, part: int, gib: 
     stats = _stat_log_files(folder)
     # The writer continues the chain from the last line, so that file stays as it is.
     closed = [name for name in uncompressed_log_names(folder) if name in stats]
-    while closed and not stats[closed.pop()].st_size:
+    while closed and not _read_last_line(Path(folder, closed.pop())):
         pass
     if config["receiver"]:
         arrived, _ = read_delivery_offsets(Path(config["places"])).get(folder, ("", 0))
@@ -157,12 +158,21 @@ def event_time_s(line: bytes) -> float:
 def last_log_line(folder: str) -> bytes:
     """Return the last complete line in a folder's uncompressed log files, without its newline."""
     for name in reversed(uncompressed_log_names(folder)):
-        path = Path(folder, name)
-        with path.open("rb") as file:
-            file.seek(max(0, path.stat().st_size - (1 << 15)))
-            whole = [line for line in file.read().split(b"\n")[:-1] if line]
-        if whole:
-            return whole[-1]
+        if line := _read_last_line(Path(folder, name)):
+            return line
+    return b""
+
+
+def _read_last_line(path: Path) -> bytes:
+    """Return a file's last complete line. A power cut can leave any number of zeros after it."""
+    with path.open("rb") as file:
+        end = file.seek(0, os.SEEK_END)
+        while end:
+            start = file.seek(max(0, end - _TAIL_BYTES))
+            *lines, torn = file.read(end - start).split(b"\n")
+            if not torn:
+                return next(filter(None, reversed(lines)), b"")
+            end -= len(torn)
     return b""
 
 
