@@ -279,9 +279,23 @@ def check_(
     sys.exit(EXIT_OK)
 
 
+def _select_checkpoint_text(text: str) -> str:
+    """Return the baselines of the hosts that a report covers, or all of any other text.
+
+    A report also carries the checkpoints of removed hosts, and quotes what hosts have sent.
+    """
+    try:
+        report = json.loads(text)
+        by_host = report["carried"]["baselines"].get("audit.chain", {})
+        return "\n".join(line for host in report["hosts"] for line in by_host.get(host, ()))
+    except (ValueError, KeyError, TypeError, AttributeError):
+        return text
+
+
 def _read_checkpoints(path: Path) -> Checkpoints:
     try:
-        checkpoints = checkpoints_by_log(parse_checkpoints(decode_text(path.read_bytes())))
+        text = _select_checkpoint_text(decode_text(path.read_bytes()))
+        checkpoints = checkpoints_by_log(parse_checkpoints(text))
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "it is damaged, or not a checkpoint file"
         raise CliError(

@@ -23,7 +23,7 @@ from strongbox.cli.common import (
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.inventory.loader import read_cluster
-from strongbox.operator_io.text import count_with_noun
+from strongbox.operator_io.text import count_with_noun, escape_unprintable
 
 if TYPE_CHECKING:
     from strongbox.roles.evidence.report_history import ReportHistory
@@ -157,6 +157,9 @@ def _print_compliance_history(history: ReportHistory) -> None:
             for failure in history.failures
         ]  # fmt: skip
         console.print(build_table(("check", "found", "fixed", "duration", "hosts"), rows))
+    for time, reset in history.audit_resets:
+        line = f"{reset.operator} reset the audit checkpoints of {reset.host}: {reset.reason}"
+        console.print(escape_unprintable(f"{time:%Y-%m-%d %H:%M}: {line}"))
     console.print(
         f"{history.cluster_name}, {history.begins} to {history.ends}, "
         f"{count_with_noun(len(history.reports_in_date_range), 'report')}: {history.headline}"

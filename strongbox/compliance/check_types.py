@@ -14,6 +14,9 @@ from typing import Any, NamedTuple
 
 from strongbox.compat.former_roles import accepts_former_state
 
+#: Begins the line of `CheckResult.off` that records a reset of a host's audit checkpoints.
+AUDIT_RESET_PREFIX = "audit_reset by "
+
 
 class InspectionError(Exception):
     """The state that a check needs could not be read, so its outcome is unknown. One line
@@ -63,12 +66,15 @@ class CheckResult:
     :param unclear: one line for each part that could not be evaluated.
     :param off: one line for each setting that exempts a part from the check, starting with the
         setting's name.
+    :param baseline: what the next verification compares this host with, whatever the outcome. With
+        None, the report carries the previous baseline forward.
     """
 
     wrong: Sequence[str]
     seen: PassEvidence | str
     unclear: Sequence[str] = ()
     off: Sequence[str] = ()
+    baseline: Sequence[str] | None = None
 
 
 @dataclass(frozen=True)

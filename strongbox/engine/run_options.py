@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+import click
 from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
@@ -15,12 +16,18 @@ class SessionError(PyinfraError):
     """A run cannot work on a host; the message names the host and the fix."""
 
 
+def _read_inventory_argument() -> str:
+    context = click.get_current_context(silent=True)
+    return (context.params.get("inventory") if context else "") or "INVENTORY"
+
+
 @dataclass(frozen=True)
 class RunOptions:
     """The run's command-line options, set by `strongbox.runtime.preflight` before connecting.
 
     ``absent`` are the hosts that are down and left out. ``deploys`` are those that it runs.
     ``after_locking`` is called once, however the deploy begins, and may refuse the run.
+    ``inventory`` is its path, which the hosts' greenlets cannot get from click.
     """
 
     dry: bool = False
@@ -28,6 +35,7 @@ class RunOptions:
     json: bool = False
     deploys: tuple[DeployNeeds, ...] = ()
     after_locking: Callable[[], None] = lambda: None
+    inventory: str = field(default_factory=_read_inventory_argument)
 
 
 def get_run_options() -> RunOptions:

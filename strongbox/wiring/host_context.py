@@ -8,6 +8,7 @@ from functools import cached_property, lru_cache, partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
+from pyinfra import logger
 from pyinfra.api.exceptions import OperationError
 from typing_extensions import override
 
@@ -27,6 +28,7 @@ from strongbox.engine.operations import (
 )
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.common.deploy import HostPrerequisites
 from strongbox.roles.connect.files import ConnectHost
 from strongbox.roles.connectors.role import ConnectorsHost
@@ -430,13 +432,24 @@ class HostContext:
         return f"file permissions{volume}"
 
     def find_previous_check_evidence(self, claim: str) -> Sequence[str]:
-        """Return a check's evidence for this host from the last report in which it passed or
-        failed.
+        """Return a check's baseline for this host from earlier reports.
+
+        A host that was renamed in the inventory is recognized by the names of its audit logs.
         """
-        from strongbox.roles.evidence import stored_report_reader
+        from strongbox.roles.audit.checkpoints import parse_checkpoints
+        from strongbox.roles.evidence.deploy import get_inheritance
 
         folder = Path(self.cluster.evidence_dir) / self.cluster.name
-        return stored_report_reader.find_latest_check_evidence(folder, self.name, claim)
+        baselines = get_inheritance(folder, self.cluster.any_host.evidence.signing).state.baselines
+        hostnames = (self.node.common.hostname, self.node.volumes_host)
+        former = [
+            name
+            for name, lines in baselines.get("audit.chain", {}).items()
+            if name not in self.cluster.nodes
+            and any(it.log.split()[0] in hostnames for it in parse_checkpoints("\n".join(lines)))
+        ]
+        by_host = baselines.get(claim, {})
+        return by_host.get(self.name, [line for name in former for line in by_host.get(name, ())])
 
     @property
     def connectors(self) -> ConnectorsHost | None:
@@ -551,9 +564,12 @@ class _ClusterContext:
             from strongbox.roles.evidence import stored_report_reader
 
             reports = Path(self.cluster.evidence_dir) / self.cluster.name
+            signing, invalid = self.cluster.any_host.evidence.signing, dict[str, str]()
             periods = periods.drop_dates_after_first_report(
-                stored_report_reader.load_key_first_seen_dates(reports)
+                stored_report_reader.load_key_first_seen_dates(reports, signing, invalid)
             )
+            for name, reason in invalid.items():
+                logger.warning(escape_unprintable(f"{reports / name} was not used: {reason}"))
         hosts = self.map_nodes(shared_role_inputs.build_volumes_host).items()
         return {name: replace(host, cryptoperiods=periods) for name, host in hosts}
 

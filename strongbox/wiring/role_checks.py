@@ -14,6 +14,7 @@ from strongbox.compliance.check_types import (
     bind_checks,
     collect_checks_from_modules,
 )
+from strongbox.engine.run_options import get_run_options
 from strongbox.roles.access import checks as access
 from strongbox.roles.access.settings import AccessSettings
 from strongbox.roles.audit import checks as audit
@@ -23,6 +24,7 @@ from strongbox.roles.connect import checks as connect
 from strongbox.roles.connectors import checks as connectors
 from strongbox.roles.controller import checks as controller
 from strongbox.roles.evidence import checks as evidence
+from strongbox.roles.evidence.deploy import get_inheritance
 from strongbox.roles.evidence.per_service import combine_role_checks
 from strongbox.roles.hardening import checks as hardening
 from strongbox.roles.kafka import checks as kafka
@@ -90,7 +92,10 @@ def _for_volumes(here: HostContext) -> volumes.CheckInput:
 def _for_audit(here: HostContext) -> audit.CheckInput:
     role = here.get_role(AuditHostRole)
     find_risk = role.find_impersonation_risk if role.may_share_ca_with_brokers else None
-    return audit.CheckInput(here.name, role.host, here.find_previous_check_evidence, find_risk)
+    return audit.CheckInput(
+        here.name, role.host, here.find_previous_check_evidence, find_risk,
+        lambda: get_run_options().inventory,
+    )  # fmt: skip
 
 
 def _for_messages(here: HostContext) -> messages.CheckInput | None:
@@ -144,7 +149,8 @@ def _for_redaction(here: HostContext) -> redaction.CheckInput:
 
 def _for_evidence(here: HostContext) -> evidence.CheckInput:
     reports = Path(here.cluster.evidence_dir) / here.cluster.name
-    return evidence.CheckInput(here.cryptoperiods, reports, lambda: here.crypto_assets)
+    inherit = partial(get_inheritance, signing=here.cluster.any_host.evidence.signing)
+    return evidence.CheckInput(here.cryptoperiods, reports, lambda: here.crypto_assets, inherit)
 
 
 #: Each role's ``checks.py``, with the function that returns its input for a host, or None if its

@@ -11,11 +11,14 @@ from functools import partial
 
 from cryptography import x509
 from pyinfra import inventory
+from pyinfra.api.exceptions import OperationError
 
 from strongbox.compliance.check_types import CheckResult, bind_checks, define_check
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.file_plan import ManagedFile
+from strongbox.engine.operations import is_host_in_limit
 from strongbox.engine.probes import ProbeError
+from strongbox.engine.run_options import get_run_options
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
 from strongbox.protocol.java_properties import parse_java_properties
@@ -64,9 +67,12 @@ def build_expected_hosts(
 
     :param uninspected: hosts that are down or left out.
     :raises SettingsError: if an archive or its digest cannot be found.
+    :raises OperationError: if ``audit_reset`` cannot be carried out.
     """
     issuers = _load_ca_certificates(cluster.any_host)
     idle = {name for name in cluster.nodes if get_host_context(cluster, name).is_idle}
+    if problem := _find_audit_reset_problem(cluster, {*uninspected, *idle}):
+        raise OperationError(f"{problem}. Nothing was reset or verified")
     inspected = [
         candidate
         for candidate in (*cluster.brokers, *cluster.nodes)
@@ -81,6 +87,31 @@ def build_expected_hosts(
         for name, node in cluster.nodes.items()
         if name not in idle
     }
+
+
+def _find_audit_reset_problem(cluster: Cluster, uninspected: Collection[str]) -> str:
+    """Return why the requested reset of audit checkpoints is refused; empty if it is not."""
+    settings = [node.audit for node in cluster.nodes.values()]
+    given = {"audit_reset" for it in settings if it.reset}
+    given |= {"audit_reset_reason" for it in settings if it.reset_reason.strip()}
+    if not given:
+        return ""
+    if stored := given - {*inventory.get_override_data()}:  # type: ignore[no-untyped-call]
+        return (
+            f"{min(stored)} would apply to every verification: remove it from the inventory and "
+            "group_data, and give it as an option of `strongbox run verify`"
+        )
+    if len(given) == 1:
+        return "a reset needs hosts and a reason: give --audit-reset HOST --audit-reset-reason TEXT"
+    for name in settings[0].reset:
+        if name not in cluster.nodes:
+            return f"audit_reset: there is no host {name!r}: choose from {', '.join(cluster.nodes)}"
+        if name in uninspected or not is_host_in_limit(name):
+            return (
+                f"audit_reset: {name} is down, locked, idle or left out: reset it in a run that "
+                "can read its audit log"
+            )
+    return "audit_reset has no dry run: leave out --dry" if get_run_options().dry else ""
 
 
 def crash_test_problems(cluster: Cluster) -> list[str]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from pathlib import Path
 
 from tests.examples import takes_long
@@ -25,3 +27,20 @@ def test_audit_events_reach_the_siem_and_the_audit_checks_pass(
         unit = "$(systemctl show --value -p MainPID host-audit)"
         visible = cluster.ssh(siem.sender, f"ls /proc/{unit}/root/srv/strongbox/kafka")
         assert visible.split() == ["audit", "host-audit-tls"]
+
+
+@takes_long
+def test_replaced_audit_log_is_a_finding_until_the_printed_reset_is_run(cluster: Cluster) -> None:
+    chain = ("audit.chain", "kafka1")
+    assert chain in answers(verify(cluster)[0], "holds")
+    cluster.ssh(
+        "kafka1",
+        "systemctl stop host-audit; rm /srv/strongbox/host-audit/audit-*; "
+        "systemctl start host-audit",
+    )
+    for _ in range(2):
+        finding = answers(verify(cluster)[0], "finding")[chain][-1]
+    (command,) = re.findall("`(.*)`", finding)
+    result = cluster.python("-m", *shlex.split(command))
+    assert "audit checkpoints of kafka1 reset" in result.stdout, result.stderr[-3000:]
+    assert chain in answers(verify(cluster)[0], "holds")

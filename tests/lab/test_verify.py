@@ -93,14 +93,14 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
 
 
 def said_long_ago(cluster: Cluster, host: str, claim: str, words: str) -> None:
-    """Store a new report whose only result has that evidence."""
+    """Store a new report in which a check has that baseline."""
     folder = reports(cluster)
     if not folder.exists():
         verifying(cluster)
     newest = max(path for path in folder.iterdir() if path.is_dir())
     report = json.loads((newest / "report.json").read_text())
-    answers = [{"host": host, "outcome": "holds", "evidence": [words]}]
-    report["claims"] = [{"id": claim, "claim": claim, "answers": answers}]
+    report["carried"]["baselines"].setdefault(claim, {})[host] = [words]
+    report["carried"]["source"] = newest.name
     text = json.dumps(report)
 
     def now() -> str:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from strongbox.compliance.check_types import (
@@ -11,30 +12,37 @@ from strongbox.compliance.check_types import (
     define_check,
 )
 from strongbox.roles.audit import evidence
-from strongbox.roles.audit.checkpoints import Checkpoint, parse_checkpoints
+from strongbox.roles.audit.checkpoints import ChainBaseline, Checkpoint
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.host.log_status import AuditLogStatus
 
 
 @dataclass
 class CheckInput:
-    """:param find_previous_evidence: returns a check's evidence from the last report, by its ID.
+    """:param find_previous_evidence: returns a check's baseline from earlier reports, by its ID.
     :param find_impersonation_risk: None unless the forwarder may share a CA with the brokers.
+    :param get_inventory: returns the inventory's path, for the commands in findings.
     """
 
     name: str
     host: AuditHost
     find_previous_evidence: Callable[[str], Sequence[str]]
     find_impersonation_risk: Callable[[], list[str]] | None = None
+    get_inventory: Callable[[], str] = lambda: "INVENTORY"
+
+    @cached_property
+    def baseline(self) -> ChainBaseline:
+        return ChainBaseline.parse(self.find_previous_evidence(check_chain.check.id))
 
     @cached_property
     def checkpoints(self) -> list[Checkpoint]:
-        """The ends of the hash chains at the previous verification."""
-        return parse_checkpoints("\n".join(self.find_previous_evidence(check_chain.check.id)))
+        """The ends of the hash chains when they were last found intact."""
+        return [*self.baseline.checkpoints]
 
     @cached_property
     def chains(self) -> evidence.Chains:
-        return evidence.verify_recent_chains(self.name, self.host, self.checkpoints)
+        since = self.baseline.failing_since
+        return evidence.verify_recent_chains(self.name, self.host, self.checkpoints, since)
 
     @property
     def status(self) -> AuditLogStatus:
@@ -59,7 +67,22 @@ def check_written(it: CheckInput) -> CheckResult:
     "PCI 10.3.2", "AU-9",
 )  # fmt: skip
 def check_chain(it: CheckInput) -> CheckResult:
-    return evidence.check_hash_chains(it.chains, it.checkpoints, it.host)
+    result = evidence.check_against_baseline(it.name, it.host, it.chains, it.baseline)
+    if it.name in it.host.settings.reset:
+        return evidence.reset_baseline(it.name, it.host, result)
+    if not result.wrong:
+        return result
+    return replace(result, wrong=[*result.wrong[:-1], f"{result.wrong[-1]}. {_advise_reset(it)}"])
+
+
+def _advise_reset(it: CheckInput) -> str:
+    reason = f"{it.name} was rebuilt"
+    options = ["-i", it.get_inventory(), "--audit-reset", it.name, "--audit-reset-reason", reason]
+    return (
+        "Unless the host was rebuilt or its volume main replaced, treat this as tampering. Once "
+        "you know the cause, give it as the reason of a reset: "
+        f"`strongbox run verify {shlex.join(options)}`"
+    )
 
 
 @define_check(

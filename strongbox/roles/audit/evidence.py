@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from pyinfra import inventory
 
 from strongbox.compliance.check_types import (
+    AUDIT_RESET_PREFIX,
     CheckResult,
     InspectionError,
     PassEvidence,
@@ -16,18 +18,14 @@ from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.secret_source import SecretError, run_secret_command
-from strongbox.operator_io.text import count_with_noun
+from strongbox.protocol.operator_attribution import current_operator_deploy_tag
 from strongbox.protocol.polling import poll
 from strongbox.roles.audit import event_format
-from strongbox.roles.audit.checkpoints import (
-    Checkpoint,
-    can_be_checkpointed,
-    checkpoints_by_log,
-    format_checkpoint,
-)
+from strongbox.roles.audit.chain_comparison import ChainComparison, compare_chains
+from strongbox.roles.audit.checkpoints import ChainBaseline, Checkpoint, checkpoints_by_log
 from strongbox.roles.audit.files import CONFIG, AuditHost
 from strongbox.roles.audit.host.event_fields import JOURNAL_OF_REPLACED_HOST
-from strongbox.roles.audit.host.hash_chain import BEGINS_AFTER, MATCHES, ChainReport
+from strongbox.roles.audit.host.hash_chain import ChainReport
 from strongbox.roles.audit.host.log_status import (
     AuditLogStatus,
     compute_period_start,
@@ -41,7 +39,6 @@ from strongbox.roles.audit.remote_chain import verify_remote_chain
 LATE_S = 300
 _ARRIVES_S, _FOUND_S, _ASKS_S = 30, 60, 2
 _DAY_S = 86_400
-_MOST_BREAKS = 5
 #: How far back chains are checked, unless the last report is older.
 CHAIN_DAYS = 7
 _READ_LIMIT_S = 3600
@@ -59,9 +56,14 @@ def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> AuditLogStatus
     return require_fact(get_cached_or_query(probe, name), "the audit log")
 
 
-def verify_recent_chains(name: str, host: AuditHost, checkpoints: Sequence[Checkpoint]) -> Chains:
-    """Fetch the recent events of a host's logs, back to their checkpoints, and verify them here."""
-    since = compute_period_start(CHAIN_DAYS, _oldest_time(checkpoints))
+def verify_recent_chains(
+    name: str, host: AuditHost, checkpoints: Sequence[Checkpoint], failing_since: int | None = None
+) -> Chains:
+    """Fetch the recent events of a host's logs, back to their checkpoints, and verify them here.
+
+    :param failing_since: see `ChainBaseline`.
+    """
+    since = _compute_read_start(checkpoints, failing_since)
 
     def verify(folders: Mapping[str, str]) -> dict[str, ChainReport]:
         target, known = inventory.get_host(name), checkpoints_by_log(checkpoints)
@@ -80,6 +82,11 @@ def verify_recent_chains(name: str, host: AuditHost, checkpoints: Sequence[Check
     idle = {it.service: it.records for it in host.services if it.is_idle}
     left = verify({**idle, **host.former_records})
     return chains | {unit: log for unit, log in left.items() if log.servers or log.strange}
+
+
+def _compute_read_start(checkpoints: Sequence[Checkpoint], failing_since: int | None) -> int:
+    start = max(0, compute_period_start(CHAIN_DAYS, _oldest_time(checkpoints)))
+    return start if failing_since is None else min(start, failing_since)
 
 
 def _oldest_time(checkpoints: Sequence[Checkpoint]) -> int:
@@ -121,49 +128,51 @@ def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> Check
 def check_hash_chains(
     chains: Chains, checkpoints: Sequence[Checkpoint], host: AuditHost
 ) -> CheckResult:
-    """Check that the hash chains are unbroken and contain the previous report's checkpoints.
+    """Check that the hash chains are unbroken and contain the checkpoints."""
+    return _compare(chains, ChainBaseline(checkpoints), host).as_result()
 
-    The evidence text of a pass holds the checkpoints for the next report.
+
+def _compare(chains: Chains, baseline: ChainBaseline, host: AuditHost) -> ChainComparison:
+    return compare_chains(chains, baseline, (time.time() - host.settings.keep_days * _DAY_S) * 1000)
+
+
+def check_against_baseline(
+    name: str, host: AuditHost, chains: Chains, baseline: ChainBaseline
+) -> CheckResult:
+    """Check the hash chains against their baseline. The result has the next one."""
+    found, unmatched = _compare(chains, baseline, host), []
+    # One reading compares one checkpoint of each log.
+    newest = {item.log: item for item in baseline.checkpoints}
+    for item in (item for item in baseline.checkpoints if item != newest[item.log]):
+        again = verify_recent_chains(name, host, [item])
+        other = _compare(again, replace(baseline, checkpoints=[item]), host)
+        found.findings += [line for line in other.findings if line not in found.findings]
+        found.unknowns += [line for line in other.unknowns if line not in found.unknowns]
+        unmatched += [item] if other.findings or other.unknowns else []
+    following = replace(baseline, checkpoints=[*unmatched, *found.checkpoints.values()])
+    if found.findings:
+        start = _compute_read_start(baseline.checkpoints, baseline.failing_since)
+        following = replace(following, failing_since=start)
+    elif not found.unknowns:
+        following = replace(following, failing_since=None, accepted=found.defects)
+    return replace(found.as_result(), baseline=following.as_lines())
+
+
+def reset_baseline(name: str, host: AuditHost, before: CheckResult) -> CheckResult:
+    """Accept a host's logs as they are now, and record who did so, why, and what that dismissed.
+
+    :param before: the result without the reset, which stands if not all logs can be read.
     """
-    findings, unknowns, evidence = [], [], []
-    for unit, log in chains.items():
-        if log.strange:
-            findings.append(
-                f"{unit}: {count_with_noun(log.strange, 'line')} of its log are not audit events"
-            )
-        if not log.servers:
-            unknowns.append(f"{unit} has no audit events")
-        for server in log.servers:
-            findings += (
-                f"{server.name}: {line}"
-                for line in event_format.describe_chain_breaks(server)[:_MOST_BREAKS]
-            )
-            if not can_be_checkpointed(server):
-                unknowns.append(f"{unit}: its newest event has an invalid log name or number")
-            end = "contain the" if server.compared == MATCHES else "were not compared with a"
-            evidence.append(
-                f"{count_with_noun(server.count, 'event')} {end} checkpoint of an earlier report; "
-                f"{format_checkpoint(server)}"
-            )
-    servers = [server for log in chains.values() for server in log.servers]
-    compared = {server.compared_as for server in servers if server.compared != BEGINS_AFTER}
-    expired_ms = (time.time() - host.settings.keep_days * _DAY_S) * 1000
-    # A chain that was rewritten with higher sequence numbers or another name is unbroken in itself.
-    # A closed volume shows no events, and its checkpoints stay for the next report.
-    for item in (item for item in checkpoints if item.log not in compared and not unknowns):
-        event = f"event {item.sequence} of {event_format.format_utc_ms(item.time)} UTC"
-        if item.time > expired_ms:
-            findings.append(
-                f"{item.log}: the log no longer contains {event}, the previous report's "
-                "checkpoint: it was deleted early (see audit.kept), or the log was replaced"
-            )
-        else:
-            evidence.append(
-                f"{item.log}: continuity with the previous report is not provable, as its {event} "
-                "is older than audit_keep_days and was deleted"
-            )
-    count = sum(server.count for server in servers)
-    return CheckResult(findings, PassEvidence(count, ". ".join(evidence)), unknowns)
+    chains = verify_recent_chains(name, host, ())
+    accepted = _compare(chains, ChainBaseline(), host).defects
+    result = check_against_baseline(name, host, chains, ChainBaseline(accepted=accepted))
+    if result.unclear:
+        fix = "the checkpoints were not reset: repeat that once the host's services log events"
+        return replace(before, unclear=[f"{line}, so {fix}" for line in result.unclear])
+    operator = current_operator_deploy_tag().partition(":")[0] or "unknown"
+    record = f"{AUDIT_RESET_PREFIX}{operator}: {host.settings.reset_reason.strip()}"
+    seen = f"{result.seen}. The reset dismissed: {'; '.join(before.wrong) or 'no finding'}"
+    return replace(result, seen=seen, off=[record, *result.off])
 
 
 def check_delivery_lag(seen: AuditLogStatus, host: AuditHost) -> CheckResult:

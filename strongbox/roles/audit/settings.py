@@ -7,7 +7,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field
 
-from strongbox.engine.settings import HOSTNAME, RoleSettings
+from strongbox.engine.settings import HOSTNAME, Names, RoleSettings
 from strongbox.operator_io.secret_source import parse_command_setting
 
 _RECEIVER = re.compile(r"(relp|syslog)://([^:/@]+):([0-9]{1,5})")
@@ -86,6 +86,18 @@ class AuditSettings(RoleSettings):
         description="Command on the operator's machine that searches the SIEM for the event with "
         "the ID `{id}` and prints it, such as `siem-search {id}`. deploys/verify.py uses it to "
         "check delivery. It runs without a shell.",
+    )
+    reset: Names = Field(
+        default=(),
+        description="Hosts whose audit logs deploys/verify.py accepts as they are now, in place of "
+        "their checkpoints, as after a host was rebuilt. Needs audit_reset_reason. For one run: "
+        "--data audit_reset=kafka3.",
+    )
+    reset_reason: str = Field(
+        default="",
+        max_length=500,
+        description="Why deploys/verify.py resets the checkpoints. The report shows it. For one "
+        "run: --data audit_reset_reason=CHG-1234.",
     )
 
     @property

@@ -1,4 +1,4 @@
-"""The checks of dates: the ages of keys, and the expiry of accepted risks."""
+"""The checks of the ages of keys, and of the earlier reports that a verification relies on."""
 
 from __future__ import annotations
 
@@ -13,17 +13,20 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
-from strongbox.roles.evidence import stored_report_reader
 from strongbox.roles.evidence.key_age import check_key_ages
+from strongbox.roles.evidence.stored_report_reader import Inheritance, load_inheritance
 
 
 @dataclass(frozen=True)
 class CheckInput:
-    """:param reports: the folder of the cluster's earlier reports."""
+    """:param reports: the folder of the cluster's earlier reports.
+    :param inherit: returns what the verification takes from that folder.
+    """
 
     periods: Cryptoperiods
     reports: Path
     list_assets: Callable[[], AssetListing]
+    inherit: Callable[[Path], Inheritance] = load_inheritance
 
 
 @define_check(
@@ -31,5 +34,22 @@ class CheckInput:
     off=lambda it: "" if it.periods.days else f"{cryptoperiods.SETTING} is not set",
 )  # fmt: skip
 def check_key_age(it: CheckInput) -> CheckResult:
-    first_seen = stored_report_reader.load_key_first_seen_dates(it.reports)
+    first_seen = it.inherit(it.reports).first_listed
     return check_key_ages(it.list_assets(), it.periods, first_seen, cryptoperiods.today_utc())
+
+
+@define_check(
+    "reports.valid",
+    "The earlier reports that supply audit checkpoints and dates match their digests and, with "
+    "signing, their signatures",
+    "AU-9",
+)  # fmt: skip
+def check_earlier_reports(it: CheckInput) -> CheckResult:
+    found = it.inherit(it.reports)
+    findings = [
+        f"{it.reports / name} was not used: {why}" for name, why in found.state.invalid.items()
+    ]
+    if not found.state.source:
+        return CheckResult(findings, "there is no earlier report, so nothing was inherited")
+    signed = f"signed by {found.signer}" if found.signer else "without a verified signature"
+    return CheckResult(findings, f"inherited from the report {found.state.source}, {signed}")

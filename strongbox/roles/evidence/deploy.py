@@ -36,9 +36,11 @@ from strongbox.roles.evidence.model import (
     InspectionError,
 )
 from strongbox.roles.evidence.report import VerificationReport, print_report, store_report
+from strongbox.roles.evidence.report_signing import ReportSigning
 from strongbox.roles.evidence.stored_report_reader import (
+    Inheritance,
     find_previous_report,
-    load_key_first_seen_dates,
+    load_inheritance,
 )
 
 Hosts = Mapping[str, ExpectedHost]
@@ -68,6 +70,14 @@ def verify_cluster(
     once_per_run(
         "verification", lambda: _evaluate_and_report(cluster, hosts, uninspected, folder, left_out)
     )
+
+
+def get_inheritance(place: Path, signing: ReportSigning | None) -> Inheritance:
+    """Return what this run inherits from earlier reports. Its checks and its report must agree, so
+    they are read once.
+    """
+    now = datetime.datetime.now(datetime.UTC)
+    return once_per_run(f"inheritance of {place}", lambda: load_inheritance(place, signing, now))
 
 
 def _require_signing_files(hosts: Hosts) -> None:
@@ -131,13 +141,14 @@ def _evaluate_and_report(
     observations = {name: _inspect_host_cached(name, hosts, uninspected) for name in sorted(hosts)}
     now = datetime.datetime.now(datetime.UTC)
     answers = [*evaluate.evaluate_all_checks(hosts, observations, now), *proven]
-    first_listed_days = load_key_first_seen_dates(Path(folder) / cluster)
+    place, signing = Path(folder) / cluster, next(iter(hosts.values())).signing
+    inherited = get_inheritance(place, signing)
     report = VerificationReport.from_results(
-        cluster, hosts, observations, answers, now, left_out, first_listed_days
+        cluster, hosts, observations, answers, now, left_out, inherited.first_listed
     )
-    signing = next(iter(hosts.values())).signing
+    report = replace(report, inherited=inherited.state)
     if signing and signing.key:
-        previous = find_previous_report(Path(folder) / cluster, report.folder_name)
+        previous = find_previous_report(place, report.folder_name, inherited.state.invalid)
         report = replace(report, is_signed=True, previous=previous)
     try:
         report_dir = store_report(report, folder, signing)

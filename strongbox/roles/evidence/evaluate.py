@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
 from pyinfra.api.exceptions import PyinfraError
@@ -83,6 +84,10 @@ def evaluate_check(check: Check, host: str, judge: Callable[[], CheckResult]) ->
         # others.
         message = f"the host's response could not be parsed ({type(error).__name__}: {error})"
         return [CheckAnswer(check, host, CheckOutcome.UNKNOWN, (message[:300],))]
+    return [replace(it, baseline=result.baseline) for it in _list_answers(check, host, result)]
+
+
+def _list_answers(check: Check, host: str, result: CheckResult) -> list[CheckAnswer]:
     lines_by_outcome = {CheckOutcome.FINDING: result.wrong, CheckOutcome.UNKNOWN: result.unclear}
     answers = [
         CheckAnswer(check, host, outcome, tuple(lines))

@@ -43,6 +43,7 @@ class CheckAnswer:
 
     :param evidence: deviations, reasons, settings or observations, depending on the outcome.
     :param remainder: if the check is switched off in part, the evidence that the rest passed.
+    :param baseline: see `CheckResult`.
     """
 
     check: Check
@@ -50,6 +51,7 @@ class CheckAnswer:
     outcome: CheckOutcome
     evidence: tuple[str, ...]
     remainder: str = ""
+    baseline: Sequence[str] | None = None
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import hashlib
 import json
+import re
 import shutil
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
@@ -17,6 +18,7 @@ from rich.table import Table
 from rich.text import Text
 
 from strongbox import version
+from strongbox.compliance.check_types import AUDIT_RESET_PREFIX
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
@@ -41,7 +43,13 @@ from strongbox.roles.evidence.model import (
 from strongbox.roles.evidence.open_cves import ACCEPTED_PREFIX
 from strongbox.roles.evidence.report_signing import SUMS, ReportSigning, SigningError
 from strongbox.roles.evidence.sbom import render_sbom
-from strongbox.roles.evidence.stored_report_reader import CBOM, SBOM, PreviousReport
+from strongbox.roles.evidence.stored_report_reader import (
+    CBOM,
+    SBOM,
+    CarriedState,
+    PreviousReport,
+    StoredAnswer,
+)
 
 _OUTCOME_LABELS = {
     CheckOutcome.HOLDS: "passed",
@@ -59,6 +67,24 @@ class EvidenceLine:
     text: str
     hosts: tuple[str, ...]
     checks: tuple[Check, ...]
+
+
+@dataclass(frozen=True)
+class AuditReset:
+    """An operator's reset of a host's audit checkpoints."""
+
+    host: str
+    operator: str
+    reason: str
+
+
+def list_audit_resets(answers: Iterable[CheckAnswer | StoredAnswer]) -> list[AuditReset]:
+    return [
+        AuditReset(answer.host, *line.removeprefix(AUDIT_RESET_PREFIX).partition(": ")[::2])
+        for answer in answers
+        for line in answer.evidence
+        if answer.outcome is CheckOutcome.OFF and line.startswith(AUDIT_RESET_PREFIX)
+    ]
 
 
 @dataclass(frozen=True)
@@ -123,6 +149,7 @@ class VerificationReport:
     :param jars: by host name; None where they are not known.
     :param root_file_systems: the hosts, by whether that file system is encrypted.
     :param is_signed: it is stored with a signature, and names the report before it as ``previous``.
+    :param inherited: what it took from earlier reports.
     """
 
     cluster: str
@@ -143,6 +170,7 @@ class VerificationReport:
     root_file_systems: Mapping[str, Sequence[str]] = field(default_factory=dict)
     is_signed: bool = False
     previous: PreviousReport | None = None
+    inherited: CarriedState = field(default_factory=CarriedState)
 
     @staticmethod
     def from_results(
@@ -204,6 +232,19 @@ class VerificationReport:
             [name for name in sorted(declared) if looked[name].host is None], short_of,
             inventory=inventory, jars=jars, root_file_systems=roots,
         )  # fmt: skip
+
+    @property
+    def _carried(self) -> CarriedState:
+        """The inherited state, with the baselines that this verification has renewed."""
+        baselines = {check: {**hosts} for check, hosts in self.inherited.baselines.items()}
+        for answer in self.answers:
+            if answer.baseline is not None:
+                baselines.setdefault(answer.check.id, {})[answer.host] = tuple(answer.baseline)
+        return replace(self.inherited, baselines=baselines)
+
+    @property
+    def audit_resets(self) -> list[AuditReset]:
+        return list_audit_resets(self.answers)
 
     @property
     def exit_code(self) -> int:
@@ -268,13 +309,16 @@ class VerificationReport:
             parts += [f"but {count_with_noun(weaker, setting)}"] if weaker else []
         if accepted := len(self.accepted_cves):
             parts.append(f"with {count_with_noun(accepted, 'accepted CVE')}")
+        if reset := [item.host for item in self.audit_resets]:
+            parts.append(f"audit checkpoints of {' '.join(reset)} reset")
         parts += [f"without {' '.join(self.left_out)}"] if self.left_out else []
         return ", ".join(parts)
 
     @property
     def headline_colour(self) -> str:
         if self.exit_code == CLEAN:
-            return "yellow" if self.weaker or self.left_out or self.accepted_cves else "green"
+            is_qualified = self.weaker or self.left_out or self.accepted_cves or self.audit_resets
+            return "yellow" if is_qualified else "green"
         return "red" if self.group_evidence(CheckOutcome.FINDING) else "yellow"
 
     @cached_property
@@ -422,6 +466,8 @@ class VerificationReport:
                 "root_file_systems": self.root_file_systems,
                 "weaker_by_setting": self.weaker,
                 "accepted": self.accepted,
+                "audit_resets": [*map(asdict, self.audit_resets)],
+                "carried": asdict(self._carried),
                 # For compatibility with scripts, "claims" has only the checks that ran.
                 "claims": [it.as_data() for it in self.check_summaries if it.has_run],
                 "switched_off": [it.as_data() for it in self.check_summaries if not it.has_run],
@@ -510,6 +556,10 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
         (line.checks[0].id, report.names(line.hosts), line.text)
         for line in report.group_evidence(CheckOutcome.FINDING)
     ))  # fmt: skip
+    # The table wraps a long command, which then cannot be copied.
+    for line in report.group_evidence(CheckOutcome.FINDING):
+        if line.checks[0].id == "audit.chain" and (found := re.search("`([^`]+)`$", line.text)):
+            console.print(Text(f"\nonce the cause is known: {found[1]}"), soft_wrap=True)
     print_table("unknown", "yellow", (
         (line.checks[0].id if len(line.checks) == 1 else f"{len(line.checks)} checks",
          report.names(line.hosts), line.text)

@@ -15,7 +15,7 @@ from strongbox.engine.setting_aliases import replace_setting_names
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.evidence.model import CheckOutcome, parse_setting_name, worst_outcome
 from strongbox.roles.evidence.open_cves import ACCEPTED_PREFIX
-from strongbox.roles.evidence.report import render_html_page
+from strongbox.roles.evidence.report import AuditReset, list_audit_resets, render_html_page
 from strongbox.roles.evidence.stored_report_reader import StoredAnswer, StoredCheck, StoredReport
 
 _DAY = datetime.timedelta(days=1)
@@ -211,6 +211,16 @@ class ReportHistory:
         return [item for item in self.reports if self.begins <= item.time.date() <= self.ends]
 
     @cached_property
+    def audit_resets(self) -> list[tuple[datetime.datetime, AuditReset]]:
+        """The resets of audit checkpoints within the range of days, each with its time."""
+        return [
+            (report.time, reset)
+            for report in self.reports_in_date_range
+            for check in report.checks
+            for reset in list_audit_resets(check.answers)
+        ]
+
+    @cached_property
     def check_histories(self) -> list[CheckHistory]:
         """The history of each check, the worst outcome first."""
         found = _build_check_histories(self.reports)
@@ -343,6 +353,9 @@ class ReportHistory:
                     it.folder: it.signer for it in self.reports_in_date_range if it.signer
                 },
                 "not_counted": self.unread,
+                "audit_resets": [
+                    {"time": _format_timestamp(at), **vars(item)} for at, item in self.audit_resets
+                ],
                 "claims": [
                     {
                         "id": item.id,
@@ -406,6 +419,8 @@ class ReportHistory:
             parts.append(f"no report before {self.first_day}")
         if signed := [item for item in self.reports if item.signer]:
             parts.append(f"signed since {signed[0].time.date()}")
+        if self.audit_resets:
+            parts.append(count_with_noun(len(self.audit_resets), "audit checkpoint reset"))
         if self.unread:
             parts.append(count_with_noun(len(self.unread), "invalid report"))
         if self.weaker_setting_periods:
@@ -423,6 +438,7 @@ class ReportHistory:
             or self.inconclusive_day_count
             or self.accepted_cve_day_count
             or self.unread
+            or self.audit_resets
             or self.weaker_setting_periods
         )
         return (

@@ -6,8 +6,7 @@ import datetime
 import hashlib
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, NamedTuple
@@ -15,12 +14,53 @@ from typing import Annotated, NamedTuple
 from pydantic import Field, TypeAdapter, ValidationError
 
 from strongbox.roles.evidence.model import CheckOutcome
-from strongbox.roles.evidence.report_signing import SIGNATURE, ReportSigning
+from strongbox.roles.evidence.report_signing import SIGNATURE, ReportSigning, SigningError
 from strongbox.roles.evidence.report_signing import SUMS as SUMS
 
 CBOM, SBOM = "cbom.json", "sbom.json"
 _FOLDER = "[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{6}Z"
 _RESTORE = "restore the report's folder from your archive"
+_UNSIGNED = f"its signature is missing: {_RESTORE}, or move it away"
+#: Earlier releases kept a check's baseline in the evidence of these outcomes.
+_BASELINE_IN_EVIDENCE = {
+    "audit.chain": (CheckOutcome.HOLDS,),
+    "host.updates": (CheckOutcome.HOLDS, CheckOutcome.FINDING),
+}
+_CLOCK_SKEW = datetime.timedelta(minutes=5)
+
+#: `CheckResult.baseline`, by check ID and host.
+Baselines = dict[str, dict[str, tuple[str, ...]]]
+
+
+@dataclass(frozen=True)
+class CarriedState:
+    """What a report hands on to the next verification, also for hosts and checks that it omits.
+
+    :param source: the folder of the newest report that it inherited from; empty for none.
+    :param invalid: why it could not inherit from other reports, by folder name.
+    """
+
+    baselines: Baselines = field(default_factory=dict)
+    source: str = ""
+    invalid: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Inheritance:
+    """All that a verification takes from earlier reports.
+
+    :param first_listed: the day on which a report first listed each key, by key ID.
+    :param signer: who signed ``state.source``; empty if that was not verified.
+    """
+
+    state: CarriedState
+    first_listed: Mapping[str, datetime.date]
+    signer: str
+
+
+@dataclass(frozen=True)
+class _StoredInventory:
+    first_listed: Mapping[str, datetime.date] | None = None
 
 
 @dataclass(frozen=True)
@@ -52,7 +92,7 @@ class StoredCheck:
 
 @dataclass(frozen=True)
 class StoredReport:
-    """The fields of a stored ``report.json`` that the history needs. Others are ignored.
+    """The fields of a stored ``report.json`` that are read again. Others are ignored.
 
     :param left_out: hosts of the cluster that the report does not cover. Early releases did not
         record them.
@@ -63,6 +103,7 @@ class StoredReport:
     :param folder: the name of the report's folder.
     :param sha256: the digest of ``report.json``.
     :param signer: who signed it; empty if it is not signed, or signatures were not checked.
+    :param carried: None in the reports of earlier releases.
     """
 
     cluster: str
@@ -78,6 +119,8 @@ class StoredReport:
     names_left_out: bool = True
     previous: PreviousReport | None = None
     signer: str = ""
+    carried: CarriedState | None = None
+    inventory: _StoredInventory = _StoredInventory()
 
     @property
     def checks(self) -> tuple[StoredCheck, ...]:
@@ -114,15 +157,9 @@ def load_stored_reports(
     unread: dict[str, str] = {}
     for folder in sorted(item for item in place.glob("[!.]*") if item.is_dir()):
         try:
-            report = _load_report(folder)
-            if signing and (folder / SIGNATURE).exists():
-                report = replace(report, signer=signing.verify_folder(folder, report.time))
-                if folder.name != f"{report.time:%Y-%m-%dT%H%M%SZ}" or report.cluster != place.name:
-                    raise ValueError("it is a copy of another report: move it away")
-            reports.append(report)
+            reports.append(_load_verified_report(folder, signing))
         except (OSError, ValueError) as error:
-            reason = error.strerror if isinstance(error, OSError) else str(error)
-            unread[folder.name] = reason or type(error).__name__
+            unread[folder.name] = _describe_error(error)
     reports.sort(key=lambda item: item.time)
     found = dict(_find_unsigned_reports(place, reports, signing)) if signing else {}
     linked = [item for item in reports if item.signer or not signing]
@@ -130,6 +167,20 @@ def load_stored_reports(
     unread = dict(sorted((found | unread).items()))
     valid = [item for item in reports if item.folder not in unread]
     return ReportArchive(_infer_hosts_omitted_by_reports(valid), unread)
+
+
+def _load_verified_report(folder: Path, signing: ReportSigning | None) -> StoredReport:
+    """Load a report, and verify its signature if it has one."""
+    report = _load_report(folder)
+    if signing and (folder / SIGNATURE).exists():
+        report = replace(report, signer=signing.verify_folder(folder, report.time))
+        if folder.name != f"{report.time:%Y-%m-%dT%H%M%SZ}" or report.cluster != folder.parent.name:
+            raise ValueError("it is a copy of another report: move it away")
+    return report
+
+
+def _describe_error(error: Exception) -> str:
+    return (error.strerror if isinstance(error, OSError) else str(error)) or type(error).__name__
 
 
 def _find_unsigned_reports(
@@ -146,7 +197,7 @@ def _find_unsigned_reports(
     for item in reports:
         is_later = (first and item.folder > first) or (start and item.time >= start)
         if not item.signer and (item.previous or is_later or item.time.date() > stated):
-            yield item.folder, f"its signature is missing: {_RESTORE}, or move it away"
+            yield item.folder, _UNSIGNED
 
 
 def _find_broken_links(
@@ -170,10 +221,15 @@ def _digest_sums(folder: Path) -> str:
         return ""
 
 
-def find_previous_report(place: Path, name: str) -> PreviousReport | None:
-    """Return the newest report in a cluster's evidence folder that is older than folder *name*."""
+def find_previous_report(
+    place: Path, name: str, invalid: Collection[str] = ()
+) -> PreviousReport | None:
+    """Return the newest report in a cluster's evidence folder that is older than folder *name*.
+
+    :param invalid: folders to pass over, as a signed report must not vouch for them.
+    """
     for folder in sorted(place.glob("[!.]*/"), reverse=True):
-        if re.fullmatch(_FOLDER, folder.name) and folder.name < name:
+        if re.fullmatch(_FOLDER, folder.name) and folder.name < name and folder.name not in invalid:
             return PreviousReport(folder.name, _digest_sums(folder))
     return None
 
@@ -256,36 +312,124 @@ def _modified_file_error(name: str, source: str) -> ValueError:
     )
 
 
-def find_latest_check_evidence(place: Path, host: str, claim: str) -> Sequence[str]:
+def load_inheritance(
+    place: Path, signing: ReportSigning | None = None, now: datetime.datetime | None = None
+) -> Inheritance:
+    """Return what the next verification inherits from the reports in a cluster's evidence folder.
+
+    If several reports have a baseline that no later one has seen, it is the lines of all of them,
+    the oldest first.
+
+    :param now: a report from after this time is invalid, as it would hide all that follow it.
+    """
+    baselines: Baselines = {}
+    invalid: dict[str, str] = {}
+    first_listed: dict[str, datetime.date] = {}
+    # Of the reports of earlier releases, only the newest with each kind of data counts.
+    taken: set[tuple[str, str]] = set()
+    has_former_dates, source, signer = False, "", ""
+    for report in _read_unsuperseded_reports(place, signing, invalid, now):
+        if not source:
+            source, signer = report.folder, report.signer
+        own = report.carried.baselines if report.carried else _take_former_baselines(report, taken)
+        for check, by_host in own.items():
+            merged = baselines.setdefault(check, {})
+            for host, lines in by_host.items():
+                later = merged.get(host, ())
+                merged[host] = (*(line for line in lines if line not in later), *later)
+        days = report.inventory.first_listed
+        if days is not None and (report.carried or not has_former_dates):
+            has_former_dates |= not report.carried
+            first_listed |= {key: min(day, first_listed.get(key, day)) for key, day in days.items()}
+    return Inheritance(CarriedState(baselines, source, invalid), first_listed, signer)
+
+
+def _take_former_baselines(report: StoredReport, taken: set[tuple[str, str]]) -> Baselines:
+    """Return the baselines in an earlier release's report that *taken* lacks, and note them."""
+    baselines: Baselines = {}
+    for check in report.claims:
+        for answer in check.answers:
+            has_baseline = answer.outcome in _BASELINE_IN_EVIDENCE.get(check.id, ())
+            if has_baseline and (check.id, answer.host) not in taken:
+                taken.add((check.id, answer.host))
+                baselines.setdefault(check.id, {})[answer.host] = answer.evidence
+    return baselines
+
+
+def _read_unsuperseded_reports(
+    place: Path, signing: ReportSigning | None, invalid: dict[str, str],
+    now: datetime.datetime | None = None,
+) -> Iterator[StoredReport]:  # fmt: skip
+    """Yield the valid reports whose state no later report has taken over, the newest first.
+
+    Usually that is only the newest. Others are those of earlier releases, and those that a later
+    report did not see: they were invalid or absent then, or written at the same time.
+
+    :param invalid: gets the reason for each such report that cannot be trusted, by folder name.
+    """
+    # An operator without a key has only unsigned reports, while a pipeline signs its own.
+    if signing and not (
+        signing.key or (signing.is_in_use and any(place.glob(f"[!.]*/{SIGNATURE}")))
+    ):
+        signing = None
+    newer: StoredReport | None = None
+    superseded, retried, is_under_signature = "", set[str](), False
+    for folder in sorted(place.glob("[!.]*/"), reverse=True):
+        if folder.name <= superseded and folder.name not in retried:
+            continue
+        try:
+            if not re.fullmatch(_FOLDER, folder.name):
+                if (folder / "report.json").exists():
+                    raise ValueError("its folder is not named after its time: move it away")
+                continue
+            if now and folder.name > f"{now + _CLOCK_SKEW:%Y-%m-%dT%H%M%SZ}":
+                raise ValueError("it is dated in the future: correct the clock, or move it away")
+            report = _load_verified_report(folder, signing)
+            if signing and any(_find_unsigned_reports(place, [report], signing)):
+                raise ValueError(_UNSIGNED)
+            if newer and is_under_signature and not report.signer:
+                # Anyone can backdate an unsigned report. Only a signed one's link vouches for it.
+                named = newer.previous
+                if named != PreviousReport(folder.name, _digest_sums(folder)):
+                    if (newer.signer and newer.carried) or (named and named.folder == folder.name):
+                        raise ValueError(_UNSIGNED)
+                    continue  # from before signing began
+        except OSError as error:
+            invalid[folder.name] = f"{_describe_error(error)}: {_RESTORE}, or move it away"
+        except (ValueError, SigningError) as error:
+            invalid[folder.name] = _describe_error(error)
+        else:
+            yield report
+            newer, is_under_signature = report, is_under_signature or bool(report.signer)
+            if report.carried:
+                superseded = max(superseded, report.carried.source)
+                retried.update(report.carried.invalid)
+
+
+def find_latest_check_evidence(
+    place: Path, host: str, claim: str, signing: ReportSigning | None = None
+) -> Sequence[str]:
     """Return a check's evidence for a host from the newest report in which it passed or failed.
 
-    The result is empty if there is no such report.
+    The result is empty if there is no such report. A verification uses `load_inheritance` instead.
     """
-    for folder in sorted(place.glob("[!.]*/"), reverse=True):
-        with suppress(OSError, ValueError):
-            # Skip the parsing: early releases' reports lack the check, and there may be years of
-            # them.
-            if f'"{claim}"'.encode() not in (folder / "report.json").read_bytes():
-                continue
-            for item in _load_report(folder).claims:
-                for answer in item.answers if item.id == claim else ():
-                    if answer.host == host and answer.outcome in (
-                        CheckOutcome.HOLDS,
-                        CheckOutcome.FINDING,
-                    ):
-                        return answer.evidence
+    for report in reversed(load_stored_reports(place, signing).reports):
+        for answer in (it for check in report.claims if check.id == claim for it in check.answers):
+            if answer.host == host and answer.outcome in (CheckOutcome.HOLDS, CheckOutcome.FINDING):
+                return answer.evidence
     return ()
 
 
-def load_key_first_seen_dates(place: Path) -> dict[str, datetime.date]:
+def load_key_first_seen_dates(
+    place: Path, signing: ReportSigning | None = None, invalid: dict[str, str] | None = None
+) -> dict[str, datetime.date]:
     """Return the day on which a report first listed each key, by key ID.
 
     Every report carries these dates forward, so only the newest valid one is used.
+
+    :param invalid: gets the reason why each newer report was not used, by folder name.
     """
-    for folder in sorted(place.glob("[!.]*/"), reverse=True):
-        with suppress(OSError, ValueError, KeyError, TypeError, AttributeError):
-            data = (folder / "report.json").read_bytes()
-            if b'"first_listed"' in data and _load_report(folder):
-                days = json.loads(data)["inventory"]["first_listed"]
-                return {key: datetime.date.fromisoformat(day) for key, day in days.items()}
+    for report in _read_unsuperseded_reports(place, signing, {} if invalid is None else invalid):
+        if report.inventory.first_listed is not None:
+            return {**report.inventory.first_listed}
     return {}

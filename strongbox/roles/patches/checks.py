@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from strongbox.compliance.check_types import (
     CheckResult,
+    InspectionError,
     define_check,
 )
 from strongbox.roles.patches.evidence import OverdueUpdatesCheck
@@ -18,4 +19,9 @@ UPDATES_ID = "host.updates"
     "PCI 6.3.3", "SI-2", off=lambda it: "" if it.days else "patch_within_days is not set",
 )  # fmt: skip
 def check_updates(it: OverdueUpdatesCheck) -> CheckResult:
-    return CheckResult(it.find_overdue_updates(), it.describe_pending_updates())
+    baseline = it.format_baseline()
+    try:
+        findings = it.find_overdue_updates()
+    except InspectionError as error:  # the updates that it does list are pending from now on
+        return CheckResult((), "", [str(error)], baseline=baseline)
+    return CheckResult(findings, it.describe_pending_updates(), baseline=baseline)

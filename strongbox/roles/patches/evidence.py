@@ -63,3 +63,14 @@ class OverdueUpdatesCheck:
             pending_update_age.format_pending_updates(self.group_updates_by_first_seen())
             or "no security update is missing"
         )
+
+    def format_baseline(self) -> list[str]:
+        """Return the next verification's ``before``. Only a complete list shows that an update is
+        no longer pending.
+        """
+        found, before = self.get_pending_updates(), self.before()
+        names = {*found.security_packages}
+        if found.problem:
+            names.update(pending_update_age.parse_pending_updates(before))
+        by_date = pending_update_age.group_updates_by_date(names, before, today_utc())
+        return [pending_update_age.format_pending_updates(by_date)] if by_date else []

@@ -9,20 +9,25 @@ from collections.abc import Iterable, Mapping, Sequence
 _SINCE = re.compile(r"missing since (\d{4}-\d\d-\d\d): ([^;]+)")
 
 
+def parse_pending_updates(lines: Sequence[str]) -> dict[str, datetime.date]:
+    """Return the earliest date of each package in lines that `format_pending_updates` wrote."""
+    return {
+        name: datetime.date.fromisoformat(day)
+        for day, names in sorted(_SINCE.findall("; ".join(lines)), reverse=True)
+        for name in names.split(", ")
+    }
+
+
 def group_updates_by_date(
     updates: Iterable[str], before: Sequence[str], today: datetime.date
 ) -> dict[datetime.date, list[str]]:
     """Group packages with pending updates by the date of the first compliance report that listed
     them.
 
-    :param before: the host's pending updates in the latest report that has a result for it, as
-        written by `format_pending_updates`.
+    :param before: the host's pending updates in earlier reports, as written by
+        `format_pending_updates`.
     """
-    first_reported = {
-        name: datetime.date.fromisoformat(day)
-        for day, names in _SINCE.findall("; ".join(before))
-        for name in names.split(", ")
-    }
+    first_reported = parse_pending_updates(before)
     by_date: dict[datetime.date, list[str]] = {}
     for name in sorted(updates):
         by_date.setdefault(first_reported.get(name, today), []).append(name)

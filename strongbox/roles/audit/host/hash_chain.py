@@ -61,6 +61,10 @@ class ChainSummary:
         has_break = self.broken or self.restarted or self.forked
         return not has_break and self.compared not in (DIFFERS, ENDS_BEFORE)
 
+    @property
+    def may_have_unlisted_breaks(self) -> bool:
+        return max(map(len, (self.broken, self.restarted, self.forked))) >= _MOST_LISTED
+
 
 @dataclass
 class ChainReport:

@@ -56,9 +56,9 @@ def results(
         declared.chains = chains
     bound = bind_checks(collect_checks_from_modules(vars(checks)), declared)
     found = {item.check.id: item.evaluate() for item in bound}
-    assert {name for name, item in found.items() if not item.off} == {
+    assert {name for name, item in found.items() if item.seen or not item.off} == {
         "audit.written", "audit.chain", "audit.kept",
-        *(("audit.sent", "audit.arrives") if settings else ()),
+        *(("audit.sent", "audit.arrives") if "siem" in settings else ()),
     }  # fmt: skip
     return found
 

@@ -5,7 +5,7 @@ import datetime
 import pytest
 
 from strongbox.compliance.check_types import InspectionError
-from strongbox.roles.patches import evidence, pending_update_age
+from strongbox.roles.patches import checks, evidence, pending_update_age
 from strongbox.roles.patches.evidence import OverdueUpdatesCheck
 from strongbox.roles.patches.facts import PendingUpdates
 
@@ -64,3 +64,17 @@ def test_update_check_fails_if_the_package_mirror_is_unreachable(monkeypatch):
     )
     with pytest.raises(InspectionError, match="Failed to fetch x"):
         OverdueUpdatesCheck("kafka1", "/usr/bin/java", "kafka", 30, tuple).find_overdue_updates()
+
+
+@pytest.mark.parametrize("listed", [[], ["curl"]])
+def test_update_keeps_its_date_while_an_incomplete_list_omits_it(monkeypatch, listed):
+    def check(found, before):
+        monkeypatch.setattr(OverdueUpdatesCheck, "get_pending_updates", lambda _: found)
+        return checks.check_updates.judge(OverdueUpdatesCheck("a", "", "kafka", 30, lambda: before))
+
+    old = f"missing since {day(40)}: curl, vim"
+    partial = check(PendingUpdates([*listed, "zip"], problem="Failed to fetch"), [old])
+    assert partial.wrong or partial.unclear
+    assert partial.baseline == [f"{old}; missing since {TODAY}: zip"]
+    assert check(PendingUpdates(["vim"]), partial.baseline).wrong
+    assert check(PendingUpdates(), partial.baseline).baseline == []
