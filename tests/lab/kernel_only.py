@@ -4,7 +4,10 @@ from pyinfra import host, state
 
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.roles.hardening.deploy import harden_kernel
+from strongbox.roles.hardening.operations import check_kernel_can_be_hardened
 from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
-harden_kernel(get_host_context(state.strongbox_cluster, host.name).hardening)
+node = get_host_context(state.strongbox_cluster, host.name).hardening
+check_kernel_can_be_hardened(node.settings)
+harden_kernel(node)

@@ -112,3 +112,73 @@ def test_hardening_disables_swap_core_dumps_and_ptrace(lab: Lab) -> None:
     again = deploy(lab, "-y")
     assert again.returncode == 0
     assert "nothing changed" in again.stdout + again.stderr
+
+
+def test_mask_that_systemd_has_not_loaded_is_applied(lab: Lab) -> None:
+    root(lab, """
+        systemctl unmask --quiet swap.target; systemctl start swap.target
+        ln -s /dev/null /etc/systemd/system/swap.target""")  # fmt: skip
+    state = "systemctl show -P LoadState swap.target"
+    assert root(lab, state).strip() == "loaded"
+    good(deploy(lab, "-y"))
+    assert root(lab, state).strip() == "masked"
+
+
+DISK, CIPHER = "/dev/disk/by-id/lab-main", "aes-xts-plain64"
+OPENER = "systemd-cryptsetup@swap"
+KEEP_SWAP = ("-y", "--data", "hardening_swap=encrypted")
+
+
+def write_crypttab(key: str = "/dev/urandom") -> str:
+    line = f"swap {DISK} {key} swap,cipher={CIPHER},size=512"
+    return f"echo '{line}' >/etc/crypttab; systemctl daemon-reload"
+
+
+BY_HAND = (
+    f"cryptsetup open -q --type plain -c {CIPHER} -s 512 -d /root/key {DISK} swap; "
+    "mkswap /dev/mapper/swap"
+)
+LOGGED = f"journalctl -o cat --output-fields=_CMDLINE _SYSTEMD_UNIT={OPENER}.service"
+START = f"systemctl start {OPENER}"
+
+
+@pytest.mark.parametrize(
+    ("opening", "problem"),
+    [
+        (f"{write_crypttab('/root/key')}; {START}", "with a key that is not random"),
+        (BY_HAND.replace(CIPHER, "cipher_null-ecb"), "is open without encryption"),
+        (f"{BY_HAND}; {write_crypttab()}; {START}", "was not opened by its"),
+        (f"{START}; udevadm settle; cryptsetup close swap; {BY_HAND}", "was not opened by its"),
+    ],
+    ids=["key file", "null cipher", "opened before the unit", "replaced after the unit"],
+)
+def test_swap_mapping_that_differs_from_crypttab_is_refused(
+    lab: Lab, opening: str, problem: str
+) -> None:
+    root(lab, f"""
+        swapoff -a; udevadm settle; systemctl stop {OPENER} || :; cryptsetup close swap || :
+        head -c 64 /dev/urandom >/root/key
+        {opening}
+        swapon /dev/mapper/swap; {write_crypttab()}""")  # fmt: skip
+    done = deploy(lab, *KEEP_SWAP)
+    # journald may miss the command line of a short process, which alone names the key file now.
+    if "not random" in problem and "/root/key" not in root(lab, LOGGED):
+        assert "the source of the key" in good(done) + done.stderr
+    else:
+        assert problem in refused(done)
+
+
+def test_swap_with_a_random_key_is_accepted_after_a_reboot(lab: Lab) -> None:
+    root(lab, f"""
+        {write_crypttab()}; systemctl unmask --quiet swap.target
+        echo '/dev/mapper/swap none swap sw 0 0' >>/etc/fstab""")  # fmt: skip
+    good(tool(lab, "reboot", "zk1"))
+    assert "/dev/dm-" in root(lab, "cat /proc/swaps")
+
+    def is_key_unknown() -> bool:
+        done = deploy(lab, *KEEP_SWAP)
+        return "the source of the key" in good(done) + done.stderr
+
+    assert not is_key_unknown()
+    root(lab, "echo >>/etc/crypttab; journalctl --rotate --vacuum-size=1")
+    assert is_key_unknown()

@@ -42,6 +42,7 @@ def check_swap(it: CheckInput) -> CheckResult:
     return CheckResult(
         evidence.find_unencrypted_swap(it.name, it.settings),
         evidence.describe_active_swap(it.name, it.settings),
+        evidence.find_unknown_swap_keys(it.name, it.settings),
     )
 
 

@@ -46,10 +46,15 @@ def find_unencrypted_swap(name: str, settings: HardeningSettings) -> list[str]:
     """
     observed = _get_kernel_state(name, settings)
     return [
-        f"swap on {item.path} is not encrypted with a random key"
+        plan.describe_mapping_problem(item, observed)
+        or f"swap on {item.path} is not encrypted with a random key"
         for item in observed.swaps
         if not plan.is_swap_encrypted(item, observed)
     ]
+
+
+def find_unknown_swap_keys(name: str, settings: HardeningSettings) -> list[str]:
+    return plan.list_unknown_swap_keys(_get_kernel_state(name, settings))
 
 
 def describe_active_swap(name: str, settings: HardeningSettings) -> PassEvidence:

@@ -69,7 +69,9 @@ def check_kernel_can_be_hardened(settings: HardeningSettings) -> None:
         probe = make_kernel_probe(settings)
         seen = require_fact(get_cached_or_query(probe), "the kernel's settings")
         _plan_kernel_steps_or_stop(settings, seen)
-        for warning in list_sysctls_lowered_at_boot(settings, seen):
+        # No refusal: a deploy that sets up unlocking at boot changes crypttab itself.
+        unknown_keys = plan.list_unknown_swap_keys(seen)
+        for warning in (*list_sysctls_lowered_at_boot(settings, seen), *unknown_keys):
             logger.warning(f"{host.name}: {warning}")
 
 

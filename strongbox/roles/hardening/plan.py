@@ -28,6 +28,12 @@ UNITS = (*SLEEP_TARGETS, SWAP_TARGET)
 COMMENT = "# strongbox, as swap is off: "
 #: The value of a sysctl on a new host, which cannot be probed until it has Python.
 UNKNOWN = "?"
+_MAPPING_PROBLEMS = {
+    "no cipher": "is open without encryption",
+    "other key": "was opened with a key that is not random",
+    "other opener": "was not opened by its systemd-cryptsetup unit, so its key may not be random",
+}
+_REOPEN = "reboot the host, which opens it as /etc/crypttab declares"
 
 
 @dataclass(frozen=True)
@@ -101,7 +107,29 @@ def is_swap_encrypted(swap: SwapArea, seen: KernelState) -> bool:
 
     With a persistent key, its content could be read after a reboot.
     """
-    return swap.memory or (swap.uuid.startswith("CRYPT-PLAIN-") and swap.mapping in seen.random)
+    return swap.memory or (
+        swap.uuid.startswith("CRYPT-PLAIN-")
+        and swap.mapping in seen.random
+        and not describe_mapping_problem(swap, seen)
+    )
+
+
+def describe_mapping_problem(swap: SwapArea, seen: KernelState) -> str:
+    """Return how a swap area's open mapping differs from its crypttab line; empty if it does
+    not.
+    """
+    problem = _MAPPING_PROBLEMS.get(seen.mappings.get(swap.mapping, ""))
+    return f"swap on {swap.path} {problem}: {_REOPEN}" if problem else ""
+
+
+def list_unknown_swap_keys(seen: KernelState) -> list[str]:
+    """Return a line for each encrypted swap area whose key's source can no longer be shown."""
+    return [
+        f"the source of the key of swap on {swap.path} is unknown, as /etc/crypttab has changed "
+        f"since the boot: {_REOPEN}"
+        for swap in seen.swaps
+        if seen.mappings.get(swap.mapping) == "unknown key"
+    ]
 
 
 def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
@@ -111,9 +139,11 @@ def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
         for source, *_ in map(str.split, seen.fstab)
         if source.removeprefix("/dev/mapper/") not in seen.random and source not in plain
     ]
+    problems = {swap.path: describe_mapping_problem(swap, seen) for swap in seen.swaps}
     return [
-        f"swap on {path} is not encrypted with a random key: `strongbox help hardening` shows how "
-        "to encrypt it, or set hardening_swap = 'off'"
+        problems.get(path)
+        or f"swap on {path} is not encrypted with a random key: `strongbox help hardening` shows "
+        "how to encrypt it, or set hardening_swap = 'off'"
         for path in plain
     ]
 

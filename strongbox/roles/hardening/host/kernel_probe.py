@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import command_stdout, read_file_lines
+from strongbox.roles.hardening.host.swap_mapping_probe import MappingVerdict, inspect_swap_mapping
 
 _SETTINGS, _UNITS = Path("/proc/sys"), Path("/etc/systemd/system")
 _BLOCK = Path("/sys/class/block")
@@ -42,6 +43,7 @@ class KernelState:
     :param masked: those of the requested systemd units that are masked.
     :param crash_kernel: whether a crash kernel (kdump) is loaded, which saves all memory after a
         panic.
+    :param mappings: for those of *random* that are active swap, how they were really opened.
     """
 
     sysctl: Mapping[str, str]
@@ -51,20 +53,28 @@ class KernelState:
     random: frozenset[str] = frozenset()
     masked: frozenset[str] = frozenset()
     crash_kernel: bool = False
+    mappings: Mapping[str, MappingVerdict] = field(default_factory=dict)
 
 
 def probe_kernel_state(keys: list[str], units: list[str]) -> KernelState:
     settings = {key: _SETTINGS / key.replace(".", "/") for key in keys}
     memory = dict(line.split(":") for line in read_file_lines("/proc/meminfo"))
     random_key_matches = map(_OPENS_AT_RANDOM.match, read_file_lines(_CRYPTTAB))
+    random = frozenset(entry[1] for entry in random_key_matches if entry)
+    swaps = tuple(map(parse_swap_line, read_file_lines("/proc/swaps")[1:]))
     return KernelState(
         sysctl={key: path.read_text().strip() for key, path in settings.items() if path.exists()},
         available_kib=int(memory["MemAvailable"].split()[0]),
-        swaps=tuple(map(parse_swap_line, read_file_lines("/proc/swaps")[1:])),
+        swaps=swaps,
         fstab=tuple(filter(_NAMES_SWAP.match, read_file_lines(_FSTAB))),
-        random=frozenset(entry[1] for entry in random_key_matches if entry),
-        masked=frozenset(unit for unit in units if is_unit_masked(_UNITS / unit)),
+        random=random,
+        masked=frozenset(filter(_is_masked_now_and_at_boot, units)),
         crash_kernel=read_file_lines("/sys/kernel/kexec_crash_loaded") == ["1"],
+        mappings={
+            swap.mapping: inspect_swap_mapping(swap.mapping, _CRYPTTAB)
+            for swap in swaps
+            if swap.mapping in random
+        },
     )
 
 
@@ -85,6 +95,14 @@ def parse_swap_line(line: str) -> SwapArea:
 
 def is_unit_masked(unit: Path) -> bool:
     return unit.is_symlink() and unit.resolve() == Path("/dev/null")
+
+
+def _is_masked_now_and_at_boot(unit: str) -> bool:
+    """systemd ignores the link until a reload, and below a unit file of higher precedence."""
+    return (
+        is_unit_masked(_UNITS / unit)
+        and command_stdout("systemctl", "show", "-P", "LoadState", unit).strip() == "masked"
+    )
 
 
 def probe_systemd_config(configuration: str) -> dict[str, str]:

@@ -70,12 +70,22 @@ def test_hardened_host_has_no_findings(monkeypatch):
          "a crash kernel is loaded, which writes all memory to a disk after a panic"),
         ({"random": frozenset()}, "host.swap",
             "swap on /dev/dm-1 is not encrypted with a random key"),
+        ({"mappings": {"swap": "no cipher"}}, "host.swap",
+         "swap on /dev/dm-1 is open without encryption: reboot the host, which opens it as "
+         "/etc/crypttab declares"),
         ({"swaps": (SwapArea("/swapfile", 0),)}, "host.swap",
          "swap on /swapfile is not encrypted with a random key"),
     ],
 )  # fmt: skip
 def test_each_kernel_deviation_is_reported_by_its_check(monkeypatch, changed, claim, said):
     assert judged(monkeypatch, replace(RIGHT, **changed)) == {claim: [said]}
+
+
+def test_swap_key_of_unknown_source_makes_the_check_unknown(monkeypatch):
+    seen = replace(RIGHT, mappings={"swap": "unknown key"})
+    assert judged(monkeypatch, seen) == {}
+    (check,) = bind_checks([checks.check_swap], checks.CheckInput("kafka1", SETTINGS))
+    assert "/dev/dm-1 is unknown" in check.evaluate().unclear[0]
 
 
 def test_sysctl_missing_from_the_kernel_is_a_finding(monkeypatch):
