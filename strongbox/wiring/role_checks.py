@@ -140,7 +140,8 @@ def _for_connectors(here: HostContext) -> connectors.CheckInput | None:
 def _for_patches(here: HostContext) -> OverdueUpdatesCheck:
     previous = partial(here.find_previous_check_evidence, patches.UPDATES_ID)
     days = here.node.patch.within_days
-    return OverdueUpdatesCheck(here.name, here.java, here.node.unit, days, previous)
+    further = [item.node.unit for item in here.further_services]
+    return OverdueUpdatesCheck(here.name, here.java, here.node.unit, days, previous, further)
 
 
 def _for_redaction(here: HostContext) -> redaction.CheckInput:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.cryptoperiods import today_utc
@@ -20,19 +21,37 @@ class OverdueUpdatesCheck:
     :param days: how long an update may be pending.
     :param before: returns the host's pending updates as the previous compliance report listed them,
         which tells since when each has been pending.
+    :param further_units: the other services of a shared host.
     """
 
     def __init__(
-        self, name: str, java: str, unit: str, days: int, before: Callable[[], Sequence[str]]
+        self,
+        name: str,
+        java: str,
+        unit: str,
+        days: int,
+        before: Callable[[], Sequence[str]],
+        further_units: Sequence[str] = (),
     ) -> None:
         self.name, self.days, self.before = name, days, before
-        self.java, self.unit = java, unit
+        self.java, self.unit, self._further_units = java, unit, further_units
 
     def get_pending_updates(self) -> PendingUpdates:
-        question = make_updates_probe(self.unit, host_distro(self.name).manager.name, self.java)
-        return require_fact(
+        """Return the updates that are not in effect yet.
+
+        While the former kernel or libraries still run, no update of an earlier report counts as
+        done, as the host cannot tell which of them replaced these.
+        """
+        manager = host_distro(self.name).manager.name
+        question = make_updates_probe(self.unit, manager, self.java, *self._further_units)
+        found = require_fact(
             get_cached_or_query(question, self.name), f"the pending updates of {self.name}"
         )
+        if not (found.kernel or found.stale):
+            return found
+        step = f"the {'reboot' if found.kernel else 'restart'} by deploys/patch_hosts.py"
+        earlier = pending_update_age.parse_pending_updates(self.before())
+        return replace(found, security=sorted({*found.security_packages, *earlier, step}))
 
     def group_updates_by_first_seen(self) -> dict[datetime.date, list[str]]:
         """Return the pending security updates, grouped by the date on which they were first
