@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import subprocess
 import zipfile
 from dataclasses import dataclass
@@ -157,3 +158,22 @@ def test_patched_kafka_classes_load_in_any_directory_order(
             [*JAVA, "-cp", f"{software.libs}/*:{folder}", *main], capture_output=True, text=True
         )
     assert result.returncode == 0, result.stderr
+
+
+def test_kafka_is_not_started_without_one_of_its_patched_classes(
+    software: Software, tmp_path: Path
+) -> None:
+    """Java would load Kafka's own, vulnerable class in its place."""
+    redactor = Redactor(load_redaction_rules(), software.release.log4j)
+    built = Path(compiled(redactor, software.libs), redactor.directory.removeprefix("/opt/"))
+    patched = [file for file in built.glob("org/**/*.class") if "$" not in file.name]
+    assert patched
+    for file in patched:
+        folder = shutil.copytree(built, tmp_path / file.stem)
+        (folder / file.relative_to(built)).unlink()
+        main = ("strongbox.Start", "strongbox.RedactingLayout")
+        result = subprocess.run(
+            [*JAVA, "-cp", f"{software.libs}/*:{folder}", *main], capture_output=True, text=True
+        )
+        assert result.returncode == 1
+        assert f"{file.name} is missing" in result.stderr

@@ -19,19 +19,34 @@ import org.apache.kafka.common.protocol.Readable;
  */
 public final class Start {
     /**
-     * For each package with a replacement, a class that is not replaced and gives access to the
-     * package.
+     * The name of a replaced class, and a class of its package that is not replaced and gives
+     * access to the package.
      */
-    private static final List<Class<?>> PACKAGE_ANCHORS =
-            List.of(ConfigTransformerResult.class, Readable.class, Lz4BlockInputStream.class);
+    private record Replacement(String name, Class<?> anchor, boolean isForKafka4Too) {}
+
+    private static final List<Replacement> REPLACEMENTS =
+            List.of(
+                    new Replacement("ConfigTransformer", ConfigTransformerResult.class, false),
+                    new Replacement("ByteBufferAccessor", Readable.class, false),
+                    new Replacement("Compression", Lz4BlockInputStream.class, true));
 
     public static void main(String[] arguments) throws Throwable {
         Path classesFolder =
                 Path.of(Start.class.getProtectionDomain().getCodeSource().getLocation().toURI());
-        for (Class<?> anchor : PACKAGE_ANCHORS) {
+        // The broker for ZooKeeper mode, which Kafka 4 has removed.
+        boolean isKafka3 = Start.class.getResource("/kafka/server/KafkaServer.class") != null;
+        for (Replacement replacement : REPLACEMENTS) {
+            if (!isKafka3 && !replacement.isForKafka4Too()) {
+                continue;
+            }
+            Class<?> anchor = replacement.anchor();
             Path replacements = classesFolder.resolve(anchor.getPackageName().replace('.', '/'));
-            if (!Files.exists(replacements)) {
-                continue; // this Kafka release needs no replacement
+            Path required = replacements.resolve(replacement.name() + ".class");
+            if (!Files.exists(required)) {
+                System.err.println(
+                        required + " is missing, and Kafka's own class is vulnerable: move "
+                                + classesFolder + " away, and run deploys/site.py");
+                System.exit(1);
             }
             MethodHandles.Lookup lookup =
                     MethodHandles.privateLookupIn(anchor, MethodHandles.lookup());
