@@ -1,5 +1,6 @@
 """`strongbox new` has its own copies of the examples, which an operator may edit in a clone."""
 
+import runpy
 from pathlib import Path
 
 import pytest
@@ -12,9 +13,19 @@ CLONE = Path(__file__).parents[2]
 
 @pytest.mark.parametrize(
     "name",
-    ["group_data/all.py", "group_data/brokers.py", "group_data/onprem.py", "inventories/aws.py",
+    ["group_data/brokers.py", "group_data/onprem.py", "inventories/aws.py",
      "inventories/onprem.py"],
 )  # fmt: skip
 def test_template_is_an_identical_copy_of_the_example_and_not_a_link(name):
     assert not (TEMPLATES / name).samefile(CLONE / name)
     assert (TEMPLATES / name).read_text() == (CLONE / name).read_text(), "change both files"
+
+
+def test_only_new_folders_get_the_stricter_settings(tmp_path):
+    """An existing cluster may use the clone's file, which `git pull` would change."""
+    project.write(tmp_path / "payments", "premises")
+    new, existing = (folder / "group_data/all.py" for folder in (tmp_path / "payments", CLONE))
+    assert new.read_text().startswith(existing.read_text()), "change both files"
+    settings, former = (runpy.run_path(str(path)) for path in (new, existing))
+    added = {key: settings[key] for key in settings.keys() - former.keys()}
+    assert added == {"metrics_name_per_host": True, "volumes_unlock_pcrs": [7]}
