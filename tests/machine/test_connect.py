@@ -17,7 +17,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 from pyrage import x25519
 
-from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
 from strongbox.roles.audit.files import forwarder_keystore_path
 from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.connectors.host.reconcile import find_plaintext_secrets
@@ -60,6 +60,38 @@ def test_rest_api_accepts_only_operators_and_workers(worker: Worker) -> None:
     assert (status, said["message"]) == (403, "only operators and workers may ask")
     assert worker.ask("/nothing", who="prometheus")[0] == 403
     assert worker.ask("/connectors") == (200, [])
+
+
+def test_operators_are_refused_while_their_list_is_missing(worker: Worker) -> None:
+    (worker.folder / "config/operators").unlink()
+    try:
+        assert worker.ask("/connectors")[0] == 403
+    finally:
+        worker.allow(OPERATORS)
+
+
+@pytest.mark.parametrize("release", [KAFKA_3, KAFKA_4], ids=lambda release: release.version)
+@pytest.mark.parametrize(
+    ("setting", "cause"),
+    [
+        ("rest.extension.classes=strongbox.Missing", "strongbox.Missing"),
+        ("strongbox.audit.most=crash", "strongbox.RestGate.configure"),
+        ("connector.client.config.override.policy=strongbox.Missing", "strongbox.Missing"),
+        ("config.providers.dir.class=strongbox.Missing", "strongbox.Missing"),
+    ],
+)
+def test_worker_exits_if_a_plugin_is_missing_or_crashes_at_start(
+    release: Release, setting: str, cause: str, broker: Broker, tmp_path: Path
+) -> None:
+    # In the group of the fixture's worker, it could be assigned that one's connectors.
+    overrides = f"{setting}\ngroup.id=failing\n" + "".join(
+        f"{kind}.storage.topic=failing-{kind}\n" for kind in ("config", "offset", "status")
+    )
+    with pytest.raises(AssertionError), working(jars(release), tmp_path, broker.address, overrides):
+        pass
+    said = (tmp_path / "log").read_text()
+    assert "Stopping due to error" in said or "Failed to start Connect" in said
+    assert cause in said
 
 
 def test_rest_port_presents_a_new_certificate_without_restart(worker: Worker) -> None:

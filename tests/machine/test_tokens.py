@@ -210,6 +210,44 @@ def test_application_removed_from_the_list_is_refused_and_disconnected(broker: R
             broker.list.write_text(listed)
 
 
+@pytest.mark.parametrize("content", [None, b"", b"STAFF\n", b"\xff"])
+def test_no_token_is_accepted_while_the_list_is_missing_or_damaged(
+    broker: Running, content: bytes | None
+) -> None:
+    """Kafka must not fall back on the token's own name, also if the principal builder crashes."""
+    token, kept = broker.provider.token("9c1e"), broker.list.rename(f"{broker.list}.kept")
+    try:
+        if content is not None:
+            broker.list.write_bytes(content)
+        assert not broker.is_let_in(token)
+    finally:
+        kept.replace(broker.list)
+    assert broker.is_let_in(token)
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "authorizer.class.name=strongbox.Missing",
+        "authorizer.class.name=strongbox.Rights",  # crashes, as its own settings are absent
+        "listener.name.staff.principal.builder.class=strongbox.Missing",
+        "listener.name.staff.ssl.engine.factory.class=strongbox.Missing",
+        "listener.name.staff.oauthbearer.sasl.server.callback.handler.class=strongbox.Missing",
+    ],
+)
+def test_broker_exits_if_a_plugin_is_missing_or_crashes_at_start(
+    ours: Ours, tmp_path: Path, setting: str
+) -> None:
+    with (
+        pytest.raises(AssertionError),
+        started(tmp_path, ours, Provider(tmp_path), overrides=setting),
+    ):
+        pass
+    said = (tmp_path / "log").read_text() + (tmp_path / "console").read_text()
+    assert "Exiting Kafka" in said or "fatal fault" in said
+    assert "strongbox.Missing" in said or "strongbox.Rights.configure" in said
+
+
 def test_broker_logs_contain_no_token(broker: Running) -> None:
     """Kafka logs the whole token if it does not know the signing key.
 

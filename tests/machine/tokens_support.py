@@ -117,9 +117,16 @@ def libs(request: pytest.FixtureRequest) -> Path:
 
 @contextmanager
 def started(
-    folder: Path, ours: Ours, provider: Provider | Keycloak, listeners: dict[str, Any] | None = None
+    folder: Path,
+    ours: Ours,
+    provider: Provider | Keycloak,
+    listeners: dict[str, Any] | None = None,
+    overrides: str = "",
 ) -> Iterator[Running]:
-    """Run a broker that accepts the provider's tokens on *listeners*, by default on STAFF."""
+    """Run a broker that accepts the provider's tokens on *listeners*, by default on STAFF.
+
+    :param overrides: lines that are appended to its properties.
+    """
     listeners = listeners or {"STAFF": {**STAFF, "provider": provider.declared(**PEOPLE)}}
     names = ("controller", "internal", *map(str.lower, listeners))
     ports = dict(zip(names, free_ports(len(names)), strict=True))
@@ -160,7 +167,7 @@ def started(
             [*java.command, "kafka.tools.StorageTool", "format", "-c", config,
              "--cluster-id", "Xnp9gRwgQhWlzsSPDJ0ZNQ"], check=True,
         )  # fmt: skip
-        java.kafka(config, config.read_text())
+        java.kafka(config, config.read_text() + overrides)
         yield Running(node, of, provider, ports, java.log, listed, ours.release)
 
 

@@ -198,10 +198,11 @@ def ours(libs: Path, folder: Path) -> list[str]:
 
 
 @contextmanager
-def working(libs: Path, folder: Path, broker: str) -> Iterator[Worker]:
+def working(libs: Path, folder: Path, broker: str, overrides: str = "") -> Iterator[Worker]:
     """Run a worker until the block ends.
 
     :param broker: the address of a broker without TLS.
+    :param overrides: lines that are appended to its properties.
     """
     (port,) = free_ports(1)
     for part in ("tls", "secrets", "plugins", "run", "config", "audit"):
@@ -211,7 +212,7 @@ def working(libs: Path, folder: Path, broker: str) -> Iterator[Worker]:
     worker.rest_store()
     worker.allow(OPERATORS)
     settings = folder / "worker.properties"
-    settings.write_text(_PROPERTIES.format(broker=broker, port=port, folder=folder))
+    settings.write_text(_PROPERTIES.format(broker=broker, port=port, folder=folder) + overrides)
     with (folder / "console").open("wb") as said:
         process = subprocess.Popen(
             [*JAVA, "-Xmx512m", "-XX:+PrintClassHistogram",
