@@ -11,7 +11,8 @@ import stat
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import fields
+from contextlib import suppress
+from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -72,6 +73,8 @@ Value = TypeVar("Value")
 _SERVICE_TIMEOUT_S = 20.0  # allows for a busy service
 _MAX_EXAMPLES = 20  # paths listed for each kind of anomaly; all are counted
 _LISTEN, _UNCONNECTED = "0A", "07"
+# Their units give them a service's group, but hide its keys: see the check `service.isolation`.
+_SIDECARS = ("host-audit", "host-metrics")
 
 
 def read_or_explain(look: Callable[[], Value]) -> Value | Unreadable:
@@ -182,6 +185,22 @@ def inspect_account(name: str) -> Memberships:
     }
     own = lookup_user_or_group_name(grp.getgrgid, account.pw_gid)
     return Memberships(sorted((listed | primary) - {name}), sorted(others - {own}))
+
+
+def _inspect_account_and_processes(name: str) -> Memberships:
+    """Add the processes that have a service's group. They keep it when their user leaves it."""
+    listed, group = inspect_account(name), str(pwd.getpwnam(name).pw_gid)
+    holders: dict[str, str] = {}
+    for proc in Path("/proc").glob("[0-9]*"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            lines = (proc / "status").read_text(errors="replace").split("\n")
+            status = {key: text.split() for key, _, text in (it.partition(":") for it in lines)}
+            # A container numbers its groups itself.
+            if group in status["Gid"] + status["Groups"] and len(status.get("NSpid", ())) < 2:
+                user = lookup_user_or_group_name(pwd.getpwuid, int(status["Uid"][1]))
+                holders.setdefault(user, f"the running process {proc.name} of {user}")
+    others = sorted(holders.keys() - {"root", name, *_SIDECARS, *listed.members})
+    return replace(listed, members=[*listed.members, *(holders[user] for user in others)])
 
 
 def explain_unloaded_keystores(unit: str, paths: list[str]) -> list[str]:
@@ -311,6 +330,21 @@ def detect_versions(java: str, software: str) -> SoftwareVersions:
     return SoftwareVersions(**by_software)
 
 
+def _detect_running_versions(pid: int, software: str) -> SoftwareVersions:
+    """Return the versions that a process runs, which differ from the installed ones until it is
+    restarted. That of a Java which was replaced in place is unknown.
+    """
+    releases = Path(software).resolve().parent
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            if (jar := link.readlink()).match(f"{releases}/*/libs/*.jar"):
+                software = str(jar.parents[1])
+                break
+    java = str(Path(f"/proc/{pid}/exe").readlink())
+    versions = detect_versions(java, software)
+    return replace(versions, java=None) if java.endswith(" (deleted)") else versions
+
+
 def exchange_broker_frames(asked: BrokerQuery) -> list[bytes]:
     """Send Kafka requests to a broker and return its responses."""
     tls_context = make_tls_client_context(asked.keystore, asked.password)
@@ -385,13 +419,19 @@ def inspect_host(query: HostStateQuery) -> HostState:
             folder: read(partial(compare_software, folder, record))
             for folder, record in query.installed.items()
         },
-        account=read(lambda: inspect_account(query.user)),
+        account=read(lambda: _inspect_account_and_processes(query.user)),
         unit=unit,
         started_with=read(lambda: [*read_startup_digests(query.unit).items()]),
         unused_stores=read(lambda: explain_unloaded_keystores(query.unit, query.stores)),
         process=read(lambda: inspect_process(pid, query.roots, query.command)) if pid else None,
         sockets=read(list_open_sockets),
-        versions=read(lambda: detect_versions(query.java, query.software)),
+        versions=read(
+            lambda: (
+                _detect_running_versions(pid, query.software)
+                if pid
+                else detect_versions(query.java, query.software)
+            )
+        ),
         topic_overrides=(
             read(lambda: read_topic_overrides(kafka)) if kafka and kafka.topic_property else []
         ),

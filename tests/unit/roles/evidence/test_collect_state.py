@@ -3,6 +3,7 @@
 import grp
 import os
 import pwd
+import shutil
 import struct
 import subprocess
 import sys
@@ -23,6 +24,7 @@ from strongbox.roles.evidence.host.host_state import (
     SoftwareState,
     TreeRule,
     TreeScan,
+    UnitProperties,
     Unreadable,
     ZnodeQuery,
 )
@@ -288,3 +290,42 @@ def test_unreadable_part_does_not_hide_the_rest_of_the_host_state(folder):
     assert said.guard == GuardResult(1, "refused")
     assert said.paths["/etc/passwd"].kind is PathKind.FILE
     assert isinstance(said.versions, Unreadable)
+
+
+def inspect_running(monkeypatch, pid, user="root", software="/absent"):
+    unit = UnitProperties("active", "enabled", str(pid), "no", "", "")
+    monkeypatch.setattr(collect_state, "_inspect_unit", lambda _: unit)
+    query = HostStateQuery(
+        "kafka", user, f"{software}/bin/java", software, [], [], "", [], [], [], {}, {}, None, None,
+        with_jars=False,
+    )  # fmt: skip
+    return collect_state.inspect_host(query)
+
+
+@pytest.mark.skipif(not ROOT, reason="only root can take groups")
+def test_process_that_keeps_the_services_group_counts_as_a_member(monkeypatch):
+    group = pwd.getpwnam("daemon").pw_gid
+    with subprocess.Popen(
+        ["cat"], stdin=subprocess.PIPE, user="nobody", extra_groups=[group]
+    ) as it:
+        members = inspect_running(monkeypatch, 0, "daemon").account.members
+    assert f"the running process {it.pid} of nobody" in members
+
+
+def test_versions_are_those_of_the_running_process(monkeypatch, tmp_path):
+    for name, kafka, java in (("old", "3.9.0", "17.0.1"), ("new", "3.9.2", "17.0.2")):
+        for folder in ("libs", "bin"):
+            (tmp_path / name / folder).mkdir(parents=True)
+        (tmp_path / name / f"libs/kafka_2.13-{kafka}.jar").touch()
+        (tmp_path / name / "release").write_text(f'JAVA_VERSION="{java}"')
+        shutil.copy("/bin/sh", tmp_path / name / "bin/java")
+    with (
+        (tmp_path / "old/libs/kafka_2.13-3.9.0.jar").open() as jar,
+        subprocess.Popen([tmp_path / "old/bin/java"], stdin=subprocess.PIPE, stdout=jar) as it,
+    ):
+        found = inspect_running(monkeypatch, it.pid, software=f"{tmp_path}/new").versions
+        assert (found.kafka, found.java) == ("3.9.0", "17.0.1")
+        (tmp_path / "old/bin/java").unlink()  # as a package upgrade does
+        assert (
+            inspect_running(monkeypatch, it.pid, software=f"{tmp_path}/new").versions.java is None
+        )
