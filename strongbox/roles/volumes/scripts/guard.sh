@@ -4,6 +4,8 @@
 # an EBS volume verified as encrypted; and if nothing else is mounted anywhere below it.
 # Written by strongbox: a change made here is undone.
 set -eu
+# A child that SIGTERM ends would give 143, which a Java service's unit counts as success.
+trap '[ $? = 0 ] || exit 1' EXIT
 LC_ALL=C
 PATH=$PATH:/usr/sbin:/sbin
 declared=/etc/strongbox/volumes

@@ -221,6 +221,15 @@ def test_new_key_of_a_running_reencryption_passes(checked: Host) -> None:
     assert checked.guard().returncode == 0
 
 
+def test_guard_whose_child_is_terminated_exits_with_1(checked: Host, monkeypatch) -> None:
+    """SuccessExitStatus=143 also applies to ExecStartPre."""
+    program = checked.root / "sha256sum"
+    program.write_text("#!/bin/sh\nkill -TERM $$\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(checked.root), prepend=":")
+    assert checked.guard().returncode == 1
+
+
 def test_other_mapping_at_the_mount_point_is_refused(host: Host) -> None:
     host.device(dm__uuid=CRYPT, dm__name="home")
     host.mounted()
