@@ -29,6 +29,7 @@ class ChainComparison:
     :param checkpoints: those for the next verification, by log name.
     :param defects: the breaks and foreign lines that were found, as in `ChainBaseline.accepted`.
     :param exempt: a line for each of them that a reset has accepted.
+    :param ends: the last events of the chains that contain their checkpoint, but have a break.
     """
 
     count: int
@@ -38,6 +39,7 @@ class ChainComparison:
     evidence: list[str] = field(default_factory=list)
     defects: dict[str, int] = field(default_factory=dict)
     exempt: list[str] = field(default_factory=list)
+    ends: list[Checkpoint] = field(default_factory=list)
 
     def as_result(self) -> CheckResult:
         seen = PassEvidence(self.count, ". ".join(self.evidence))
@@ -76,6 +78,8 @@ def compare_chains(
             usable.append(server)
             if server.compared == MATCHES and not problems:
                 result.checkpoints.pop(server.compared_as, None)
+            elif server.compared == MATCHES and server.compared_as == server.name:
+                result.ends.append(Checkpoint.from_chain(server))
             end = "contain the" if server.compared == MATCHES else "were not compared with a"
             result.evidence.append(
                 f"{count_with_noun(server.count, 'event')} {end} checkpoint of an earlier report; "

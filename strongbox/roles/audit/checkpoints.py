@@ -48,7 +48,8 @@ class Checkpoint(NamedTuple):
 class ChainBaseline:
     """What the check of a host's hash chains hands on from one report to the next.
 
-    :param checkpoints: the oldest first. A log has several if reports did not see each other.
+    :param checkpoints: the oldest first. A log has several if reports did not see each other,
+        or one of them found a break.
     :param failing_since: while a finding is open, the time in milliseconds that the logs were read
         back to, so that it does not drop out of the period. Otherwise None.
     :param accepted: how often each defect may occur that a reset has accepted, by its digest.

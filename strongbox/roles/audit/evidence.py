@@ -144,15 +144,19 @@ def check_against_baseline(
     # One reading compares one checkpoint of each log.
     newest = {item.log: item for item in baseline.checkpoints}
     for item in (item for item in baseline.checkpoints if item != newest[item.log]):
-        again = verify_recent_chains(name, host, [item])
+        again = verify_recent_chains(name, host, [item], baseline.failing_since)
         other = _compare(again, replace(baseline, checkpoints=[item]), host)
         found.findings += [line for line in other.findings if line not in found.findings]
         found.unknowns += [line for line in other.unknowns if line not in found.unknowns]
-        unmatched += [item] if other.findings or other.unknowns else []
+        unmatched += [item] if found.findings or found.unknowns else []
     following = replace(baseline, checkpoints=[*unmatched, *found.checkpoints.values()])
     if found.findings:
         start = _compute_read_start(baseline.checkpoints, baseline.failing_since)
-        following = replace(following, failing_since=start)
+        kept = [*following.checkpoints]
+        if baseline.failing_since is None:
+            # Rewriting the events after a checkpoint must not pass for repairing a break in them.
+            kept += (it for it in found.ends if it not in kept)
+        following = replace(following, checkpoints=kept, failing_since=start)
     elif not found.unknowns:
         following = replace(following, failing_since=None, accepted=found.defects)
     return replace(found.as_result(), baseline=following.as_lines())
@@ -161,7 +165,7 @@ def check_against_baseline(
 def reset_baseline(name: str, host: AuditHost, before: CheckResult) -> CheckResult:
     """Accept a host's logs as they are now, and record who did so, why, and what that dismissed.
 
-    :param before: the result without the reset, which stands if not all logs can be read.
+    :param before: the result without the reset, which stands if not all logs can be accepted.
     """
     chains = verify_recent_chains(name, host, ())
     accepted = _compare(chains, ChainBaseline(), host).defects
@@ -169,6 +173,12 @@ def reset_baseline(name: str, host: AuditHost, before: CheckResult) -> CheckResu
     if result.unclear:
         fix = "the checkpoints were not reset: repeat that once the host's services log events"
         return replace(before, unclear=[f"{line}, so {fix}" for line in result.unclear])
+    if result.wrong:
+        problem = (
+            "a log has too many breaks to list, so the checkpoints were not reset: repeat that "
+            f"once the breaks are more than {CHAIN_DAYS} days old"
+        )
+        return replace(before, unclear=[*before.unclear, problem])
     operator = current_operator_deploy_tag().partition(":")[0] or "unknown"
     record = f"{AUDIT_RESET_PREFIX}{operator}: {host.settings.reset_reason.strip()}"
     seen = f"{result.seen}. The reset dismissed: {'; '.join(before.wrong) or 'no finding'}"

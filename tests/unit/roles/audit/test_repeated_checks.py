@@ -109,6 +109,40 @@ def test_deleting_the_files_with_a_break_does_not_end_its_finding(log):
     assert "cannot be checked again" in log.check().wrong[0]
 
 
+def test_rewriting_the_events_after_the_checkpoint_does_not_end_their_finding(log):
+    log.write(3)
+    log.edit(-2)
+    assert log.check().wrong
+    log.delete(-2)
+    for _ in range(3):
+        log.write()
+        assert log.check().wrong and len(log.baseline) == 3
+
+
+def test_restored_log_passes_with_several_checkpoints(log):
+    log.write(10)
+    assert log.passes()
+    first = log.baseline
+    log.write()
+    assert log.passes()
+    log.baseline = [*first, *log.baseline]
+    log.edit(12)
+    assert log.check().wrong
+    log.write(10)
+    log.edit(12, lambda data: data.replace(b"fake", b"true"))
+    assert log.passes() and len(log.baseline) == 1
+
+
+def test_reset_that_cannot_accept_all_breaks_keeps_the_checkpoint_and_its_finding(log):
+    (checkpoint,) = log.baseline
+    log.edit(-1, lambda data: data.replace(b"true", b"fake") * 101)
+    result = log.check(**RESET)
+    assert checkpoint in log.baseline and "differs from the checkpoint" in result.wrong[-1]
+    assert "were not reset" in result.unclear[0] and not result.off
+    log.write(10)
+    assert not log.check(**RESET).wrong
+
+
 def test_log_without_events_keeps_its_checkpoint_and_is_not_reset(log):
     log.delete()
     assert log.check().unclear
