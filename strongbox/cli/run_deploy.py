@@ -36,8 +36,8 @@ _ALSO_OF = {
     "connectors_complete": "connectors",
     "kafka_allow_unsafe_restart": "site patch-hosts migrate-to-kraft adopt ebs-reencrypt heap-dump",
     "metrics_drop_host_sans": "site",
-    "volumes_header_confirm": "site unlock rotate-volume-keys",
-    "volumes_wipe_confirm": "site",
+    "volumes_header_confirm": "site unlock rotate-volume-keys restore-header",
+    "volumes_wipe_confirm": "site unlock",
 }
 _PASSED_FLAGS = {
     "dry": (["--dry"], "Show what would change, and change nothing."),

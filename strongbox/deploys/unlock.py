@@ -10,8 +10,6 @@ Examples:
     pyinfra INVENTORY deploys/unlock.py --data skip_hosts=kafka3
 """
 
-import shlex
-
 from pyinfra import host, logger
 
 from strongbox.engine.deploy_needs import DeployNeeds
@@ -24,6 +22,7 @@ from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.operations import has_volume_to_set_up
+from strongbox.roles.volumes.plan import format_wipe_option
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, get_host_context
@@ -54,10 +53,9 @@ def unlock() -> None:
     wipe = host_site.volumes.settings.wipe_confirm
     awaits_wipe = wipe and any(has_volume_to_set_up(name, all_volumes) for name in all_volumes)
     if awaits_wipe:
-        option = shlex.quote(f"volumes_wipe_confirm={wipe}")
         add_next_step(
-            "format the disk and start the services: pyinfra INVENTORY deploys/site.py --data "
-            f"{option}"
+            "format the disk and start the services: pyinfra INVENTORY deploys/site.py "
+            f"{format_wipe_option(wipe)}"
         )
     volumes.unlock_volumes(host_site.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")

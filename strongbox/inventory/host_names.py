@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from strongbox.engine.settings import RoleSettings
 from strongbox.inventory.cluster import Cluster
+from strongbox.roles.volumes.settings import split_wipe_confirmations
 
 _S = TypeVar("_S", bound=RoleSettings)
 # The character that follows the host's name in each setting.
@@ -37,10 +38,16 @@ def expand_host_names(cluster: Cluster) -> Cluster:
 
 
 def _expand(settings: _S, separators: Mapping[str, str], full_names: Mapping[str, str]) -> _S:
+    def expand(value: str, separator: str) -> str:
+        host, *rest = value.partition(separator)
+        # A full name keeps its meaning, even if it is another host's name in the inventory.
+        return (
+            value if host in full_names.values() else "".join([full_names.get(host, host), *rest])
+        )
+
     changes = {}
     for field, separator in separators.items():
-        host, *rest = getattr(settings, field).partition(separator)
-        # A full name keeps its meaning, even if it is another host's name in the inventory.
-        if host in full_names and host not in full_names.values():
-            changes[field] = "".join([full_names[host], *rest])
+        if value := getattr(settings, field):
+            items = split_wipe_confirmations(value) if field == "wipe_confirm" else [value]
+            changes[field] = ",".join(expand(item, separator) for item in items)
     return settings.model_copy(update=changes) if changes else settings

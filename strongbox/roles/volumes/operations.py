@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -196,8 +195,8 @@ def check_all_volumes_unlocked(hosts: Hosts) -> None:
     if locked:
         advice = _CLOSED
         if confirmed := hosts[locked[0]].settings.wipe_confirm:  # or unlock refuses that disk
-            option = shlex.quote(f"volumes_wipe_confirm={confirmed}")
-            advice = advice.replace("deploys/unlock.py", f"deploys/unlock.py --data {option}")
+            option = plan.format_wipe_option(confirmed)
+            advice = advice.replace("deploys/unlock.py", f"deploys/unlock.py {option}")
         raise OperationError(f"{', '.join(locked)}: {advice}")
 
 

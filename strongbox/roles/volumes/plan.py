@@ -30,7 +30,7 @@ from strongbox.roles.volumes.host.block_device import (
 from strongbox.roles.volumes.host.volume_setup import is_substituted
 from strongbox.roles.volumes.luks2_header import LuksSummary
 from strongbox.roles.volumes.names import label, luks_uuid, mapping
-from strongbox.roles.volumes.settings import Volume, VolumesSettings
+from strongbox.roles.volumes.settings import Volume, VolumesSettings, split_wipe_confirmations
 from strongbox.roles.volumes.token import Purpose, Token
 
 MOUNT_OPTIONS = frozenset({"noatime", "nodev", "nosuid", "noexec"})
@@ -267,16 +267,37 @@ CONFIRMABLE = frozenset(reason for reason in VolumeRefusalReason if "{wipe}" in 
 Reasons = Sequence[tuple[object, VolumeRefusalReason, str]]
 
 
+def format_wipe_option(confirmed: str) -> str:
+    return f"--data {shlex.quote(f'volumes_wipe_confirm={confirmed}')}"
+
+
 @dataclass(frozen=True)
 class VolumeRefusal:
     """A decision not to touch a volume. ``str()`` gives one line for the operator, with the problem
     and its remedy.
+
+    :param replaces: identifies the pinned volume key that a wipe would give up.
+    :param confirmed: the run's ``volumes_wipe_confirm``, which the advice extends.
     """
 
     reason: VolumeRefusalReason
     volume: DesiredVolume
     detail: str = ""
     serial: str = ""
+    replaces: str = ""
+    confirmed: str = field(default="", compare=False)
+
+    @property
+    def confirmation(self) -> str:
+        """What overrides this refusal in ``volumes_wipe_confirm``; empty if nothing does.
+
+        One that replaces a volume names its key, so that it works only once.
+        """
+        is_identified = self.serial or self.reason is VolumeRefusalReason.ZEROED
+        if self.reason not in CONFIRMABLE or not is_identified:
+            return ""
+        suffix = f"@{self.replaces}" if self.replaces else ""
+        return self.volume.format_wipe_confirmation(f"{self.serial}{suffix}")
 
     def __str__(self) -> str:
         text = f"{self.reason.problem}: {self.reason.remedy}".format(
@@ -306,19 +327,16 @@ class VolumeRefusal:
                 "declare another disk, or, if nothing on it is needed, wipe it by hand: wipefs "
                 f"--all {device} && blkdiscard --zeroout {device}"
             )
-        is_zeroed = self.reason is VolumeRefusalReason.ZEROED
-        replaces = is_zeroed or self.reason is VolumeRefusalReason.SUBSTITUTED
-        instead = "attach the original disk" if replaces else "declare another disk"
-        if not self.serial and not is_zeroed:
+        instead = "attach the original disk" if self.replaces else "declare another disk"
+        if not self.confirmation:
             return f"{instead}, or wipe it by hand (it has no unique serial number to confirm)"
-        confirmation = self.volume.format_wipe_confirmation(self.serial or self.volume.uuid)
-        option = shlex.quote(f"volumes_wipe_confirm={confirmation}")
-        if replaces:
+        option = format_wipe_option(",".join(filter(None, (self.confirmed, self.confirmation))))
+        if self.replaces:
             return (
                 f"{instead}, or, if other hosts have replicas of its data, start with an empty "
-                f"volume: pyinfra INVENTORY deploys/site.py --data {option}"
+                f"volume: pyinfra INVENTORY deploys/site.py {option}"
             )
-        return f"{instead}, or, if nothing on it is needed, run once with --data {option}"
+        return f"{instead}, or, if nothing on it is needed, run once with {option}"
 
 
 class VolumeAction(Enum):
@@ -404,7 +422,7 @@ def plan_host_volumes(
     :param ours: a description of each volume of the cluster, such as ``"volume 'main' of kafka2"``,
         by LUKS UUID.
     :param verified_ebs: ids of EBS volumes that were verified to be encrypted.
-    :param confirmed: ``HOST:SERIAL`` of the disk that may be wiped in this run.
+    :param confirmed: ``HOST:SERIAL`` of each disk that may be wiped in this run.
     """
     results: dict[str, list[VolumeStep] | VolumeRefusal] = {}
     disks = {name: {item.kernel, *item.children} - {""} for name, item in seen.items()}
@@ -420,13 +438,13 @@ def plan_host_volumes(
         ]  # fmt: skip
         same_disk = (sharing_disk, VolumeRefusalReason.SAME_DISK, "".join(sharing_disk[:1]))
         # a shared serial number does not identify one disk
-        is_shared = serials.count(disk.serial) > 1
-        is_ambiguous = is_shared and confirmed == volume.format_wipe_confirmation(disk.serial)
+        if volume.is_luks and serials.count(disk.serial) > 1:
+            disk = replace(disk, serial="")
         result = _find_first_refusal(volume, disk, [same_disk]) or plan_volume(
-            volume, disk, ours, verified_ebs, "" if is_ambiguous else confirmed
+            volume, disk, ours, verified_ebs, confirmed
         )
-        if is_shared and isinstance(result, VolumeRefusal):
-            result = replace(result, serial="")
+        if isinstance(result, VolumeRefusal):
+            result = replace(result, confirmed=confirmed)
         results[volume.name] = result
     return results
 
@@ -651,19 +669,20 @@ def _plan_new_disk(
     ):
         return refusal
     refusal = _find_first_refusal(volume, seen, _list_existing_data_problems(volume, seen))
-    is_confirmed = seen.serial and confirmed == volume.format_wipe_confirmation(seen.serial)
+    why = VolumeStepReason.WIPE_CONFIRMED
+    pin = Pin.from_json(seen.header.pins.get(volume.uuid, ""))
     if refusal is None:
-        pin = Pin.from_json(seen.header.pins.get(volume.uuid, ""))
-        # An empty disk needs no identifying, so the volume's UUID can stand for a serial number.
-        is_confirmed = is_confirmed or confirmed == volume.format_wipe_confirmation(volume.uuid)
-        if volume.is_luks and pin.list_entries(Purpose.RECOVERY) and not is_confirmed:
-            return VolumeRefusal(VolumeRefusalReason.ZEROED, volume, serial=seen.serial)
-        return _plan_format_and_mount_steps(
-            VolumeStepReason.INTERRUPTED if seen.mark else VolumeStepReason.EMPTY
-        )
-    if refusal.reason in CONFIRMABLE and is_confirmed:
-        return _plan_format_and_mount_steps(VolumeStepReason.WIPE_CONFIRMED)
-    return refusal
+        why = VolumeStepReason.INTERRUPTED if seen.mark else VolumeStepReason.EMPTY
+        if not (volume.is_luks and pin.list_entries(Purpose.RECOVERY)):
+            return _plan_format_and_mount_steps(why)
+        refusal = VolumeRefusal(VolumeRefusalReason.ZEROED, volume, serial=seen.serial)
+    if refusal.reason in (VolumeRefusalReason.ZEROED, VolumeRefusalReason.SUBSTITUTED):
+        refusal = replace(refusal, replaces=pin.volume_key[:8])
+    given = split_wipe_confirmations(confirmed)
+    # The same confirmation finishes a replacement that was interrupted after the wipe.
+    given += [item.rpartition("@")[0] for item in given]
+    is_confirmed = refusal.confirmation and refusal.confirmation in given
+    return _plan_format_and_mount_steps(why) if is_confirmed else refusal
 
 
 def _list_disk_in_use_problems(seen: ObservedDisk) -> Reasons:

@@ -81,6 +81,11 @@ def _parse_pcrs(value: object) -> tuple[int, ...]:
     return tuple(sorted(map(int, numbers)))
 
 
+def split_wipe_confirmations(value: str) -> list[str]:
+    """Return each ``HOST:SERIAL`` of ``volumes_wipe_confirm``. A serial number may have a comma."""
+    return re.split(r",\s*(?=[a-z0-9.-]+:)", value) if value else []
+
+
 def _validate_wipe_confirmation(value: object) -> object:
     # Before the type: pyinfra reads --data of digits only as a number.
     host, _, serial = str(value).partition(":")
@@ -215,9 +220,9 @@ class VolumesSettings(RoleSettings):
     )
     wipe_confirm: Annotated[str, BeforeValidator(_validate_wipe_confirmation)] = Field(
         default="",
-        description="Confirms that one disk may be wiped, by the host's common_hostname and the "
+        description="Confirms that a disk may be wiped, by the host's common_hostname and the "
         "disk's serial number. For one run, never in group_data: --data "
-        "volumes_wipe_confirm=HOST:SERIAL.",
+        "volumes_wipe_confirm=HOST:SERIAL. Copy it from the refusal; separate several by commas.",
     )
 
     rotate: Annotated[

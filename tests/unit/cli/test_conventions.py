@@ -136,6 +136,7 @@ def test_shell_completion_offers_commands_and_deploys(folder, typed, offered):
         ("volumes_reencrypt_confirm", "kafka1/data1", "former.test/data1"),
         ("volumes_keyslot_confirm", "kafka1/main/3", "former.test/main/3"),
         ("volumes_wipe_confirm", "kafka1:S1", "former.test:S1"),
+        ("volumes_wipe_confirm", "kafka1:S1,kafka1:S2", "former.test:S1,former.test:S2"),
         ("hardening_heap_dump", "kafka1", "k1.test"),
         ("volumes_restore", "former.test/main", "former.test/main"),
         ("volumes_restore", "kafka/main", "kafka/main"),

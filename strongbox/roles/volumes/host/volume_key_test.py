@@ -90,7 +90,11 @@ def authenticate_open_mapping(disk: Disk, uuid: str, metadata: Any, key: bytes) 
     if result.has_filesystem or (
         result.is_open_with_other_key and uuid not in read_pinned_check_values()
     ):
-        write_check_values(uuid, result.check_values)
+        try:
+            write_check_values(uuid, result.check_values)
+        except OSError as error:
+            if not result.is_open_with_other_key:
+                disk.raise_failure("recording its key check value on the root disk", str(error))
     if result.is_open_with_other_key:
         disk.raise_refusal(
             "it is open with another volume key than the pinned one, so whoever has that key can "

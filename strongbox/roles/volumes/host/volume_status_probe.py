@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -48,7 +49,8 @@ def probe_volumes(asked: list[tuple[str, str, str, str]]) -> ObservedVolumes:
                 size = measure_filesystem(f"/dev/{source}", mount, kind)
                 point = replace(point, filesystem_size=size)
             disks[name] = replace(observed, mapping=opened, mount_point=point)
-        except (OSError, ValueError, RuntimeError) as error:  # RuntimeError: a symlink loop
+        # RuntimeError: a symlink loop
+        except (OSError, ValueError, RuntimeError, subprocess.SubprocessError) as error:
             disks[name] = ObservedDisk(unknown=(str(error),))
     is_root_owned = EBS_VERIFIED_FILE.exists() and not (
         EBS_VERIFIED_FILE.stat().st_uid or EBS_VERIFIED_FILE.stat().st_mode & 0o133

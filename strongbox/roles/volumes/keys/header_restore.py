@@ -167,11 +167,14 @@ def _restore_from_backup(life: KeyExecutor, found: LuksHeader, is_authentic: boo
     backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
     pin = _build_pin_for_restored_header(life, found, backup, newest)
     packed = gzip.compress(image, mtime=0)
-    # Another volume's header is the only way to that volume's data.
+    # A header with another volume key may be the only way to the data. If the host has pinned that
+    # key, as after a rollback to a snapshot, no confirmation gives it up.
+    stored = life.get_stored_header_pin(found)
+    is_pinned = bool(stored.volume_key) and not has_other_volume_key(found.metadata, stored)
     must_decrypt = (
         found.signature == "crypto_LUKS"
         and has_other_volume_key(found.metadata, pin)
-        and not volume.confirmed
+        and (is_pinned or not volume.confirmed)
     )
     key = _unwrap_key_of_backup(life, backup) if found.holders or must_decrypt else b""
     target = volume.device, found.digest, volume.uuid

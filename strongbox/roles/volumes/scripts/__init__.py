@@ -30,7 +30,7 @@ _STATUSES = {
 
 def read_start_guard_script() -> bytes:
     """Return the shell script that keeps a service from starting without its encrypted volumes. It
-    is installed on the host and needs no Python.
+    is installed on the host.
     """
     return Path(__file__).with_name("guard.sh").read_bytes()
 

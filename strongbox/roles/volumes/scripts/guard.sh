@@ -36,11 +36,13 @@ table() { # MAJOR:MINOR
     with_devices dmsetup table -j "${1%:*}" -m "${1#*:}"
 }
 
+# O_DIRECT needs an aligned buffer, which POSIX does not promise of dd.
+read_block='import mmap, os, sys; block = mmap.mmap(-1, 4096); os.preadv(os.open(sys.argv[1], os.O_DIRECT), [block], int(sys.argv[2]) * 512); print(block[32:48].hex())'
+
 # Prints bytes 32 to 47 from a sector on, in hexadecimal, as the disk has them now.
 sample() { # MAJOR:MINOR SECTOR
     node=$(sed -n 's/^DEVNAME=//p' "/sys/dev/block/$1/uevent")
-    with_devices dd "if=/dev/$node" iflag=direct,skip_bytes "skip=$(($2 * 512))" bs=4096 count=1 |
-        od -An -v -tx1 | sed -n 3p | tr -d ' \n'
+    with_devices python3 -I -S -c "$read_block" "/dev/$node" "$2"
 }
 
 # Prints the sample of a mapping's first block as it is stored below dm-crypt.
@@ -58,7 +60,7 @@ authenticate() { # MAJOR:MINOR MAPPING
     uuid=$(awk -v m="$2" '$1 == "checked" && $2 == m { print $3 }' "$declared")
     # Verification also runs this script on hosts of earlier releases.
     [ -n "$uuid" ] || return 0
-    pair=$(sample "$1" 0)$(ciphertext "$1")
+    pair=$(sample "$1" 0)$(ciphertext "$1") || :
     [ "${#pair}" = 64 ] || refuse "$dir: the first block of /dev/mapper/$2 cannot be read: see dmesg"
     measured=$(printf %s "$pair" | sha256sum)
     problem="cannot be authenticated, as $pins has no check value of its volume key: run deploys/unlock.py"

@@ -74,7 +74,7 @@ class Host:
         text = text.replace('stat -c %U "$verified"', "echo root")
         text = text.replace("dmsetup table -j", "dm").replace("systemd-run", "false")
         text = f'dm() {{ cat "{self.root}/table-$1:$3"; }}\n{text}'
-        text = text.replace("if=/dev/", f"if={self.root}/").replace("iflag=direct,", "iflag=")
+        text = text.replace("/dev/$node", f"{self.root}/$node").replace("os.O_DIRECT", "0")
         script = self.root / "guard"
         script.write_text(text)
         names = [str(item) for item in folders or (self.folder,)]

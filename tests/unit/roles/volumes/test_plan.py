@@ -209,7 +209,7 @@ def with_key(seen, **has_key_of):
     return replace(seen, mapping=replace(seen.mapping, has_key_of=has_key_of))
 
 
-OTHER_PIN = Pin("another key", entries=(PinEntry("recovery", 1),))
+OTHER_PIN = Pin("0123456789", entries=(PinEntry("recovery", 1),))
 
 
 @pytest.mark.parametrize("seen", [EMPTY, replace(EMPTY, mark=UUID), replace(EMPTY, serial="")])
@@ -221,6 +221,23 @@ def test_empty_disk_replaces_a_used_volume_only_with_the_printed_confirmation(se
     assert steps(with_pin(seen, Pin())) == steps(seen), "an erased volume needs no confirmation"
 
 
+@pytest.mark.parametrize("seen", [EMPTY, CLOSED], ids=["zeroed", "substituted"])
+def test_confirmation_that_replaces_a_volume_works_only_for_its_pinned_key(seen) -> None:
+    confirmed = refusal(with_pin(seen, OTHER_PIN), CONFIRMED).confirmation
+    assert steps(with_pin(seen, OTHER_PIN), confirmed)[0].action is VolumeAction.FORMAT
+    assert refusal(with_pin(seen, replace(OTHER_PIN, volume_key="fedcba")), confirmed)
+    wiped = with_pin(replace(EMPTY, head_zero=False), Pin())
+    assert steps(wiped, confirmed)[0].why is VolumeStepReason.WIPE_CONFIRMED
+
+
+def test_advice_keeps_the_confirmations_of_other_disks() -> None:
+    seen = {"main": with_pin(CLOSED, OTHER_PIN)}
+    advice = str(plan_host_volumes([VOLUME], seen, OURS, confirmed="kafka2:A,B")["main"])
+    confirmed = advice.split("volumes_wipe_confirm=")[1]
+    assert confirmed == f"kafka2:A,B,{CONFIRMED}@01234567"
+    assert is_new_volume_setup(plan_host_volumes([VOLUME], seen, OURS, confirmed=confirmed)["main"])
+
+
 def test_mapping_without_a_check_value_is_authenticated_before_it_is_mounted() -> None:
     actions = [step.action for step in steps(with_key(OPEN, **{OTHER_UUID: True}))]
     assert actions == [VolumeAction.AUTHENTICATE, VolumeAction.MOUNT]
@@ -228,7 +245,6 @@ def test_mapping_without_a_check_value_is_authenticated_before_it_is_mounted() -
 
 
 REFUSED = {
-    "substituted": (with_pin(CLOSED, OTHER_PIN), VolumeRefusalReason.SUBSTITUTED),
     "substituted, open": (with_pin(MOUNTED, OTHER_PIN), VolumeRefusalReason.SUBSTITUTED_OPEN),
     "other key": (with_key(MOUNTED, **{UUID: False}), VolumeRefusalReason.OTHER_KEY),
     "absent": (ObservedDisk(), VolumeRefusalReason.ABSENT),
