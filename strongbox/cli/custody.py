@@ -24,6 +24,7 @@ from strongbox.cli.common import (
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
+from strongbox.operator_io import git
 from strongbox.roles.custody import age, age_identity, kms_policy, recovery_key_format
 from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
 from strongbox.roles.custody.kms_policy import KmsKeyPrincipals
@@ -73,7 +74,9 @@ def init(inventory: str, path: Path) -> None:
       strongbox custody init --identity ~/payments.age
     """
     path = path.expanduser()  # shells do not expand --identity=~/…
+    git.refuse_tracked_secrets(Path(), [path])
     recipient = age_identity.create_age_identity(path)
+    git.ignore_secrets(Path(), [path])
     existing_recipients: tuple[str, ...] = ()
     if inventory:
         try:

@@ -19,7 +19,7 @@ from strongbox import project
 from strongbox.cli.ca_commands import create_missing_cas
 from strongbox.cli.common import CliError, load_cluster_for_cli
 from strongbox.cli.new_dialog import Dialog, format_proposal
-from strongbox.operator_io import atomic_write
+from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.project import declaration, kafka_archive
 from strongbox.project.kafka_archive import ArchiveSource
@@ -202,7 +202,8 @@ def _accept_existing(new: Path, existing: Path) -> None:
                 return
     if new.name not in _KEPT:
         raise CliError(f"{existing} exists with other content: move it away, then run again")
-    click.echo(f"{existing.name} exists, and is kept as it is")
+    if new.name != git.IGNORE_FILE:  # which gets the rules that it lacks
+        click.echo(f"{existing.name} exists, and is kept as it is")
 
 
 def _print_next_steps(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 from collections.abc import Sequence
@@ -15,6 +16,8 @@ from strongbox import project
 from strongbox.cli.common import CliError
 from strongbox.cli.new_cluster import create_cluster
 from strongbox.cli.new_dialog import Dialog, parse_by_host, validate_application
+from strongbox.inventory.secret_files import list_secret_paths
+from strongbox.operator_io import git
 from strongbox.project import declaration
 from strongbox.project.pipelines import PIPELINES, write_pipeline
 from strongbox.project.ssh_target import SshTarget
@@ -136,7 +139,7 @@ def new(
     unknown host keys and choose the disks: on a terminal it asks, and otherwise it needs options.
 
     Without hosts, the folder gets an example inventory to fill in. In an existing cluster's folder,
-    `strongbox new .` adds missing files and changes no others.
+    `strongbox new .` adds missing files, and the rules for secrets that .gitignore lacks.
 
     \b
     Examples:
@@ -169,10 +172,18 @@ def new(
             f"--hosts {count} makes every host a controller: leave out --controllers"
         )
     try:
+        rules = project.list_missing_ignore_rules(folder)
+        if rules and not os.access(folder / git.IGNORE_FILE, os.W_OK):
+            raise CliError(f"{folder / git.IGNORE_FILE} lacks rules for secrets: make it writable")
+        git.refuse_tracked_secrets(folder, list_secret_paths(folder))
         if hosts:
             _create_with_hosts(folder, hosts, count, options)
         else:
-            _create_with_examples(folder, name, place, count, adds_more=bool(ci))
+            _create_with_examples(folder, name, place, count, adds_more=bool(ci or rules))
+        if rules:
+            git.append_rules(folder / git.IGNORE_FILE, rules)
+            added = " ".join(rule for rule in rules if not rule.startswith("#"))
+            click.echo(f"added to {git.IGNORE_FILE}: {added}")
         if ci:
             click.echo("\n".join(write_pipeline(folder, ci)))
             click.echo("to set up its runner and secrets, see `strongbox help ci`")

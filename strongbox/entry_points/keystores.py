@@ -19,7 +19,13 @@ from strongbox.engine.operations import (
 )
 from strongbox.entry_points import checks
 from strongbox.entry_points.service import observe_safe_folder
-from strongbox.entry_points.session import begin_role, entry_point, plan_and_recheck, tell_operator
+from strongbox.entry_points.session import (
+    begin_role,
+    entry_point,
+    plan_and_recheck,
+    protect_secret_files,
+    tell_operator,
+)
 from strongbox.entry_points.settings import (
     ServiceArguments,
     declare_once,
@@ -76,6 +82,7 @@ def tls_keystores(
         ("tls", "rotate"), tls_store_type=store_type, tls_extra_names=extra_names
     )
     remove_passphrase_from_env(cluster)
+    protect_secret_files(cluster, only_warn=check_only)
     node = cluster.nodes[host.name]
     folder = arguments.keystore_folder or f"{node.common.base_dir}/tls"
     certificates = _build_certificates(node, arguments, folder)

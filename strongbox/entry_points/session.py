@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, ParamSpec
 
 import pyinfra
+from gevent.lock import BoundedSemaphore
 from pyinfra import host, inventory, logger, state
 from pyinfra.api import deploy
 from pyinfra.api.arguments_typed import PyinfraOperation
@@ -32,11 +33,14 @@ from strongbox.engine.operations import (
 from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
 from strongbox.engine.run_session import lock_single_host, relock_after_reboot
 from strongbox.entry_points.host.service_probe import has_python
+from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.roles.tls.pki import ca_passphrase
 from strongbox.runtime.process_secrets import disable_core_dumps
 from strongbox.runtime.ssh.known_hosts import load_known_hosts
 
 P = ParamSpec("P")
+_GIT_LOCK = BoundedSemaphore()
 # pyinfra has a deploy's data at hand while it plans or executes the deploy's operations.
 _MARKER = "_strongbox_entry_point"
 # The roles run as root and stop at the first failure, whatever the project's defaults are.
@@ -68,6 +72,12 @@ def begin_role(read_only: bool = False) -> None:
     once_per_run(f"session of {host.name}, {exclusive}", lambda: _open_session(target, exclusive))
     if not read_only:
         plan_and_recheck("Lock", lambda: _keep_lock(target))
+
+
+def protect_secret_files(cluster: Cluster, only_warn: bool) -> None:
+    """Keep the secret files that the current host's data names out of Git."""
+    with _GIT_LOCK:  # hosts are planned in parallel, and would each add the same rule
+        keep_secrets_out_of_git(cluster, [inventory.get_host(host.name)], only_warn)
 
 
 def _read_run_options() -> None:

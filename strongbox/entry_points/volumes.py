@@ -18,7 +18,13 @@ from strongbox.engine.operations import (
 )
 from strongbox.entry_points import checks
 from strongbox.entry_points.service import NEW_VOLUMES, observe_service, render_drop_in
-from strongbox.entry_points.session import begin_role, entry_point, plan_and_recheck, tell_operator
+from strongbox.entry_points.session import (
+    begin_role,
+    entry_point,
+    plan_and_recheck,
+    protect_secret_files,
+    tell_operator,
+)
 from strongbox.entry_points.settings import (
     declare_once,
     get_declarations,
@@ -81,6 +87,7 @@ def encrypted_volumes(
     unit = load_service_arguments(service=service).service
     cluster, hosts = _begin(layout, *["ebs"] * check_only, read_only=check_only)
     volumes = hosts[host.name]
+    protect_secret_files(cluster, only_warn=check_only)
     drop_in = _render_start_guard(unit, volumes) if unit else []
     node = cluster.nodes[host.name]
     declared = VolumesHostRole(lambda: volumes, node.custody)

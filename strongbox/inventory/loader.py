@@ -14,6 +14,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import ROLES, Cluster, RawInventoryHost, build_cluster
 from strongbox.inventory.host_names import expand_host_names
 from strongbox.inventory.role_hosts import SingleRolesError, uses_single_roles
+from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS, SERVICES
 from strongbox.inventory.shared_hosts import ENTRIES, find_conflicting_data, select_services
 from strongbox.operator_io.text import abbreviate, decode_text
@@ -217,7 +218,7 @@ def read_cluster_and_inventory(path: str, config: Any = None) -> tuple[Cluster, 
             raise SettingsError(str(error)) from None
         with ctx_inventory.use(inventory):
             try:
-                return cluster_from_inventory(inventory, path), inventory
+                cluster = cluster_from_inventory(inventory, path)
             except SettingsError as error:
                 if uses_single_roles(inventory):
                     raise SingleRolesError(str(error), inventory) from None
@@ -226,3 +227,5 @@ def read_cluster_and_inventory(path: str, config: Any = None) -> tuple[Cluster, 
                 # Outside the cluster folder group_data is not found, so its settings seem to be
                 # missing.
                 raise SettingsError(f"{error}\n{WRONG_FOLDER_HINT}") from None
+            keep_secrets_out_of_git(cluster, inventory, only_warn=True)
+            return cluster, inventory

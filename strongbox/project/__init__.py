@@ -16,7 +16,7 @@ from urllib.parse import unquote, urlsplit
 
 from strongbox.engine.settings import CLUSTER_NAME
 from strongbox.inventory.service_catalog import GROUPS
-from strongbox.operator_io import atomic_write
+from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.errors import OperatorError
 from strongbox.version import DISTRIBUTION, get_running_version
 
@@ -38,6 +38,7 @@ LOCK = "requirements.lock"
 _HERE = Path(__file__).parent
 _EXAMPLE_CLUSTER = "payments"  # as the examples call it
 _WITH_SETTINGS = ("all", "brokers")
+_SECRET_RULES = ("/clients/", "/secrets/", "*.hprof")
 _TAKEN = ("all", *GROUPS)
 
 
@@ -75,6 +76,22 @@ def write(folder: Path, place: str, replaced: Mapping[str, str] | None = None) -
             atomic_write.write_atomically(target, text.encode(), 0o644)
             added.append(target)
     return added
+
+
+def list_missing_ignore_rules(folder: Path) -> list[str]:
+    """Return the lines to append to the folder's ``.gitignore``, if it has one of its own.
+
+    An existing cluster gets only those for secrets, as it may commit reports on purpose.
+
+    :raises OperatorError: if Git would not read that file.
+    """
+    file, template = folder / git.IGNORE_FILE, _text("gitignore").splitlines()
+    lines = git.read_rules(file).decode(errors="replace").splitlines()
+    if not file.exists():
+        return []
+    if any(folder.glob("inventories/*.py")) or {*template} <= {*lines}:
+        return [rule for rule in _SECRET_RULES if not git.has_rule(file, rule)]
+    return ["!/dist/", *template]  # Git would not look for the digests in an ignored dist/
 
 
 def has_current_lock(folder: Path) -> bool:

@@ -29,6 +29,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory import file_reader
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import cluster_from_inventory
+from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.skipped_hosts import find_reasons_not_to_skip, format_skip_advice
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
@@ -206,6 +207,8 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
             "the inventory was refused, no host was contacted:\n"
             + "\n".join(f"    {line}" for line in problems)
         )
+    is_unlock = [it.name for it in deploys] == ["unlock"]
+    keep_secrets_out_of_git(cluster, state.inventory, only_warn=reports_down_hosts or is_unlock)
     if any(it.removes_brokers for it in deploys):
         cluster = replace(
             cluster, lost=_find_unreachable_leaving_hosts(state, cluster.any_host.move.off)

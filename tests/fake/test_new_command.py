@@ -362,3 +362,13 @@ def test_default_kafka_archive_has_a_digest_and_matches_the_example_settings():
     source = ArchiveSource.choose(None, None)
     assert len(source.sha512) == 128
     assert f"dist/{source.name}" in (PROJECT / "strongbox/project/group_data/onprem.py").read_text()
+
+
+def test_new_with_hosts_keeps_secrets_out_of_git_beside_an_existing_gitignore(operator):
+    (operator.folder / "secrets").mkdir(parents=True)
+    (operator.folder / "secrets/billing").write_text("a password")
+    (operator.folder / ".gitignore").write_text("dist/")
+    subprocess.run(["git", "init", "-q"], cwd=operator.work, check=True)
+    ended(operator.new(*DISKS, "--identity", "my.age"), 0)
+    added = subprocess.check_output(["git", "add", "-nA"], cwd=operator.work, text=True)
+    assert "billing" not in added and "my.age" not in added and f"{ARCHIVE}.sha512" in added

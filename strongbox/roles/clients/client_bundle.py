@@ -21,7 +21,7 @@ from cryptography import x509
 
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import validate_principal_name
-from strongbox.operator_io import atomic_write
+from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import Secret, SecretError
 from strongbox.operator_io.text import decode_text
@@ -406,6 +406,7 @@ def _keep_edits_from_old_bundle(
 
 def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
     """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
+    git.refuse_tracked_secrets(folder, [folder / IDENTITY])
     spec = certificate_profiles.prometheus(issuer.authorities.cluster)
     trusted = issuer.trusted_certificates(spec.authority)
     leaf = issuer.issue(spec)
@@ -668,6 +669,8 @@ def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: 
             f"{target} exists and is not a folder: move it away, or choose another folder with "
             "--out"
         )
+    secret_files = {*FILES, SIGNING_KEY} - {IGNORE, CHECK, TRUSTSTORE, TRUSTSTORE_12}
+    git.refuse_tracked_secrets(target, [target / name for name in secret_files])
     if not target.exists():
         return
     names = {path.name for path in target.iterdir() if not _OF_FILE_MANAGERS.fullmatch(path.name)}

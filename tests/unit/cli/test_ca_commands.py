@@ -510,3 +510,11 @@ def test_format_5_and_format_6_fixtures_produce_the_same_trust_anchor(cluster, f
         assert snapshot(folder) == {
             folder / path.relative_to(stored): content for path, content in snapshot(stored).items()
         }
+
+
+@pytest.mark.parametrize("words", [BILLING, ("metrics",)])
+def test_new_private_key_is_not_written_to_a_file_that_git_tracks(cluster, words):
+    git("init", "-q")
+    works(cluster, *words, "--out", "safe")
+    git("add", "--force", "safe")
+    refused(cluster, "Git tracks safe/", *words, "--renew")
