@@ -220,15 +220,9 @@ def load_declared_connectors(
     keys, new_keys = _fetch_or_create_signing_keys(cluster, environment.secrets)
     for name, key in keys.items():
         files.setdefault(name, {})[SIGNING_KEY] = key.decode()
-    record_dir = cluster.ca_folder / issued_client_certs.FOLDER
     first = next(iter(_build_present_workers(cluster)))
     proven = cache(lambda: authenticate_ca_directory(stores(first), CaName.CLIENTS))
-    unrecorded = [
-        name
-        for name in keys
-        if not signing_keys.is_public_key_accepted(record_dir, name, keys[name])
-    ]
-    if unrecorded:
+    if new_keys:
         proven()
         prepare_anchor_update(stores(first))
     stored_secrets = [
@@ -259,24 +253,20 @@ def load_declared_connectors(
             settings.restore_former_keys_in_message("connectors_offsets"),
         ),
         unrecorded={
-            name: partial(
-                _publish_connector_signing_key, cluster, name, keys[name], name in new_keys
-            )
-            for name in unrecorded
+            name: partial(_publish_connector_signing_key, cluster, name, keys[name])
+            for name in sorted(new_keys)
         },
     )
 
 
-def _publish_connector_signing_key(
-    cluster: Cluster, writer: str, private: bytes, is_new: bool
-) -> None:
-    """Add a connector's public signing key to the keys that readers accept."""
+def _publish_connector_signing_key(cluster: Cluster, writer: str, private: bytes) -> None:
+    """Add a connector's new public signing key to the keys that readers accept."""
     settings = cluster.any_host.tls
     issuer = replace(
         ClientCertIssuer.from_settings(settings, cluster.name),
         keyring=get_shared_ca_keyring(settings),
     )
-    register_writer_signing_key(issuer, writer, private, is_new)
+    register_writer_signing_key(issuer, writer, private, is_new=True)
 
 
 def load_connector_offsets(
@@ -359,7 +349,8 @@ def _fetch_or_create_signing_keys(
 
     A key is read from the workers, and generated if none of them has it.
 
-    :raises SigningKeyError: if workers have different keys, as after one has missed a rotation.
+    :raises SigningKeyError: if workers have different keys, as after one has missed a rotation, or
+        a key that readers do not accept.
     """
     encrypted = [name for name, item in cluster.all_connectors.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationEncryption(cluster, name).writes]
@@ -380,4 +371,13 @@ def _fetch_or_create_signing_keys(
         else signing_keys.generate_signing_key()
         for name in writers
     }
+    record_dir = cluster.ca_folder / issued_client_certs.FOLDER
+    for name, (worker, _) in existing.items():
+        if not signing_keys.is_public_key_accepted(record_dir, name, keys[name]):
+            raise SigningKeyError(
+                f"{worker} has a signing key for {name} that {record_dir} does not list: run `git "
+                f"pull`. If the key was removed or is unknown, run `rm -f {folder}/{name}/*/"
+                f"{SIGNING_KEY}` as root on every worker; `strongbox help key-inventory` has all "
+                "steps"
+            )
     return keys, keys.keys() - existing.keys()

@@ -12,7 +12,7 @@ from tests.fake.conftest import ended
 from tests.fake.connectors_support import CONNECTORS, SHOP, answer, replies
 from tests.fake.connectors_support import workers as workers
 from tests.fake.recorded_certificates import Recorded
-from tests.unit.ca_directory import anchor_of, as_format_5
+from tests.unit.ca_directory import anchor_of, as_format_5, snapshot
 from tests.unit.tls_support import FastAge
 
 LIST = ("-m", "strongbox", "connectors", "-i")
@@ -56,7 +56,7 @@ def test_rejected_connector_config_stops_the_run_before_any_change(inventory, py
     ended(pyinfra(inventory, CONNECTORS, "-y"), 1, "shop-db: topic is missing", "Nothing was chang")
 
 
-def test_connector_signing_key_is_recorded_only_once_workers_have_it(
+def test_connector_signing_key_is_recorded_only_by_the_run_that_generates_it(
     monkeypatch, inventory, pyinfra, workers, tmp_path
 ):
     topics = {"shop.orders": {"keys": ["age:a"], "writers": ["shop-db"], "readers": ["billing"]}}
@@ -90,10 +90,20 @@ def test_connector_signing_key_is_recorded_only_once_workers_have_it(
     assert recorded(1, "-y", "no passphrase", "nothing was changed", variables={}) == []
     assert recorded(0, "-y") == ["writer-shop-db.pem"]
     (folder / "issued/writer-shop-db.pem").unlink()
+    # One worker fails, and the other may have the key: the next run has to know it.
+    stores["store_secrets"] = {"success": False}
+    assert recorded(1, "-y", variables={}, kept=(1, 2)) == ["writer-shop-db.pem"]
+    del stores["store_secrets"]
     assert recorded(0, "-y", variables={}) == ["writer-shop-db.pem"]
     assert "writer shop-db " in (anchor_of(folder) / "client-shop-db.txt").read_text()
     # A worker that missed a rotation must not bring the former key back.
     current, former = ({"shop-db": signing_keys.generate_signing_key()} for _ in range(2))
+    trusted = snapshot(folder) | snapshot(anchor_of(folder))
+    recorded(1, "-y", "connect2 has a signing key for shop-db that", on_last=former)
+    recorded(1, "-y", "connect1 has a signing key for shop-db that", held=former)
+    assert snapshot(folder) | snapshot(anchor_of(folder)) == trusted
+    signing_keys.add_accepted_public_key(folder / "issued", "shop-db", current["shop-db"])
+    ended(pyinfra(inventory, before=sign), 0)
     recorded(0, "-y", held=current)
     accepted = (folder / "issued/writer-shop-db.pem").read_text()
     recorded(1, "-y", "signing keys for shop-db: replace both", held=current, on_last=former)

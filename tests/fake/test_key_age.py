@@ -56,6 +56,8 @@ def test_overdue_connector_signing_key_is_rotated_by_the_printed_commands(
     def age():
         return judged([it for it in ASSET_SOURCES["messages"](here) if it.kind == "signing"])
 
+    signing_keys.add_accepted_public_key(issued, "shop-db", key)
+    ended(pyinfra(inventory, before=sign), 0)
     deploy(CONNECTORS)
     assert age().outcome is CheckOutcome.UNKNOWN, "the workers had this key before"
     signing_keys.record_signing_key_date(issued, "shop-db", key, THEN.date())

@@ -44,6 +44,12 @@ def apply_declared_connectors(
     diff = once_per_run("connectors", lambda: query_connector_diff(first, workers[first], declared))
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
+    # Before any worker has a key: one that is not recorded could as well have been removed. A run
+    # that is killed in between leaves a public key with which nobody can sign.
+    if host.name == first:
+        record_signing_keys(name="Connectors: signing keys", declared=declared)
+    if declared.unrecorded:
+        barrier(name="wait for all hosts: keys are recorded", label="keys are recorded")
     if host.name in workers:
         folder = workers[host.name].secrets
         write_connector_secrets(
@@ -51,9 +57,6 @@ def apply_declared_connectors(
         )
     barrier(name="wait for all hosts: secrets are in place", label="secrets are in place")
     if host.name == first:
-        # Record the keys only once the workers have them: a refused or killed run would lose a
-        # recorded key.
-        record_signing_keys(name="Connectors: signing keys", declared=declared)
         apply_connector_diff(
             name="Connectors: configuration",
             connection=workers[first],
