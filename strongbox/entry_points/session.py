@@ -1,6 +1,6 @@
 """Gives an entry point, in another project's run, what config.py and `begin_deploy` give a cluster.
 
-Only the current host is checked and locked, and the project's own operations stay as they are.
+Only the current host is locked, and the project's own operations stay as they are.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from pyinfra.api.operation import operation
 from pyinfra.connectors.local import LocalConnector
 from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.sshuserclient.client import get_ssh_config
+from pyinfra.context import ctx_host
 
 from strongbox.engine import pyinfra_patches, ssh_channel
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
@@ -36,6 +37,7 @@ from strongbox.entry_points.host.service_probe import has_python
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.roles.tls.pki import ca_passphrase
+from strongbox.runtime.host_selection import match_hosts
 from strongbox.runtime.process_secrets import disable_core_dumps
 from strongbox.runtime.ssh.known_hosts import load_known_hosts
 
@@ -89,12 +91,7 @@ def _read_run_options() -> None:
     disable_core_dumps()
     ca_passphrase.pop_passphrase_from_environ(ca_passphrase.DEFAULT_VARIABLE)
     pyinfra_patches.silence_duplicate_tracebacks()
-    options: dict[str, Any] = {}
-    if pyinfra.is_cli:
-        from pyinfra_cli.cli import cli
-
-        # click's own context belongs to the main greenlet.
-        options = cli.make_context("pyinfra", sys.argv[1:], resilient_parsing=True).params
+    options = _parse_command_line()
     for option, reason in (
         ("no_wait", "it exits with 0 even when every host failed"),
         ("serial", "the roles rely on pyinfra's order; give your own operations _serial=True"),
@@ -108,26 +105,55 @@ def _read_run_options() -> None:
     state.strongbox_options = RunOptions(dry=bool(options.get("dry")))  # type: ignore[attr-defined]
 
 
-def _open_session(target: Any, exclusive: bool) -> None:
+def _parse_command_line() -> dict[str, Any]:
+    if not pyinfra.is_cli:
+        return {}
+    from pyinfra_cli.cli import cli
+
+    # click's own context belongs to the main greenlet.
+    return dict(cli.make_context("pyinfra", sys.argv[1:], resilient_parsing=True).params)
+
+
+def list_excluded_hosts() -> set[str]:
+    return match_hosts(inventory, _parse_command_line().get("exclude") or ())
+
+
+def connect_to_peer(peer: Any) -> None:
+    """Connect to a host that is only read, and that may be outside ``--limit``."""
+    _require_strict_checking(peer)  # first, or pyinfra would add its key to known_hosts
+    peer.connect(reason="its keys are compared", show_errors=False, raise_exceptions=True)
+    with ctx_host.use(peer):
+        _secure_connection(peer)
+
+
+def _secure_connection(target: Any) -> None:
     if isinstance(target.connector, SSHConnector):
         _require_known_host_key(target)
         ssh_channel.limit_ssh_channel(target, lambda: _MARKER in target.get_deploy_data())
+
+
+def _open_session(target: Any, exclusive: bool) -> None:
+    _secure_connection(target)
     lock_single_host(target, exclusive)
     host_distro()  # refuses an unsupported one
     if not require_fact(get_cached_or_query(make_probe_query(has_python, blank=False)), "Python"):
         raise host_error("python3 is needed to inspect it: install that in an earlier run")
 
 
-def _require_known_host_key(target: Any) -> None:
-    """Refuse a host whose SSH key pyinfra may have accepted unchecked. It has connected already,
-    but strongbox has sent nothing.
-    """
+def _require_strict_checking(target: Any) -> None:
     from strongbox.runtime.preflight import find_lax_host_key_checking  # it imports every role
 
     if problems := find_lax_host_key_checking([target]):
         raise SessionError(
             f"{problems[0]}. Do so also if known_hosts has a key: pyinfra may just have added it"
         )
+
+
+def _require_known_host_key(target: Any) -> None:
+    """Refuse a host whose SSH key pyinfra may have accepted unchecked. It has connected already,
+    but strongbox has sent nothing.
+    """
+    _require_strict_checking(target)
     client = target.connector.client
     if client:  # pyinfra ignores @revoked
         key = client.get_transport().get_remote_server_key()

@@ -14,9 +14,11 @@ from strongbox.engine.operations import (
     ensure_packages_and_accounts,
     host_error,
     is_host_in_limit,
+    once_per_run,
     require_available_packages,
 )
 from strongbox.entry_points import checks
+from strongbox.entry_points.peers import observe_peers
 from strongbox.entry_points.service import NEW_VOLUMES, observe_service, render_drop_in
 from strongbox.entry_points.session import (
     begin_role,
@@ -55,9 +57,16 @@ _UNIT = Check("volumes.unit", "The unit that must not start without the volumes 
 
 
 def _begin(
-    layout: Layout | None, *more_roles: str, read_only: bool = False, **arguments: Any
+    layout: Layout | None,
+    *more_roles: str,
+    read_only: bool = False,
+    wraps_keys: bool = True,
+    **arguments: Any,
 ) -> tuple[Cluster, dict[str, VolumesHost]]:
-    """Return the declared hosts, and the role's input with the current host as its only one."""
+    """Return the declared hosts, and the role's input with the current host as its only one.
+
+    :param wraps_keys: False for a step that may go on while other hosts are down.
+    """
     roles = ("volumes", "custody", "evidence", *more_roles)
     cluster = load_with_peers(roles, "volumes_layout", volumes_layout=layout, **arguments)
     volumes = volumes_by_host(cluster)[host.name]
@@ -69,7 +78,9 @@ def _begin(
     declare_once("volumes", volumes.settings.layout)
     begin_role(read_only)
     if not read_only:
-        require_current_key_backups(volumes)
+        observe = partial(observe_peers, cluster, layout, needs_all=wraps_keys)
+        peers = once_per_run(f"peers with {sorted(layout or ())}, {wraps_keys}", observe)
+        require_current_key_backups(volumes, peers)
     return cluster, {host.name: volumes}
 
 
@@ -158,7 +169,7 @@ def _list_next_steps(volumes: VolumesHost, unit: str | None, is_new: bool) -> It
 @entry_point("Unlock volumes")
 def unlock_volumes(layout: Layout | None = None) -> None:
     """Open and mount existing volumes, as after a reboot. No service is started."""
-    _, hosts = _begin(layout)
+    _, hosts = _begin(layout, wraps_keys=False)
     steps = ["no service is started: start those that use the volumes"]
     steps *= had_locked_volume_at_planning(host.name, hosts)
     role.unlock_volumes(hosts[host.name])
@@ -177,7 +188,7 @@ def rotate_volume_keys(layout: Layout | None = None, *, keys: str | None = None)
 @entry_point("Try volume keys")
 def try_volume_keys(layout: Layout | None = None) -> None:
     """Test that this operator can unlock and recover the volumes."""
-    key_steps.run_key_recovery_drills(_begin(layout)[1])
+    key_steps.run_key_recovery_drills(_begin(layout, wraps_keys=False)[1])
 
 
 @entry_point("Re-encrypt volume")
@@ -195,7 +206,7 @@ def restore_volume_header(layout: Layout | None = None) -> None:
 @entry_point("Erase volume")
 def erase_volume(layout: Layout | None = None) -> None:
     """Irreversibly crypto-erase the volume in ``volumes_erase_confirm``."""
-    key_steps.erase_volume(_begin(layout)[1])
+    key_steps.erase_volume(_begin(layout, wraps_keys=False)[1])
 
 
 @entry_point("EBS volumes")

@@ -35,6 +35,7 @@ from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
 from strongbox.roles.tls.plan import describe_ca_directory_mismatch
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import VolumesHost
+from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
 from strongbox.wiring.host_context import HostContext, get_host_context
 
@@ -80,9 +81,19 @@ def warn_of_stale_folder(cluster: Cluster, unreachable: Collection[str]) -> None
         once_per_run("stale folder warning", lambda: logger.warning(text))
 
 
-def require_current_key_backups(volumes: VolumesHost) -> None:
-    """As `require_current_folder`, for the current host's volumes in a run without a cluster."""
-    _refuse_or_warn(volumes, [_compare_volumes(volumes, host.name)])
+def require_current_key_backups(
+    volumes: VolumesHost, peers: Collection[tuple[VolumesHost, ObservedVolumes]] = ()
+) -> None:
+    """As `require_current_folder`, for the current host's volumes in a run without a cluster.
+
+    :param peers: the volumes of the inventory's hosts, each as declared and as found.
+    """
+    others = [
+        once_per_run(f"folder and {peer.luks_volumes}", partial(_compare_observed, peer, observed))
+        for peer, observed in peers
+        if peer.hostname != volumes.hostname
+    ]
+    _refuse_or_warn(volumes, [_compare_volumes(volumes, host.name), *others])
 
 
 def _refuse_or_warn(volumes: VolumesHost, results: list[_Comparison]) -> None:
@@ -139,9 +150,13 @@ def _compare_host(here: HostContext, prefetch_all: bool) -> _Comparison:
 
 
 def _compare_volumes(volumes: VolumesHost, name: str) -> _Comparison:
-    result = _Comparison()
     if not volumes.luks_volumes or not (observed := _query(make_volumes_probe(volumes), name)):
-        return result
+        return _Comparison()
+    return _compare_observed(volumes, observed)
+
+
+def _compare_observed(volumes: VolumesHost, observed: ObservedVolumes) -> _Comparison:
+    result = _Comparison()
     for volume in volumes.luks_volumes:
         with suppress(OperatorError, CustodyError):
             header, records = observed.get_disk(volume.volume).header, volumes.key_backup_store

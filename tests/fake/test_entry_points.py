@@ -4,6 +4,7 @@ import re
 import shutil
 import socket
 import threading
+from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -21,12 +22,16 @@ from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDi
 from strongbox.roles.hardening.host.kernel_probe import KernelState
 from strongbox.roles.hardening.plan import UNITS, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
+from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
+from strongbox.roles.volumes.luks2_header import LuksHeader
+from strongbox.roles.volumes.names import luks_uuid
 from tests import entry_point_project as page
 from tests.answers import answer
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.fake.output_support import Lost
 from tests.simulated_aws import REGION, SimulatedAws
+from tests.ssh_host import KEY, SshHost
 from tests.unit.volumes_support import EMPTY
 
 HARDENED = Protection("0077", "0", NO_JVM_DUMPS, False)
@@ -198,6 +203,54 @@ def test_unsuitable_disk_is_refused_even_after_another_host_was_accepted(project
         project.answer(name, probe_volumes=ObservedVolumes({"main": disk}))
     options = ["--parallel", "1"]
     project.refuses(f"encrypted_volumes({LAYOUT})", "@fake/b: volume 'main'", options=options)
+
+
+@pytest.mark.parametrize("argument", [None, LAYOUT], ids=["host data", "argument"])
+def test_host_outside_the_limit_reveals_an_outdated_folder(project, argument):
+    pins = {luks_uuid("payments", "b.test", "main"): Pin(epochs={"recovery": 2}).to_json()}
+    for name, disk in (("a", EMPTY), ("b", replace(EMPTY, header=LuksHeader(pins=pins)))):
+        project.answer(name, probe_volumes=ObservedVolumes({"main": disk}))
+        project.hosts[name] |= {} if argument else {"volumes_layout": LAYOUT}
+    code, said = f"encrypted_volumes({argument})", "b.test/main has the recovery key of epoch 2"
+    project.refuses(code, "out of date", said, options=["--limit", "@fake/a"])
+    result = project.call(code, "--dry", "--exclude", "@fake/b")
+    assert "not compared with this folder: @fake/b" in result.stderr and said not in result.stderr
+
+
+def test_host_outside_the_limit_is_read_over_ssh_with_sudo_and_not_locked(project, tmp_path):
+    def serve():
+        transport = paramiko.Transport(server.accept()[0])
+        transport.add_server_key(KEY)
+        transport.start_server(server=peer)
+
+    project.answer("a", probe_volumes=ObservedVolumes({"main": EMPTY}))
+    with closing(SshHost(tmp_path / "b")) as peer, socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=serve, daemon=True).start()
+        port = server.getsockname()[1]
+        KEY.write_private_key_file(tmp_path / "key")
+        (tmp_path / "known").write_text(f"[127.0.0.1]:{port} {KEY.get_name()} {KEY.get_base64()}")
+        data = {
+            "ssh_hostname": "127.0.0.1", "ssh_port": port, "ssh_key": str(tmp_path / "key"),
+            "ssh_known_hosts_file": str(tmp_path / "known"),
+        }  # fmt: skip
+        hosts = [("@fake/a", project.hosts["a"]), ("b", data)]
+        (project.folder / "two.py").write_text(f"kafka = {hosts!r}")
+        code = f"from strongbox.entry_points import *\nunlock_volumes({LAYOUT})"
+        (project.folder / "own.py").write_text(code)
+        said = project.run("pyinfra", "two.py", "own.py", "-y", "--limit", "@fake/a").stderr
+    assert "may have newer keys" not in said and "--> Results" in said, said
+    assert b"python" in peer.read("commands") and b"flock" not in peer.read("commands")
+
+
+def test_unreachable_host_stops_new_keys_but_not_an_unlock(project):
+    project.answer("a", probe_volumes=ObservedVolumes({"main": EMPTY}))
+    hosts = [("@fake/a", project.hosts["a"]), ("b", {"ssh_hostname": "127.0.0.1", "ssh_port": 1})]
+    (project.folder / "two.py").write_text(f"kafka = {(hosts, {'volumes_layout': LAYOUT})!r}")
+    for name in ("encrypted_volumes", "unlock_volumes"):
+        (project.folder / "own.py").write_text(f"from strongbox.entry_points import *\n{name}()")
+        said = project.run("pyinfra", "two.py", "own.py", "-y", "--limit", "@fake/a").stderr
+        assert "b may have newer keys" in said
+        assert ("--exclude b. Nothing was changed" in said) is (name == "encrypted_volumes")
 
 
 def test_check_fails_if_the_volume_guard_names_a_unit_that_does_not_exist(project):
