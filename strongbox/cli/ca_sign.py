@@ -24,7 +24,7 @@ def ca_sign(inventory: str, yes: bool) -> None:
     merge conflict in the trust anchor. It lists the changes to the anchor and asks for
     confirmation: whatever you confirm is trusted from then on. It never adds a CA to an anchor. To
     create a missing anchor, it needs the CA passphrase, or the right to sign in tls_ca_key_service.
-    Contacts no host.
+    It refuses to while Git's history has the anchor. Contacts no host.
 
     \b
     Example:
@@ -40,6 +40,8 @@ def ca_sign(inventory: str, yes: bool) -> None:
     if stored:
         for ca in cas.all_generations():
             stored.require_listed(trust_anchor.make_ca_entries(ca))
+    else:
+        directory.require_anchor_lost()
     entries = directory.list_entries(stored or _prove_cas_by_keys(directory))
     before = stored or TrustAnchor(path, frozenset())
     changes = [f"  + {text}" for text in before.describe_unlisted(entries)]

@@ -377,8 +377,40 @@ def test_deleted_trust_anchor_is_refused_even_if_the_ca_directory_is_reverted_to
     restore_ca(earlier)
     git("commit", "-qam", "Go back")
     refused(cluster, "is missing, though this cluster has one", *BILLING)
+    refused(cluster, "but Git has it", *SIGN)
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+@pytest.mark.parametrize("deleted", ["ca-trust", ANCHOR / "cas.txt"], ids=str)
+def test_ca_sign_does_not_revive_a_retired_ca_while_git_has_the_anchor(
+    cluster, deleted, is_committed
+):
+    earlier = snapshot(CA)
+    rotate(CA, CaName.CLIENTS, RotationStage.ISSUING)
+    (CA / "clients-g1.crt").rename(CA / "clients-g1.retired.crt")
     works(cluster, *SIGN)
-    works(cluster, *BILLING)
+    git("init", "-q")
+    git("add", "ca", "ca-trust")
+    git("commit", "-qm", "Rotate")
+    restore_ca(earlier)
+    git("rm", "-qr", deleted)
+    if is_committed:
+        git("commit", "-qam", "Go back")
+    said = cluster.run(*SIGN, *INVENTORY).output
+    git(*re.search("but Git has it.*`git (.*)`", said)[1].split())
+    refused(cluster, "does not list clients-g1.crt", *SIGN)
+
+
+def test_ca_sign_creates_an_anchor_only_if_git_can_tell_that_it_has_none(cluster, monkeypatch):
+    git("init", "-q")
+    shutil.rmtree(ANCHOR)
+    works(cluster, *SIGN)
+    shutil.rmtree(ANCHOR)
+    git("commit", "-qm", "First", "--allow-empty")
+    Path(".git/shallow").write_bytes(git("rev-parse", "HEAD"))
+    refused(cluster, "git fetch --unshallow", *SIGN)
+    monkeypatch.setenv("PATH", "")
+    refused(cluster, "Git may have it", *SIGN)
 
 
 def test_ca_directory_reverted_to_an_old_format_is_still_checked_against_its_trust_anchor(cluster):

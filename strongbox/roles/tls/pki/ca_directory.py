@@ -7,15 +7,17 @@ keys yield one in memory: see `signed_directory_manifest`.
 from __future__ import annotations
 
 import datetime
-import subprocess
+import os
+import shlex
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from cryptography import x509
 
-from strongbox.operator_io import atomic_write
+from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.tls.pki import issued_client_certs, signed_directory_manifest, trust_anchor
 from strongbox.roles.tls.pki.certificate_profiles import CaName
@@ -68,6 +70,31 @@ class CaDirectory:
             f"the trust anchor {self.anchor_path} is missing, though this cluster has one: run "
             f"`git pull`, or restore it from Git. Only if it is lost, run `{SIGN}`"
         )
+
+    def require_anchor_lost(self) -> None:
+        """Raise unless Git has no copy of the anchor, which alone knows what was retired."""
+        path, root = self.anchor_path, git.find_work_tree(self.anchor_path)
+        if not root:
+            return
+        missing = f"the trust anchor {path} is missing"
+        try:
+            commit = _find_newest_commit_with(path)
+            is_shallow = b"true" in git.run_git(root, "rev-parse", "--is-shallow-repository")
+        except git.GitError as error:
+            raise TrustError(f"{missing}, and Git may have it, but {error}") from None
+        base = Path.cwd() if root == git.find_work_tree(Path()) else root
+        command = shlex.join(["git"] if base == Path.cwd() else ["git", "-C", str(root)])
+        if commit:
+            name = shlex.quote(os.path.relpath(path.resolve(), base))
+            raise TrustError(
+                f"{missing}, but Git has it, and a new one could trust a retired CA again: find "
+                f"out who removed it, and run `{command} checkout {commit} -- {name}`"
+            )
+        if is_shallow:
+            raise TrustError(
+                f"{missing}, and this clone lacks the history that may have it: run `{command} "
+                "fetch --unshallow`, then run again"
+            )
 
     def authenticate(
         self, names: Collection[CaName] = tuple(CaName), trusted: Collection[x509.Certificate] = ()
@@ -165,17 +192,16 @@ class CaDirectory:
 
 def _is_in_git_history(anchor: Path) -> bool:
     """Whether the anchor was ever committed, which restoring an old CA directory cannot hide."""
-    path = anchor.absolute() / trust_anchor.MAIN_FILE
-    folder = next(parent for parent in path.parents if parent.is_dir())
-    command = [
-        "git",
-        "rev-list",
-        "-1",
-        "--full-history",
-        "HEAD",
-        "--",
-        str(path.relative_to(folder)),
-    ]
-    with suppress(OSError):
-        return bool(subprocess.run(command, cwd=folder, capture_output=True, check=False).stdout)
+    with suppress(git.GitError):  # the hosts' markers show it too
+        return bool(_find_newest_commit_with(anchor))
     return False
+
+
+def _find_newest_commit_with(anchor: Path) -> str:
+    """Return the last commit that changed the anchor and did not remove it; empty if none did."""
+    if not (root := git.find_work_tree(anchor)):
+        return ""
+    ask, folder = partial(git.run_git, root, "--literal-pathspecs"), anchor.resolve()
+    options = ("--full-history", "--date-order", "--ignore-missing")  # HEAD may have no commit
+    commits = ask("rev-list", *options, "HEAD", "--", folder).decode().split()
+    return next((it for it in commits if ask("ls-tree", it, folder / trust_anchor.MAIN_FILE)), "")
