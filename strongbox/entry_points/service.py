@@ -55,7 +55,8 @@ def observe_safe_folder(path: str, group: str) -> ObservedFolder:
     if seen.unsafe_parent:
         raise host_error(
             f"{path} is below {seen.unsafe_parent}, which is a link or can be changed by others "
-            "than root, who could redirect root from there: name a folder whose parents are root's"
+            "than root, who could redirect root from there: name a folder whose parents are "
+            "root's, and writable by no other user or group"
         )
     return seen
 

@@ -1,8 +1,10 @@
 """Single roles in another pyinfra project: the examples of docs/roles.md on recorded hosts."""
 
+import os
 import re
 import shutil
 import socket
+import struct
 import threading
 from contextlib import closing
 from dataclasses import dataclass, replace
@@ -411,6 +413,22 @@ def test_folder_probe_detects_locked_volumes_and_foreign_ownership(tmp_path):
     assert probe(tmp_path).is_foreign
     (tmp_path / "marker").touch()
     assert not probe(tmp_path).is_foreign
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="the folder has to be root's")
+@pytest.mark.parametrize("through", ["group", "ACL"])
+def test_parent_that_another_group_or_user_can_write_to_is_unsafe(tmp_path, through):
+    tmp_path.chmod(0o775)
+    assert not service_probe._is_unsafe(str(tmp_path), "kafka")
+    if through == "group":
+        os.chown(tmp_path, 0, 1)
+    else:  # as setfacl -m u:1:rwx
+        entries = [(1, 7, -1), (2, 7, 1), (4, 5, -1), (16, 7, -1), (32, 5, -1)]
+        acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *it) for it in entries)
+        os.setxattr(tmp_path, "system.posix_acl_access", acl)
+    assert service_probe._is_unsafe(str(tmp_path), "kafka")
+    tmp_path.chmod(0o755)
+    assert not service_probe._is_unsafe(str(tmp_path), "kafka")
 
 
 def test_roles_readme_lists_every_role():

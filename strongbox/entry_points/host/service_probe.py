@@ -135,6 +135,16 @@ def _is_unsafe(path: str, group: str) -> bool:
     seen = read_path_state(path)
     if seen.kind is PathKind.ABSENT:
         return False
-    writers = 0o022 if seen.group == group else 0o002
+    writers = 0o002 if seen.group == "root" != group and _is_group_class_only_root(path) else 0o022
     is_roots = seen.kind is PathKind.DIRECTORY and seen.owner == "root"
     return not is_roots or bool(int(seen.mode, 8) & writers)
+
+
+def _is_group_class_only_root(path: str) -> bool:
+    """Whether the group bits of a folder of the group root apply to no other user."""
+    with suppress(OSError):
+        if "system.posix_acl_access" in os.listxattr(path):  # they are then the ACL's mask
+            return False
+    # Red Hat's sync, shutdown, halt and operator have this group, and no shell.
+    users = [it for it in pwd.getpwall() if it.pw_gid == 0 and it.pw_shell.endswith("sh")]
+    return {*grp.getgrgid(0).gr_mem, *(it.pw_name for it in users)} <= {"root"}
