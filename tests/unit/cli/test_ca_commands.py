@@ -354,10 +354,28 @@ def test_dangling_link_as_ca_key_does_not_make_the_anchor_forget_a_rotation(clus
     assert "ca clients-g2 " in (ANCHOR / "cas.txt").read_text()
 
 
-def test_ca_init_warns_when_it_certifies_an_existing_key_file(cluster, caplog):
+@pytest.mark.parametrize("has_anchor", [True, False])
+def test_ca_init_never_certifies_an_existing_key_file(cluster, caplog, has_anchor):
+    def public_key():
+        return directory_of(CA).cas.get_generation(CaName.CLIENTS, 1).certificate.public_key()
+
+    key, known = CA / "clients-g1.key.age", public_key()
+    planted = key.read_bytes()
     (CA / "clients-g1.crt").unlink()
+    if not has_anchor:
+        restore_ca({key: planted})
+        shutil.rmtree(ANCHOR)
     said = works(cluster, "ca", "init").stderr + caplog.text
-    assert "clients-g1.key.age had no certificate, and gets one" in said
+    assert public_key() != known
+    assert "clients-g1.key.age had no certificate, so it is set aside" in said
+    assert [path.read_bytes() for path in CA.glob("*.unused-*")] == [planted]
+    works(cluster, *BILLING)
+
+
+def test_ca_init_leaves_the_new_key_of_a_running_one_alone(cluster):
+    (CA / "clients-g1.crt").unlink()
+    with atomic_write.lock_folder(CA.parent):
+        refused(cluster, "another command is creating CAs", "ca", "init")
 
 
 @pytest.mark.parametrize("data_format", [4, 5])

@@ -9,7 +9,8 @@ import datetime
 import os
 import re
 import secrets
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -42,7 +43,6 @@ from strongbox.roles.tls.pki.cluster_cas import (
     RotationStage,
     cluster_ca_folder,
     decrypt_ca_key,
-    decrypt_ca_key_with_label,
     find_ca_key_path,
     format_ca_key_binding_label,
     list_ca_certificate_files,
@@ -103,8 +103,6 @@ def create_initial_cas(
         for name, key_path in key_paths.items():
             if re.match(rf"ca {name}-g(?!1 )", entry) and os.path.lexists(key_path):
                 raise CaError(f"{key_path} is the key of a replaced CA: {trust_anchor.RESTORE}")
-    if load_directory().cas.generations:
-        load_directory().update_anchor()  # only now, as it drops the entries of missing files
 
     def record(made: CertificateAuthority) -> None:
         directory, entries = load_directory(), trust_anchor.make_ca_entries(made)
@@ -114,22 +112,44 @@ def create_initial_cas(
             with directory.lock():
                 directory.write_anchor(entries)
 
-    for name, path in paths.items():
-        if not path.exists():
-            _create_ca_generation(
-                folder,
-                cluster,
-                name,
-                1,
-                RotationStage.ISSUING,
-                keyring,
-                now,
-                days,
-                key_type,
-                record,
-                former.entries if former else (),
-            )
+    with _lock_creation(folder):
+        if load_directory().cas.generations:
+            load_directory().update_anchor()  # only now, as it drops the entries of missing files
+        for name, path in paths.items():
+            if not path.exists():
+                _create_ca_generation(
+                    folder,
+                    cluster,
+                    name,
+                    1,
+                    RotationStage.ISSUING,
+                    keyring,
+                    now,
+                    days,
+                    key_type,
+                    record,
+                    former.entries if former else (),
+                )
     return load_cluster_cas(authority_dir, cluster)
+
+
+@contextmanager
+def _lock_creation(folder: Path) -> Iterator[None]:
+    """Keep a second `ca init` from setting aside the key that this one is about to certify."""
+    busy = CaError(f"another command is creating CAs in {folder.parent}: run this again afterwards")
+    try:
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        with atomic_write.lock_folder(folder.parent, busy):  # the anchor's lock is on the folder
+            yield
+    except OSError as error:
+        raise _make_write_error(error, folder) from None
+
+
+def _make_write_error(error: OSError, folder: Path) -> CaError:
+    return CaError(
+        f"{error.filename or folder}: {error.strerror}: check permissions and free space in the CA "
+        "directory, then run the same command again to finish"
+    )
 
 
 def create_next_ca_generation(
@@ -263,9 +283,7 @@ def _create_ca_generation(
             )
         else:
             label = format_ca_key_binding_label(cluster, name, generation)
-            key = _create_encrypted_ca_key_file(
-                key_path, label, generation, keyring.get_passphrase(), key_type
-            )
+            key = _create_encrypted_ca_key_file(key_path, label, keyring.get_passphrase(), key_type)
         certificate = build_ca_certificate(cluster, name, generation, key, days, now)
         ca = CertificateAuthority(name, generation, certificate, key_path, stage, key_reference)
         record(ca)
@@ -276,33 +294,25 @@ def _create_ca_generation(
             "CAs; check its result first, with `strongbox ca show -i INVENTORY`"
         ) from None
     except OSError as error:
-        raise CaError(
-            f"{error.filename or folder}: {error.strerror}: check permissions and free space in "
-            "the CA directory, then run the same command again to finish"
-        ) from None
+        raise _make_write_error(error, folder) from None
     return ca
 
 
 def _create_encrypted_ca_key_file(
-    path: Path, label: str, generation: int, passphrase: Passphrase, key_type: KeyType
+    path: Path, label: str, passphrase: Passphrase, key_type: KeyType
 ) -> PrivateKey:
-    """Generate a CA key and store it encrypted, or reuse the one left by a killed `ca init`.
+    """Generate a CA key and store it encrypted.
 
-    Any other leftover key file without a certificate is set aside, not reused: a CA may be rotated
-    because its passphrase leaked, and the attacker could have planted that key.
+    A key file without a certificate is set aside, never reused: a killed command leaves one, but so
+    can anyone who has learned the passphrase.
     """
-    if path.exists():
-        if (
-            generation == 1
-            and (existing := decrypt_ca_key_with_label(path, passphrase))[1] == label
-        ):
-            logger.warning(
-                f"{path} had no certificate, and gets one. Unless your interrupted `ca init` left "
-                "it, someone may have planted it: before any other command, restore the CA "
-                "directory and the trust anchor from the same commit"
-            )
-            return existing[0]
-        path.rename(f"{path}.unused-{secrets.token_hex(4)}")
+    if os.path.lexists(path):
+        unused = path.rename(f"{path}.unused-{secrets.token_hex(4)}")
+        logger.warning(
+            f"{path} had no certificate, so it is set aside as {unused.name}, and a new key is "
+            "generated. Unless an interrupted command left it, find out who changed the CA "
+            "directory, and restore it and the trust anchor from the same commit"
+        )
     key = private_keys.generate_private_key(key_type)
     labelled = f"{label}\n".encode() + private_keys.private_key_to_pem(key)
     encrypted = pyrage.passphrase.encrypt(labelled, passphrase.reveal(), armored=True)

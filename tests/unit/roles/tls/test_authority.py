@@ -250,8 +250,10 @@ def test_interrupted_ca_init_is_finished_by_a_rerun_without_overwriting_files(
         with pytest.raises(CaMissingError):
             cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
     made = ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, passphrase, NOW)
-    assert names(tmp_path) == EVERYTHING
-    assert all(path.read_bytes() == data for path, data in before.items())
+    unused = {path.with_suffix(""): path for path in made.folder.glob("*.unused-*")}
+    assert len(unused) == len(before) % 2  # the key that had no certificate yet
+    assert {*names(tmp_path)} == {*EVERYTHING, *(path.name for path in unused.values())}
+    assert all(unused.get(path, path).read_bytes() == data for path, data in before.items())
     ring = CaKeyring(lambda: passphrase)
     for name in CaName:
         ring.get_private_key(made.get_host_cert_issuer(name, NOW))
@@ -273,12 +275,12 @@ def test_init_race_overwrites_nothing(tmp_path, fast, monkeypatch):
 
     def encrypt(data, passphrase, armored=False):
         monkeypatch.setattr(FastAge, "encrypt", staticmethod(real_encrypt))
-        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, other, NOW)
+        with pytest.raises(CaError, match="another command is creating CAs"):
+            ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
         return real_encrypt(data, passphrase)
 
     monkeypatch.setattr(FastAge, "encrypt", staticmethod(encrypt))
-    with pytest.raises(CaError, match="another command is creating CAs"):
-        ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase(canary()), NOW)
+    ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, other, NOW)
     loaded = cluster_cas.load_cluster_cas(tmp_path, CLUSTER)
     CaKeyring(lambda: other).get_private_key(loaded.get_host_cert_issuer(CaName.CLUSTER, NOW))
 
