@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any, ParamSpec
 
@@ -129,6 +130,7 @@ def connect_to_peer(peer: Any) -> None:
 def _secure_connection(target: Any) -> None:
     if isinstance(target.connector, SSHConnector):
         _require_known_host_key(target)
+        _warn_of_jump_host(target)
         ssh_channel.limit_ssh_channel(target, lambda: _MARKER in target.get_deploy_data())
 
 
@@ -162,6 +164,24 @@ def _require_known_host_key(target: Any) -> None:
                 f"{where} revokes the key that the host presents: give the host a new SSH host "
                 "key, and put that into known_hosts"
             )
+
+
+def _warn_of_jump_host(target: Any) -> None:
+    """Warn if a jump host's key may be unchecked. A refusal would come after pyinfra's login."""
+    data = target.connector.data
+    if not (config := get_ssh_config(data["ssh_config_file"])):
+        return
+    route = [data["ssh_hostname"] or target.name]
+    for name in route:
+        options = config.lookup(name)
+        if name != route[0] and options.get("stricthostkeychecking", "yes") not in ("yes", "ask"):
+            text = (
+                f"pyinfra accepts an unknown key of the jump host {name}: set "
+                "`StrictHostKeyChecking yes` for it in the SSH configuration, and check its key"
+            )
+            once_per_run(text, partial(logger.warning, text))
+        hops = options.get("proxyjump", "none").split(",")
+        route += {it.rpartition("@")[2].partition(":")[0] for it in hops} - {"none", *route}
 
 
 def _list_known_hosts_files(target: Any) -> tuple[str, ...]:

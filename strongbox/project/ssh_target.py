@@ -7,6 +7,7 @@ import hashlib
 import re
 import secrets
 import select
+import shutil
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -17,7 +18,12 @@ from tempfile import TemporaryDirectory
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import escape_unprintable
-from strongbox.runtime.ssh.config import ResolvedSshConfig, SshConfigError, write_ssh_config
+from strongbox.runtime.ssh.config import (
+    ResolvedSshConfig,
+    SshConfigError,
+    make_proxy_environment,
+    write_ssh_config,
+)
 
 _TARGET = re.compile(
     r"(?:(?P<user>\w[\w.@-]*)@)?(?:(?P<name>\w[\w.-]*)|\[(?P<ipv6>[0-9a-fA-F:.]+)\])"
@@ -150,6 +156,7 @@ class SshTarget:
         self.resolve()  # reports a missing ssh, or a broken configuration
         with self._write_config() as file, subprocess.Popen(
             ["ssh", "-F", file, *words, "--", self.name, "sh"], bufsize=0,
+            executable=shutil.which("ssh"), env=make_proxy_environment(file),
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
         ) as ssh:  # fmt: skip
             assert ssh.stdin and ssh.stdout

@@ -372,3 +372,13 @@ def test_new_with_hosts_keeps_secrets_out_of_git_beside_an_existing_gitignore(op
     ended(operator.new(*DISKS, "--identity", "my.age"), 0)
     added = subprocess.check_output(["git", "add", "-nA"], cwd=operator.work, text=True)
     assert "billing" not in added and "my.age" not in added and f"{ARCHIVE}.sha512" in added
+
+
+@pytest.mark.parametrize("route", ["ProxyJump two", "ProxyCommand env ssh -F {} -W %h:%p two"])
+def test_new_does_not_log_in_to_an_unknown_bastion(operator, route):
+    config = operator.home / ".ssh/config"
+    files = f"UserKnownHostsFile {operator.known}\nIdentityFile {config.parent}/id_ecdsa\n"
+    config.write_text(f"{files}Host one\n {route.format(config)}\n{config.read_text()}")
+    operator.known.write_text(operator.hosts["one"].line)
+    operator.refuses(operator.new(*DISKS), "Host key verification failed")
+    assert not operator.hosts["two"].logins

@@ -33,6 +33,7 @@ from strongbox.runtime.ssh.config import (
     DEFAULT_IDENTITY_FILES,
     ResolvedSshConfig,
     SshConfigError,
+    make_proxy_environment,
     write_ssh_config,
 )
 
@@ -48,7 +49,8 @@ _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requeste
 
 def install_ssh_client() -> None:
     """Replace pyinfra's SSH client and host key policy with those of this module."""
-    pyinfra_patches.replace_ssh_client(OpenSshClient, _get_host_key_policy)
+    # pyinfra chooses a policy only for the jump hosts that it reaches without OpenSSH.
+    pyinfra_patches.replace_ssh_client(OpenSshClient, lambda _: _StrictHostKeyPolicy())
     # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
     OpenSshClient.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
 
@@ -61,13 +63,9 @@ def kill_pending_proxies() -> None:
         _kill_process_group(group)
 
 
-def _get_host_key_policy(checking: str | None) -> Any:
-    """Return the policy for unknown host keys, which is strict by default.
-
-    The default covers jump hosts, for which the inventory has no setting, so that nobody is
-    prompted.
-    """
-    policy = _POLICY(checking or "yes")  # type: ignore[no-untyped-call]
+def _get_host_key_policy(checking: str) -> Any:
+    """Return the policy for unknown host keys."""
+    policy = _POLICY(checking)  # type: ignore[no-untyped-call]
     return _StrictHostKeyPolicy() if isinstance(policy, ssh_client.StrictPolicy) else policy
 
 
@@ -117,7 +115,7 @@ class OpenSshClient(ssh_client.SSHClient):
             except SshConfigError as reason:
                 logger.debug("pyinfra reads the SSH configuration itself, as %s", reason)
                 try:
-                    return super().parse_config(  # type: ignore[no-any-return,no-untyped-call]
+                    parsed = super().parse_config(  # type: ignore[no-untyped-call]
                         hostname, overrides, ssh_config_file, strict_host_key_checking
                     )
                 except RecursionError:
@@ -126,11 +124,13 @@ class OpenSshClient(ssh_client.SSHClient):
                         f"`ssh -G {hostname}` work on this machine, and check the SSH "
                         "configuration for a ProxyJump loop"
                     ) from None
+                return *parsed[:3], _get_host_key_policy(checking), *parsed[4:]
             name, port = resolved["hostname"], int(resolved["port"])
             config: dict[str, Any] = {"username": resolved["user"], "port": port}
             config["banner_timeout"] = timeout  # a host that hangs still accepts connections
             if command := resolved.build_proxy_command():
-                config["sock"] = _connect_through_proxy(command, timeout, self.usual_agent)
+                environment = make_proxy_environment(file) | {"SSH_AUTH_SOCK": self.usual_agent}
+                config["sock"] = _connect_through_proxy(command, timeout, environment)
         if alias := resolved["hostkeyalias"]:
             # known_hosts lists the alias without a port. paramiko connects to the name that it
             # looks up, so give it an open socket.
@@ -247,7 +247,9 @@ class _ProxySocket(socket.socket):
     setsockopt = None  # type: ignore[assignment]  # it has none of TCP's
 
 
-def _connect_through_proxy(command: str, timeout: float, agent: str) -> _ProxySocket:
+def _connect_through_proxy(
+    command: str, timeout: float, environment: dict[str, str]
+) -> _ProxySocket:
     """Start the proxy `command`, and return its socket once the host has sent its first byte.
 
     :raises SSHException: with the command's error output, if the host sends nothing.
@@ -265,7 +267,7 @@ def _connect_through_proxy(command: str, timeout: float, agent: str) -> _ProxySo
                     stdin=child_fd,
                     stdout=child_fd,
                     stderr=errors,
-                    env=os.environ | {"SSH_AUTH_SOCK": agent},
+                    env=environment,
                     start_new_session=True,
                 )
                 _PENDING_PROXIES.add(program.pid)

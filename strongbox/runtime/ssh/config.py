@@ -6,8 +6,10 @@ import os
 import pwd
 import re
 import shlex
+import shutil
 import socket
 import subprocess
+import sys
 from collections import defaultdict
 from contextlib import suppress
 from getpass import getuser
@@ -31,6 +33,9 @@ DEFAULT_IDENTITY_FILES = (
 _INCLUDE = re.compile(r"^(\s*include\b[\s=]*)(.*)$", re.IGNORECASE | re.MULTILINE)
 _GLOBAL_KNOWN_HOSTS = "/etc/ssh/ssh_known_hosts"
 _MAX_JUMPS = 10
+_PROXY_SSH = re.compile(r"^(\s*(?i:proxycommand)[ \t=]+(?:exec +)?)((?:/\S*/)?ssh)(?=\s)", re.M)
+# ssh takes the first value of an option, so these override the operator's.
+_STRICT = ("StrictHostKeyChecking=yes", "NoHostAuthenticationForLocalhost=no")
 
 
 class SshConfigError(Exception):
@@ -140,13 +145,26 @@ def write_ssh_config(folder: str, named: str | None, checking: str, known: str |
     for a jump host.
 
     :param named: the configuration file to use instead of the user's and the system's.
-    :param checking: the default for ``StrictHostKeyChecking``.
+    :param checking: ``StrictHostKeyChecking``. ``yes`` overrides the operator's settings, also for
+        jump hosts; run proxies with `make_proxy_environment`. Any other value is only a default.
     :param known: an additional ``known_hosts`` file.
     """
     home, passwd_home = str(Path.home()), ""
     with suppress(KeyError):
         passwd_home = pwd.getpwuid(os.getuid()).pw_dir
     copies: dict[Path, Path] = {}
+    forced = [*_STRICT] if checking == "yes" else []
+    if known:
+        path = Path(known).expanduser().absolute()
+        forced.append(f'GlobalKnownHostsFile="{path}" {_GLOBAL_KNOWN_HOSTS}')
+    words = shlex.join(f"-o{option}" for option in forced)
+    if ssh := shutil.which("ssh"):
+        _write_ssh_wrapper(Path(folder, "bin"), ssh, words)
+
+    def rewrite_proxy(line: re.Match[str]) -> str:
+        # The wrapper alone misses an absolute path, and cannot run in a folder mounted noexec.
+        is_usual = ssh and os.path.realpath(line[2]) == os.path.realpath(ssh)
+        return f"{line[1]}{'ssh' if is_usual else line[2]} {words.replace('%', '%%')}"
 
     def copy_config(file: Path) -> Path:
         if file not in copies:
@@ -155,6 +173,7 @@ def write_ssh_config(folder: str, named: str | None, checking: str, known: str |
             with suppress(OSError, ValueError):
                 text = decode_text(file.read_bytes(), "surrogateescape")
             text = _INCLUDE.sub(lambda line: rewrite_include(line, file), text)
+            text = _PROXY_SSH.sub(rewrite_proxy, text)
             # OpenSSH takes the home directory from the passwd entry, not from $HOME.
             text = text if home == passwd_home else text.replace("~/", f"{home}/")
             copies[file].touch(0o600)  # OpenSSH rejects files that others can write
@@ -175,11 +194,7 @@ def write_ssh_config(folder: str, named: str | None, checking: str, known: str |
         return line[1] + " ".join(f'"{copy_config(item)}"' for item in matches) if matches else ""
 
     files = [named] if named else ["~/.ssh/config", "/etc/ssh/ssh_config"]
-    lines = ["BatchMode yes"]  # never prompt
-    if known:
-        lines.append(
-            f'GlobalKnownHostsFile "{Path(known).expanduser().absolute()}" {_GLOBAL_KNOWN_HOSTS}'
-        )
+    lines = ["BatchMode yes", *forced]  # never prompt
     lines += [f'Include "{copy_config(Path(file).expanduser())}"' for file in files]
     # Defaults for options that the operator's configuration does not set.
     lines += ["Match all", f"StrictHostKeyChecking {checking}", "ServerAliveInterval 20"]
@@ -191,3 +206,23 @@ def write_ssh_config(folder: str, named: str | None, checking: str, known: str |
     file = Path(folder, "config")
     file.write_text("\n".join(lines) + "\n")
     return str(file)
+
+
+def _write_ssh_wrapper(folder: Path, ssh: str, options: str) -> None:
+    """Write an ``ssh`` with options, for a ``ProxyCommand``, which reads no file of strongbox."""
+    # ssh reaches a jump host by running its own argv[0], which has to be the wrapper again.
+    code = "import os, sys; os.execv(sys.argv[1], sys.argv[2:])"
+    command = shlex.join([sys.executable, "-ISc", code, ssh, "ssh"])
+    # That ssh may itself be a script, which looks for the next one in PATH.
+    with suppress(OSError), Path(ssh).open("rb") as program:
+        if program.read(2) == b"#!":
+            command = shlex.join(["env", f"PATH={os.environ.get('PATH', os.defpath)}", ssh])
+    folder.mkdir(0o700, exist_ok=True)
+    (folder / "ssh").touch(0o700)
+    (folder / "ssh").write_text(f'#!/bin/sh\nexec {command} {options} "$@"\n')
+
+
+def make_proxy_environment(config_file: str) -> dict[str, str]:
+    """Return an environment in which any ``ssh`` checks keys as `write_ssh_config`'s file says."""
+    wrappers = Path(config_file).with_name("bin")
+    return os.environ | {"PATH": f"{wrappers}:{os.environ.get('PATH', os.defpath)}"}

@@ -266,7 +266,7 @@ def test_an_unknown_host_key_is_refused_with_the_file_that_was_read(home, server
     assert str(home / "known") in str(caught.value)
 
 
-def test_jump_host_with_an_unknown_key_is_refused_unless_ssh_config_allows_it(home, servers):
+def test_jump_host_with_an_unknown_key_is_refused(home, servers):
     host, jump, _ = servers
     new_key(home, "id_ed25519")
     (home / "known").write_text(f"[127.0.0.1]:{host.port} {host.known}")
@@ -280,8 +280,55 @@ def test_jump_host_with_an_unknown_key_is_refused_unless_ssh_config_allows_it(ho
         "known_hosts; Host key verification failed"
     )
     assert not jump.asked
-    configure(home, way.format("StrictHostKeyChecking accept-new"))
+
+
+@pytest.mark.parametrize(
+    "lax",
+    [
+        "StrictHostKeyChecking accept-new",
+        "StrictHostKeyChecking no",
+        "NoHostAuthenticationForLocalhost yes",
+    ],
+)
+@pytest.mark.parametrize(
+    "route",
+    [
+        "ProxyJump outer",
+        "ProxyJump outer,inner",
+        "ProxyJump inner",
+        "ProxyCommand ssh -F {file} -o StrictHostKeyChecking=no -W %h:%p outer",
+        "ProxyCommand {ssh} -F {file} -W %h:%p inner",
+        "ProxyCommand sh -c 'ssh -F {file} -J outer -W %h:%p inner'",
+    ],
+)
+def test_lax_ssh_config_does_not_make_any_jump_host_trusted(home, servers, route, lax):
+    host, inner, outer = servers
+    route = route.format(file=home / ".ssh/config", ssh=shutil.which("ssh"))
+    configure(
+        home,
+        f"{lax}\nUserKnownHostsFile {home}/learned\nIdentityFile {new_key(home, 'key')}\n"
+        f"HostName 127.0.0.1\nHost outer\n Port {outer.port}\n"
+        f"Host inner\n Port {inner.port}\n ProxyJump outer\nHost 127.0.0.1\n {route}\n",
+    )
+    known = [f"[127.0.0.1]:{it.port} {it.known}" for it in servers]
+    (home / "known").write_text("".join(known[:2]))
+    with pytest.raises(paramiko.SSHException, match=rf"No host key for \S+:{outer.port} "):
+        connect(home, host.port)
+    assert not outer.asked and not (home / "learned").exists()
+    (home / "known").write_text("".join(known))
     assert connect(home, host.port)
+
+
+def test_unknown_jump_host_is_refused_without_the_ssh_program_too(home, servers, monkeypatch):
+    host, jump, _ = servers
+    new_key(home, "id_ed25519")
+    text = f"StrictHostKeyChecking no\nHost jump\n HostName 127.0.0.1\n Port {jump.port}\n"
+    file = configure(home, f"{text}Host 127.0.0.1\n ProxyJump jump\n")
+    (home / "known").write_text(f"[127.0.0.1]:{host.port} {host.known}")
+    monkeypatch.setenv("PATH", str(home))
+    ssh_client.install_ssh_client()
+    with pytest.raises(paramiko.SSHException, match="No host key for"):
+        connect(home, host.port, _pyinfra_ssh_config_file=str(file))
 
 
 def test_proxy_jump_loop_is_refused_with_the_fix(home):
