@@ -6,6 +6,10 @@ import sys
 from strongbox.compat import former_name_importer
 
 sys.meta_path.insert(0, former_name_importer.Finder())
+if "pyinfra_cli.main" in sys.modules:
+    from strongbox.operator_io.interrupts import replace_pyinfra_handler as _replace_handler
+
+    _replace_handler()  # now, as importing the rest takes long enough for a Ctrl-C
 # Nearly all objects of a run live until its end. Collecting garbage after every 700 new objects,
 # Python's default, takes a fifth of each command's start-up time.
 gc.set_threshold(200_000)

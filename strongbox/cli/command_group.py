@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
+from strongbox.operator_io.interrupts import unwind_on_interrupt
 from strongbox.operator_io.text import escape_controls
 
 if TYPE_CHECKING:
@@ -68,6 +69,10 @@ def _errors_exit_with_1() -> Iterator[None]:
 
 class CliGroup(click.Group):
     """A click group whose errors exit with code 1, which reserves code 2 for drift and findings."""
+
+    def main(self, *arguments: Any, **options: Any) -> Any:
+        with unwind_on_interrupt():
+            return super().main(*arguments, **options)
 
     def make_context(self, *arguments: Any, **options: Any) -> click.Context:
         with _errors_exit_with_1():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import subprocess
+import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -108,4 +108,5 @@ def prove(inventory: str, confirm: str) -> None:
       strongbox prove -i inventories/staging.py --confirm staging
     """
     argv = [inventory, "deploys/prove.py", "--data", f"evidence_prove={confirm}"]
-    sys.exit(subprocess.run([sys.executable, "-m", "pyinfra", "-y", *argv], check=False).returncode)
+    # As `strongbox run` does: a child would go on crashing brokers after a SIGTERM.
+    os.execv(sys.executable, [sys.executable, "-m", "pyinfra", "-y", *argv])

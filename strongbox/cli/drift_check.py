@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import select
+import signal
 import sys
 import time
 import traceback
@@ -118,11 +119,16 @@ def _run_pyinfra_in_fork(words: Sequence[str]) -> tuple[int, str, str]:
             os.dup2(stderr_file.fileno(), 2)
             _run_pyinfra_and_exit(words)
         os.close(write_end)
-        while True:
-            seconds = time.monotonic() - began
-            show_progress(f"comparing hosts with their declaration, {format_duration(seconds)}")
-            if select.select([read_end], [], [], _TICK_S)[0]:
-                break
+        try:
+            while True:
+                seconds = time.monotonic() - began
+                show_progress(f"comparing hosts with their declaration, {format_duration(seconds)}")
+                if select.select([read_end], [], [], _TICK_S)[0]:
+                    break
+        except BaseException:  # a signal may have reached only this process
+            os.kill(pid, signal.SIGTERM)
+            os.waitpid(pid, 0)
+            raise
         os.close(read_end)
         code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
         for file in (stdout_file, stderr_file):

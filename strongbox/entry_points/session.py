@@ -37,6 +37,7 @@ from strongbox.engine.run_session import lock_single_host, relock_after_reboot
 from strongbox.entry_points.host.service_probe import has_python
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
+from strongbox.operator_io.interrupts import replace_pyinfra_handler
 from strongbox.roles.tls.pki import ca_passphrase
 from strongbox.runtime.host_selection import match_hosts
 from strongbox.runtime.process_secrets import disable_core_dumps
@@ -90,6 +91,7 @@ def _read_run_options() -> None:
             "entry points in a project without strongbox's config.py or Kafka's groups"
         )
     disable_core_dumps()
+    replace_pyinfra_handler()  # if strongbox was imported before pyinfra set it
     ca_passphrase.pop_passphrase_from_environ(ca_passphrase.DEFAULT_VARIABLE)
     pyinfra_patches.silence_duplicate_tracebacks()
     options = _parse_command_line()

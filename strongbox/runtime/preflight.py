@@ -5,12 +5,10 @@ Third-party deploys on inventories without strongbox's groups are not checked.
 
 from __future__ import annotations
 
-import os
 import shlex
-import signal
 import sys
 from collections.abc import Iterable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -32,6 +30,7 @@ from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.skipped_hosts import find_reasons_not_to_skip, format_skip_advice
+from strongbox.operator_io.interrupts import exit_on_interrupt
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.runtime import deploys_on_command_line, run_output_lines, run_reporter
 from strongbox.runtime.deploy_startup import announce_or_refuse_skipping
@@ -62,7 +61,7 @@ def install_pyinfra_hooks() -> None:
     """Install strongbox's pyinfra hooks: validation before connecting, the SSH client and the
     output.
 
-    Also disables core dumps, and makes Ctrl-C exit with 130 instead of 0.
+    Also disables core dumps, and makes Ctrl-C exit with 130 instead of 0, and SIGTERM with 143.
     """
     disable_core_dumps()
     pyinfra_patches.replace_known_hosts_reader(known_hosts.load_known_hosts)
@@ -74,7 +73,7 @@ def install_pyinfra_hooks() -> None:
         return
     reporter = run_reporter.install_run_output()
     at_exit = ExitStack()
-    signal.signal(signal.SIGINT, partial(_handle_sigint, reporter, at_exit))
+    exit_on_interrupt(partial(_end_interrupted_run, reporter, at_exit))
 
     def check_and_connect(connect_all: Function, state: Any) -> None:
         if reporter:
@@ -123,19 +122,11 @@ def install_pyinfra_hooks() -> None:
     )
 
 
-def _handle_sigint(
-    told: run_reporter.RunReporter | None, at_exit: ExitStack, _signal: int, _frame: Any
-) -> None:
+def _end_interrupted_run(told: run_reporter.RunReporter | None, at_exit: ExitStack) -> None:
     if told:
         told.print_failures()
     client.kill_pending_proxies()
     at_exit.close()
-    print_message("interrupted: run the same command again to finish")
-    with suppress(OSError):  # Ctrl-C may have ended the reader of a pipe too
-        sys.stdout.flush()
-    # Not sys.exit: whichever greenlet happens to run would catch it, and pyinfra would exit with 0.
-    # Closing the connections releases the locks on the hosts.
-    os._exit(INTERRUPTED)
 
 
 def _print_next_steps(state: Any, inventory: str, steps: Sequence[str]) -> None:

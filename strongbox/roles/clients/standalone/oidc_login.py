@@ -325,6 +325,7 @@ def main() -> int:
         print(f"{problem.args[0]}\n{problem.args[1]}", file=sys.stderr)
     except KeyboardInterrupt:
         print("You are not logged in.", file=sys.stderr)
+        return 130
     return 1
 
 

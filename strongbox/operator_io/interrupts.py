@@ -1,0 +1,77 @@
+"""Makes Ctrl-C exit with 130 and SIGTERM with 143. pyinfra's code is 0, and click's is 1.
+
+This module is loaded first, so it must import nothing heavy.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from typing import NoReturn
+
+_MESSAGE = "interrupted: run the same command again to finish\n"
+
+
+def replace_pyinfra_handler() -> None:
+    """Call `exit_on_interrupt` if this process is pyinfra's command, and still has its handler."""
+    if getattr(signal.getsignal(signal.SIGINT), "__module__", "") == "pyinfra_cli.main":
+        with suppress(ValueError):  # not in the main thread
+            exit_on_interrupt()
+
+
+def exit_on_interrupt(clean_up: Callable[[], None] = lambda: None) -> None:
+    """Make both signals call *clean_up*, and end the process at once."""
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, partial(_exit, clean_up))
+
+
+def _exit(clean_up: Callable[[], None], number: int, _frame: object) -> NoReturn:
+    try:
+        _restore_echo()
+        clean_up()
+        with suppress(OSError):  # Ctrl-C may have ended the reader of a pipe too
+            sys.stderr.write(_MESSAGE)
+            sys.stderr.flush()
+        sys.stdout.flush()
+    finally:
+        # Not sys.exit: whichever greenlet happens to run would catch it, and pyinfra would exit
+        # with 0. Closing the connections releases the locks on the hosts.
+        os._exit(128 + number)
+
+
+def _restore_echo() -> None:
+    """Turn the terminal's echo on, which a prompt for a password has turned off."""
+    import termios
+
+    with suppress(OSError, termios.error):
+        terminal = os.open("/dev/tty", os.O_RDWR | os.O_NOCTTY)
+        if os.tcgetpgrp(terminal) == os.getpgrp():
+            modes = termios.tcgetattr(terminal)
+            if modes[3] & termios.ICANON:  # otherwise, a pager has the terminal
+                modes[3] |= termios.ECHO
+                termios.tcsetattr(terminal, termios.TCSANOW, modes)
+
+
+def _raise_exit(number: int, _frame: object) -> NoReturn:
+    with suppress(OSError):
+        os.write(2, f"\n{_MESSAGE}".encode())
+    sys.exit(128 + number)
+
+
+@contextmanager
+def unwind_on_interrupt() -> Iterator[None]:
+    """Make both signals raise `SystemExit`, so that a command undoes its partial work."""
+    before = {}
+    for number in (signal.SIGINT, signal.SIGTERM):
+        if signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler):
+            with suppress(ValueError):  # not in the main thread
+                before[number] = signal.signal(number, _raise_exit)
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
