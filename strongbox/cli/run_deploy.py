@@ -22,6 +22,7 @@ from strongbox.cli.deploy_catalog import list_deploys, list_packaged_deploys, re
 from strongbox.cli.setting_rows import SettingRow, list_setting_rows
 from strongbox.inventory.loader import WRONG_FOLDER_HINT
 from strongbox.operator_io.text import escape_controls
+from strongbox.runtime.host_selection import split_patterns
 from strongbox.runtime.run_diff import FULL_DIFF
 
 # A setting is an option if its description says "for one run", of the deploys that it names there.
@@ -46,8 +47,8 @@ _PASSED_FLAGS = {
     "json": (["--json"], "Print pyinfra's plan or results, or a verification's report, as JSON."),
 }
 _PASSED_LISTS = {
-    "limit": ("HOST", "Only this host or group. Can be repeated."),
-    "exclude": ("HOST", "Leave out this host or group. Can be repeated."),
+    "limit": ("HOST,...", "Only these hosts or groups. Can be repeated."),
+    "exclude": ("HOST,...", "Leave out these hosts or groups. Can be repeated."),
     "data": ("KEY=VALUE", "Override any setting for this run. Can be repeated."),
 }
 # pyinfra's own keys for passwords. strongbox's settings hold no secrets.
@@ -228,6 +229,8 @@ def _run_pyinfra(name: str, settings: Sequence[SettingRow], /, **values: Any) ->
     words += [f"--{key}" for key in _PASSED_FLAGS if values[key]]
     words += ["-v"] * values["verbosity"]
     lists = {key: [*values[key]] for key in _PASSED_LISTS}
+    for key in ("limit", "exclude"):
+        lists[key] = [pattern for item in lists[key] for pattern in split_patterns(item)]
     lists["data"] += _list_overrides(settings, values)
     words += [word for key, items in lists.items() for item in items for word in (f"--{key}", item)]
     if values["print_command"]:

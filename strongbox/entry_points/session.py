@@ -39,7 +39,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.operator_io.interrupts import replace_pyinfra_handler
 from strongbox.roles.tls.pki import ca_passphrase
-from strongbox.runtime.host_selection import match_hosts
+from strongbox.runtime.host_selection import match_hosts, validate_selection
 from strongbox.runtime.process_secrets import disable_core_dumps
 from strongbox.runtime.ssh.known_hosts import load_known_hosts
 
@@ -103,6 +103,7 @@ def _read_run_options() -> None:
             raise SessionError(
                 f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
             )
+    validate_selection(inventory, options)
     if "skip_hosts" in inventory.get_override_data():  # type: ignore[no-untyped-call]
         raise SessionError("skip_hosts is for a whole cluster's deploys: use --exclude here")
     state.strongbox_options = RunOptions(dry=bool(options.get("dry")))  # type: ignore[attr-defined]

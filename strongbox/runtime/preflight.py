@@ -34,6 +34,7 @@ from strongbox.operator_io.interrupts import exit_on_interrupt
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.runtime import deploys_on_command_line, run_output_lines, run_reporter
 from strongbox.runtime.deploy_startup import announce_or_refuse_skipping
+from strongbox.runtime.host_selection import validate_selection
 from strongbox.runtime.process_secrets import (
     disable_core_dumps,
     remove_passphrase_from_env,
@@ -198,6 +199,7 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
             "the inventory was refused, no host was contacted:\n"
             + "\n".join(f"    {line}" for line in problems)
         )
+    validate_selection(state.inventory, params)
     is_unlock = [it.name for it in deploys] == ["unlock"]
     keep_secrets_out_of_git(cluster, state.inventory, only_warn=reports_down_hosts or is_unlock)
     if any(it.removes_brokers for it in deploys):
@@ -218,6 +220,8 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
             for item in state.inventory
             if item.name not in cluster.excluded_down_hosts and state.is_host_in_limit(item)
         ]
+        if not state.limit_hosts:
+            raise PreflightError("every selected host is skipped: select at least one other")
 
 
 def _find_archive_need(

@@ -144,6 +144,11 @@ def test_serial_and_no_wait_options_are_refused(project, option):
     project.refuses(HARDEN, f"{option} cannot be used here", options=[option])
 
 
+def test_selection_that_matches_no_host_is_refused(project):
+    options = ["--exclude", "@fake/a,@fake/b"]
+    project.refuses(HARDEN, "write --exclude @fake/a --exclude @fake/b", options=options)
+
+
 def test_skip_hosts_is_refused_and_not_ignored(project):
     project.refuses(HARDEN, "use --exclude here", options=["--data", "skip_hosts=a"])
 

@@ -74,3 +74,20 @@ def test_unlock_and_rotate_certs_can_leave_out_a_host(
     result = pyinfra(inventory, named(deploy, tmp_path), "-y", "--data", f"{setting}=@fake/zk1")
     # The run cannot finish on recorded hosts, but it starts without the host.
     assert " on 5 hosts" in result.stdout + result.stderr
+
+
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ("--exclude @fake/zk1,@fake/zk2", "write --exclude @fake/zk1 --exclude @fake/zk2"),
+        ("--limit brokers,@fake/zk1", "write --limit brokers --limit @fake/zk1"),
+        ("--exclude kafka1.fake.test", "matches no host"),
+        ("--limit brokers --limit zookeeper", "--limit zookeeper matches no host"),
+        ("--exclude=", "matches no host"),
+        ("--limit brokers --exclude *kafka*", "leave no host"),
+        ("--limit @fake/zk1 --data skip_hosts=@fake/zk1", "every selected host is skipped"),
+        ("--data skip_hosts=@fake/zk1 --data skip_hosts=@fake/kafka1", "is given twice"),
+    ],
+)
+def test_host_selection_that_would_be_ignored_is_refused(inventory, pyinfra, options, said):
+    ended(pyinfra(inventory, "deploys/try_keys.py", "-y", *options.split()), 1, said)

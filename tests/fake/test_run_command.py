@@ -46,6 +46,7 @@ def run(line):
         ("deploys/site.py --dry --diff -vv", "deploys/site.py --dry --diff -v -v"),
         ("rotate-certs --rotate leaf --dry", "deploys/rotate_certs.py --dry --data rotate=leaf"),
         ("patch_hosts --no-patch-reboot", "deploys/patch_hosts.py --data patch_reboot=false"),
+        ("site --limit a,b --exclude c,", "deploys/site.py --limit a --limit b --exclude c"),
         ("site -y --limit a --data x_a=b", "deploys/site.py --yes --limit a --data x_a=b"),
     ],
 )
