@@ -8,7 +8,6 @@ from __future__ import annotations
 import datetime
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -36,6 +35,7 @@ from strongbox.runtime.cli_host_queries import (
     NoResponseError,
     open_inventory_connections,
 )
+from strongbox.services.broker_confirmation import rank_brokers
 from strongbox.services.broker_controller_common import BROKER_PRINCIPAL
 from strongbox.wiring.access import (
     build_broker_connections,
@@ -208,29 +208,28 @@ def _find_kafka_4_lockouts(hosts: HostConnections, notes: Mapping[str, object]) 
     return [] if all(item is False for item in runs_kafka_3.values()) else warnings
 
 
-def query_any_broker_for_access(hosts: HostConnections, without: str) -> tuple[str, AccessListing]:
-    """Return the name of the first broker that responds, and the ACLs, quotas and SCRAM users it
-    reports. If its host reaches no other broker, the next one is preferred if its host does.
+def query_any_broker_for_access(
+    hosts: HostConnections, without: str, ranked: Sequence[str] = ()
+) -> tuple[str, AccessListing]:
+    """Return the name of the best connected broker that responds, and the ACLs, quotas and SCRAM
+    users it reports.
 
     :param without: the first line of the error that is raised if no broker responds.
+    :param ranked: the brokers to try, if they are already ranked.
     """
     by_name = build_broker_connections(hosts.cluster)
-    names = iter(by_name)
-
-    def query_next() -> tuple[str, AccessListing]:
-        return hosts.query_first_available(
-            names, lambda host: query_access_listing(host, by_name[host.name])
-        )
-
     try:
-        name, listing = query_next()
+        name, listing = hosts.query_first_available(
+            ranked or rank_brokers(hosts.query_all, by_name),
+            lambda host: query_access_listing(host, by_name[host.name]),
+        )
     except NoResponseError as reasons:
         raise OperatorError(f"{without}:\n{reasons}") from None
     if listing.is_isolated:
-        with suppress(NoResponseError):
-            other, other_listing = query_next()
-            if not other_listing.is_isolated:
-                return other, other_listing
+        print(
+            f"strongbox: {name} reaches only one broker, whose ACLs may be outdated",
+            file=sys.stderr,
+        )
     return name, listing
 
 

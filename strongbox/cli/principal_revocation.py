@@ -1,4 +1,4 @@
-"""Revokes a principal, or lifts its revocation, through whichever broker answers first."""
+"""Revokes a principal, or lifts its revocation, through one broker, and has all confirm that."""
 
 from __future__ import annotations
 
@@ -21,12 +21,11 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
-from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.operations import (
-    OUTDATED_ACLS_REMEDY,
     find_unconfirmed_brokers,
     make_access_change_call,
+    make_access_confirmation_call,
 )
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
 from strongbox.roles.access.revocation_list import RevocationListError
@@ -44,8 +43,15 @@ from strongbox.runtime.cli_host_queries import (
     NoResponseError,
     open_inventory_connections,
 )
+from strongbox.services.broker_confirmation import (
+    describe_unconfirmed_brokers,
+    query_unconfirmed_brokers,
+    rank_brokers,
+)
+from strongbox.services.host.own_broker import PROPAGATION_S, BrokerReport, BrokerState
 from strongbox.wiring.access import (
     build_broker_connections,
+    list_kafka_servers,
     load_cluster_revocations,
     super_user_probes,
 )
@@ -75,7 +81,7 @@ class RevocationResult:
     :param person: whether it is a person who logs in through OIDC.
     :param unchecked: the servers that could not be asked whether it is a super user.
     :param workers: the Connect workers that now reject it.
-    :param silent_brokers: the brokers that could not be asked whether they enforce the DENY ACLs.
+    :param silent_brokers: the skipped brokers, which were not asked for their ACLs.
     """
 
     principal: str
@@ -91,13 +97,18 @@ class RevocationResult:
     silent_brokers: Sequence[str] = ()
 
 
-def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> RevocationResult:
+def revoke_principal(
+    inventory: str, name: str, operator: bool, dry: bool, skip_hosts: Collection[str] = ()
+) -> RevocationResult:
     """Deny a principal every operation with DENY ACLs, which also apply to open connections.
 
     The principal is added to the revocation list, and an operator is blocked on the Connect workers
     too.
+
+    :param skip_hosts: hosts that need not confirm, besides those in the setting of that name.
     """
     with open_inventory_connections(inventory) as hosts:
+        skipped = _resolve_skipped_hosts(hosts.cluster, skip_hosts)
         oidc_domains = _get_oidc_domains(hosts.cluster)
         principal = _resolve_principal(hosts.cluster, name, operator)
         operator, name = (
@@ -129,8 +140,9 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
             for item in all_listeners
             if item.name in external_applications or (user and item.login)
         ]
+        brokers = _rank_brokers(hosts, skipped)
         broker, listing = query_any_broker_for_access(
-            hosts, "no broker answered, so nothing was revoked"
+            hosts, "no broker answered, so nothing was revoked", brokers
         )
         before = listing.acls
         if not (
@@ -149,19 +161,28 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         workers = [*hosts.cluster.connect_workers] if operator else []
         try:
             if needs_acls and not dry:
-                broker = _apply_acl_change(hosts, broker, wanted)
+                broker = _apply_acl_change(hosts, brokers[brokers.index(broker) :], wanted)
         except RevokeError as error:  # the REST API can be closed all the same
-            still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+            _, still_open = _block_on_connect_workers(hosts, workers, principal, dry, skipped)
             raise RevokeError("\n".join([str(error), *still_open])) from None
-        still_open = _block_on_connect_workers(hosts, workers, principal, dry)
+        workers, still_open = _block_on_connect_workers(hosts, workers, principal, dry, skipped)
+        unconfirmed: list[str] = []
         try:
             if not dry:  # after the ACLs, so that an unwritable folder cannot delay them
                 _add_to_revocation_list(folder, principal)
+                # Also without a change, as a rerun must not hide a broker that still lags.
+                unconfirmed = _confirm_acls(hosts, broker, "the DENY ACLs", wanted, skipped)
             unchecked = _check_acls_apply(hosts, principal, dry)
-            # Also without a change, as a rerun must not hide a broker that still lags.
-            silent = () if dry else _confirm_deny_acls(hosts, broker, principal, wanted)
         except RevokeError as error:
-            raise RevokeError("\n".join([str(error), *still_open])) from None
+            raise RevokeError("\n".join([str(error), *unconfirmed, *still_open])) from None
+        if not (dry or unconfirmed):
+            unconfirmed = _describe_unchecked_servers(hosts.cluster, unchecked, skipped)
+        if unconfirmed:
+            heading = (
+                f"{principal} has its DENY ACLs and is in {revocation_list.FILE} (commit that), "
+                "but may still have access:"
+            )
+            raise RevokeError("\n".join([heading, *unconfirmed, *still_open]))
         if still_open:
             heading = (
                 f"{principal} {'would be' if dry else 'is'} denied in Kafka, but not in Connect:"
@@ -189,16 +210,20 @@ def revoke_principal(inventory: str, name: str, operator: bool, dry: bool) -> Re
         person,
         unchecked,
         workers,
-        silent,
+        sorted(skipped.intersection(brokers)),
     )
 
 
-def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tuple[str, bool]:
+def lift_revocation(
+    inventory: str, name: str, operator: bool, dry: bool, skip_hosts: Collection[str] = ()
+) -> tuple[str, bool]:
     """Delete a principal's DENY ACLs and its entry in the revocation list.
 
+    :param skip_hosts: as for `revoke_principal`.
     :return: the principal, and whether it was revoked.
     """
     with open_inventory_connections(inventory) as hosts:
+        skipped = _resolve_skipped_hosts(hosts.cluster, skip_hosts)
         principal = _resolve_principal(hosts.cluster, name, operator)
         folder, denied = hosts.cluster.ca_folder, revocation_acls(f"User:{principal}")
         lifted = denied - load_cluster_revocations(hosts.cluster).declared
@@ -208,58 +233,97 @@ def lift_revocation(inventory: str, name: str, operator: bool, dry: bool) -> tup
                 "remove its may_not entries first"
             )
         listed = principal in revocation_list.load(folder).principals
+        brokers = _rank_brokers(hosts, skipped)
         broker, listing = query_any_broker_for_access(
-            hosts, "no broker answered, so nothing was lifted"
+            hosts, "no broker answered, so nothing was lifted", brokers
         )
         is_revoked = listed or denied <= listing.acls
         if is_revoked and not dry:
             # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
             revocation_list.update(folder, add=[principal])
-        on_workers = _unblock_on_connect_workers(hosts, principal, dry)
-        if is_revoked and not dry:
-            wanted = DesiredAccess(lifted=frozenset(lifted))
-            broker = _apply_acl_change(hosts, broker, wanted)
-            unconfirmed = _wait_for_brokers(hosts, broker, wanted)
-            if unconfirmed.outdated:
-                raise RevokeError(
-                    f"{principal} is still denied by {', '.join(unconfirmed.outdated)} after a "
-                    f"minute: {OUTDATED_ACLS_REMEDY}, then run this command again. Until then it "
-                    "stays on the revocation list, and the next deploy revokes it everywhere again"
-                )
-            if unconfirmed.silent:
-                print(
-                    f"strongbox: not confirmed by {', '.join(unconfirmed.silent)}: a stopped "
-                    f"broker admits {principal} again when it starts",
-                    file=sys.stderr,
-                )
+        on_workers = _unblock_on_connect_workers(hosts, principal, dry, skipped)
+        if dry:
+            return principal, is_revoked or on_workers
+        # Even if it is not revoked, a broker that an earlier command skipped may still deny it.
+        wanted = DesiredAccess(lifted=frozenset(lifted if is_revoked else lifted - listing.acls))
+        if is_revoked:
+            broker = _apply_acl_change(hosts, brokers[brokers.index(broker) :], wanted)
+        if lines := _confirm_acls(hosts, broker, "the removal of the DENY ACLs", wanted, skipped):
+            stays = ", so it stays on the revocation list, and the next deploy revokes it again"
+            heading = f"{principal} may still be denied{stays if is_revoked else ''}:"
+            raise RevokeError("\n".join([heading, *lines]))
+        if is_revoked:
             revocation_list.update(folder, remove=[principal])
     return principal, is_revoked or on_workers
 
 
+def _resolve_skipped_hosts(cluster: Cluster, named: Collection[str]) -> frozenset[str]:
+    """Return the hosts that need not confirm, and warn of them.
+
+    They still get the change where possible, so that a forgotten setting leaves no worker open.
+    """
+    skipped = frozenset(named).union(cluster.excluded_hosts_by_setting["skip_hosts"])
+    if unknown := sorted(skipped - cluster.nodes.keys()):
+        raise RevokeError(
+            f"--skip-hosts: the inventory has no host {', '.join(unknown)}: choose from "
+            f"{', '.join(cluster.nodes)}. Nothing was changed"
+        )
+    if cluster.brokers and skipped >= cluster.brokers.keys():
+        raise RevokeError(
+            "no broker would be left to confirm: take one out of --skip-hosts or skip_hosts. "
+            "Nothing was changed"
+        )
+    if skipped:
+        print(
+            f"strongbox: skipped, and so not confirmed: {', '.join(sorted(skipped))}; run this "
+            "again without skipping when all hosts are back",
+            file=sys.stderr,
+        )
+    return skipped
+
+
+def _format_skip_option(*names: str) -> str:
+    return f"--skip-hosts {','.join(sorted({*names}))}"
+
+
+def _rank_brokers(hosts: HostConnections, skipped: Collection[str]) -> list[str]:
+    """Return the brokers in the order in which to try a change, the skipped ones last."""
+    connections = build_broker_connections(hosts.cluster)
+    present = {name: item for name, item in connections.items() if name not in skipped}
+    return [*rank_brokers(hosts.query_all, present), *(it for it in connections if it in skipped)]
+
+
 def _block_on_connect_workers(
-    hosts: HostConnections, names: Sequence[str], principal: str, dry: bool
-) -> list[str]:
+    hosts: HostConnections,
+    names: Sequence[str],
+    principal: str,
+    dry: bool,
+    skipped: Collection[str],
+) -> tuple[list[str], list[str]]:
     """Deny an operator's principal access to the Connect workers' REST API.
 
-    :return: a message for each worker that may still accept the principal.
+    :return: the workers that reject it, and a message for each other that is not skipped.
     """
     block = host_call(revoke_operator, rest_access.describe_revocation_file(principal), dry)
     answers = hosts.query_all(names, block.labelled(principal).run_on)
-    return [
-        f"{name}: {answer}: stop that worker, or run this again once its host is reachable"
+    return [name for name, answer in answers.items() if answer is True], [
+        f"{name}: {answer}: stop that worker and add {_format_skip_option(*skipped, name)}, or run "
+        "this again once its host is reachable"
         if isinstance(answer, NoResponseError)
         else f"{name}: the worker is starting, or was installed by an earlier release, which "
         "accepts every operator: run `pyinfra INVENTORY deploys/site.py`, then this again"
         for name, answer in answers.items()
-        if answer is not True
+        if answer is not True and name not in skipped
     ]
 
 
-def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: bool) -> bool:
+def _unblock_on_connect_workers(
+    hosts: HostConnections, principal: str, dry: bool, skipped: Collection[str]
+) -> bool:
     """Restore an operator's access to all Connect workers' REST API, and return whether any had
     denied it.
 
-    :raises RevokeError: if a worker is unreachable.
+    :raises RevokeError: if a worker is unreachable and not skipped.
     """
     names = hosts.cluster.connect_workers if principal.endswith(OPERATOR_SUFFIX) else ()
     file = rest_access.describe_revocation_file(principal)
@@ -268,15 +332,15 @@ def _unblock_on_connect_workers(hosts: HostConnections, principal: str, dry: boo
         lift = host_call(lift_operator_revocation, file, is_dry)
         answers = hosts.query_all(names, lift.labelled(principal).run_on)
         for name, answer in answers.items():
-            if isinstance(answer, NoResponseError):
+            if isinstance(answer, NoResponseError) and name not in skipped:
                 outcome = (
                     "stays revoked" if is_dry else "is denied in Kafka, but not on all workers"
                 )
                 raise RevokeError(
                     f"{name}: {answer}: {principal} {outcome}; run this again once every Connect "
-                    "worker is reachable"
+                    f"worker is reachable, or add {_format_skip_option(*skipped, name)}"
                 )
-    return any(answers.values())
+    return any(answer is True for answer in answers.values())
 
 
 def _get_oidc_domains(cluster: Cluster) -> Collection[str]:
@@ -309,16 +373,15 @@ def _add_to_revocation_list(folder: Path, principal: str) -> None:
         raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
 
 
-def _apply_acl_change(hosts: HostConnections, first: str, wanted: DesiredAccess) -> str:
-    """Change the ACLs through broker *first* or one after it; return the one that succeeded.
+def _apply_acl_change(hosts: HostConnections, brokers: Sequence[str], wanted: DesiredAccess) -> str:
+    """Change the ACLs through the first of *brokers* that can, and return its name.
 
     A broker that is cut off from the controllers or ZooKeeper answers, but never sees the change.
     """
     connections = build_broker_connections(hosts.cluster)
-    brokers = [*connections][[*connections].index(first) :][:_MAX_BROKERS_TRIED]
     try:
         return hosts.query_first_available(
-            brokers,
+            brokers[:_MAX_BROKERS_TRIED],
             lambda host: make_access_change_call(connections[host.name], wanted).run_on(host),
         )[0]
     except NoResponseError as reasons:
@@ -330,28 +393,48 @@ def _apply_acl_change(hosts: HostConnections, first: str, wanted: DesiredAccess)
         ) from None
 
 
-def _wait_for_brokers(
-    hosts: HostConnections, broker: str, wanted: DesiredAccess
-) -> UnconfirmedBrokers:
-    connection = build_broker_connections(hosts.cluster)[broker]
-    try:
-        return hosts.query(broker, lambda host: find_unconfirmed_brokers(host, connection, wanted))
-    except NoResponseError:
-        return UnconfirmedBrokers(silent=connection.servers)
+def _confirm_acls(
+    hosts: HostConnections, broker: str, what: str, wanted: DesiredAccess, skipped: Collection[str]
+) -> list[str]:
+    """Wait until the brokers enforce the ACLs, and return a line for each that may not.
+
+    :param broker: its host asks the brokers whose own hosts cannot be reached.
+    """
+    connections = build_broker_connections(hosts.cluster)
+    replies = query_unconfirmed_brokers(
+        hosts.query_all,
+        [name for name in connections if name not in skipped],
+        lambda name: make_access_confirmation_call(connections[name], wanted, PROPAGATION_S),
+    )
+    if unreached := {
+        connections[name].servers[0]: name
+        for name, reply in replies.items()
+        if isinstance(reply, NoResponseError)
+    }:
+        relayed = connections[broker].to(*unreached)
+        with suppress(NoResponseError):
+            found = hosts.query(
+                broker, lambda host: find_unconfirmed_brokers(host, relayed, wanted)
+            )
+            for server, name in unreached.items():
+                if server in found.outdated:
+                    replies[name] = BrokerReport(BrokerState.OUTDATED)
+                elif server not in found.silent:
+                    del replies[name]
+    return describe_unconfirmed_brokers(what, replies, _format_skip_option(*skipped, *replies))
 
 
-def _confirm_deny_acls(
-    hosts: HostConnections, broker: str, principal: str, wanted: DesiredAccess
-) -> Sequence[str]:
-    """Wait until the brokers enforce the DENY ACLs, and return those that did not answer."""
-    unconfirmed = _wait_for_brokers(hosts, broker, wanted)
-    if unconfirmed.outdated:
-        raise RevokeError(
-            f"{principal} still has access through {', '.join(unconfirmed.outdated)}, which "
-            f"did not get the DENY ACLs within a minute: {OUTDATED_ACLS_REMEDY}, then run this "
-            "command again"
-        )
-    return unconfirmed.silent
+def _describe_unchecked_servers(
+    cluster: Cluster, unchecked: Sequence[str], skipped: Collection[str]
+) -> list[str]:
+    """Return a line for each host that has not reported its super users, and is not skipped."""
+    servers = list_kafka_servers(cluster)
+    names = sorted({servers[name].name for name in unchecked}.difference(skipped))
+    return [
+        f"{name} did not report its super users, which bypass ACLs: make it reachable, then run "
+        f"again. If it is down, add {_format_skip_option(*skipped, *names)}"
+        for name in names
+    ]
 
 
 def _check_takeover_enforces_acls(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import click
 
 from strongbox.cli.common import (
@@ -19,7 +21,11 @@ from strongbox.roles.access.revocation_list import FILE
 @click.option("--dry", is_flag=True, help="Only show what would be done.")
 @click.option("--lift", is_flag=True,
               help="Lift the revocation: every valid credential of NAME works again.")  # fmt: skip
-def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> None:
+@click.option("--skip-hosts", multiple=True, metavar="HOST,...",
+              help="Hosts that are down, and need not confirm.")  # fmt: skip
+def revoke(
+    inventory: str, name: str, operator: bool, dry: bool, lift: bool, skip_hosts: Sequence[str] = ()
+) -> None:
     """Block a principal in Kafka at once with DENY ACLs.
 
     Use it when the key of an application or operator is compromised. Kafka checks no CRL or OCSP,
@@ -29,8 +35,9 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     NAME is also added to ca/CLUSTER/revoked.txt, from which deploys restore deleted DENY ACLs.
     Commit that file.
 
-    Needs one reachable broker, and for an operator all Connect workers; a second run changes
-    nothing. ACLs do not stop super users and hosts: see `strongbox help revocation`.
+    The change needs one reachable broker. The exit code is 1 unless every broker confirms it, is
+    stopped or is skipped; for an operator, controllers and Connect workers must answer too. A
+    rerun changes nothing. ACLs do not stop super users and hosts: see `strongbox help revocation`.
 
     \b
     Example:
@@ -38,9 +45,10 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
     """
     from strongbox.cli import principal_revocation
 
+    skipped = ",".join(skip_hosts).replace(",", " ").split()
     if lift:
         principal, was_revoked = principal_revocation.lift_revocation(
-            inventory, name, operator, dry
+            inventory, name, operator, dry, skipped
         )
         if not was_revoked:
             click.echo(f"{principal} is not revoked; nothing was changed")
@@ -51,7 +59,7 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
             click.echo(f"commit {FILE}: a deploy from an older copy revokes it again")
         return
     try:
-        done = principal_revocation.revoke_principal(inventory, name, operator, dry)
+        done = principal_revocation.revoke_principal(inventory, name, operator, dry, skipped)
     except OSError as error:
         raise CliError(
             f"the revocation of {name} did not finish, so it may still have access: {error}; "
@@ -65,11 +73,6 @@ def revoke(inventory: str, name: str, operator: bool, dry: bool, lift: bool) -> 
             "run this again when all hosts are reachable"
         )
     click.echo(f"{done.principal} {verb if done.changed else 'was denied already'}: {scope}")
-    if done.silent_brokers:
-        click.echo(
-            f"not confirmed by {', '.join(done.silent_brokers)}: a stopped broker gets the DENY "
-            "ACLs when it starts; if one is running, run this again"
-        )
     if done.workers:
         click.echo(f"it {verb} at the Connect REST API of {', '.join(done.workers)}")
     if not dry:

@@ -13,6 +13,7 @@ from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.operations import once_per_run
 from strongbox.roles.access.deploy import apply_declared_access, restore_revocation_list_and_acls
 from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.services.broker_confirmation import Confirmation, require_confirmations
 from strongbox.wiring.access import (
     build_broker_connections,
     desired_access_state,
@@ -25,8 +26,9 @@ NEEDS = DeployNeeds(kafka=True)
 def access() -> None:
     cluster = begin_deploy()
     revoked = once_per_run("revocations", lambda: load_cluster_revocations(cluster))
-    restore_revocation_list_and_acls(revoked, build_broker_connections(cluster), in_kafka=False)
-    apply_declared_access(
-        once_per_run("declared access", lambda: desired_access_state(cluster)),
-        build_broker_connections(cluster),
-    )
+    connections = build_broker_connections(cluster)
+    deferred: list[Confirmation] = []
+    restore_revocation_list_and_acls(revoked, connections, in_kafka=False, deferred=deferred)
+    wanted = once_per_run("declared access", lambda: desired_access_state(cluster))
+    apply_declared_access(wanted, connections, deferred)
+    require_confirmations(deferred)

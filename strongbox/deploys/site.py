@@ -39,6 +39,7 @@ from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.services.broker_confirmation import Confirmation, require_confirmations
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import (
     build_broker_connections,
@@ -136,15 +137,21 @@ def site(cluster: Cluster | None = None) -> None:
         host_site.has_usable_keystores,
     )
     controller.set_min_isr_and_unregister_old(host_site.controllers)
-    kafka.set_scram_passwords(host_site.brokers)
+    deferred: list[Confirmation] = []
+    kafka.set_scram_passwords(host_site.brokers, deferred)
     if cluster.brokers:  # before a new worker starts, which must know the revoked operators
         revocations = once_per_run("revocations", lambda: load_cluster_revocations(cluster))
-        restore_revocation_list_and_acls(revocations, build_broker_connections(cluster))
+        restore_revocation_list_and_acls(
+            revocations, build_broker_connections(cluster), deferred=deferred
+        )
         if host_site.worker:
             require_complete_revocation_list(revocations, build_broker_connections(cluster))
     if host_site.workers:
         grant_service_acls(
-            "Connect's workers", connect_worker_acls(cluster), build_broker_connections(cluster)
+            "Connect's workers",
+            connect_worker_acls(cluster),
+            build_broker_connections(cluster),
+            deferred,
         )
         barrier(name="wait for all hosts: workers have their ACLs", label="workers have their ACLs")
         connect.roll_workers(
@@ -153,3 +160,4 @@ def site(cluster: Cluster | None = None) -> None:
 
     remove_departed_services(host_site)
     clean_up_stores_and_check_csrs(host_site.certificates)
+    require_confirmations(deferred)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import product
+from itertools import compress, product
 
 from pyinfra import inventory, logger
 
@@ -12,6 +12,7 @@ from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.desired_state import build_desired_access
 from strongbox.roles.access.host import super_users as probe
@@ -21,10 +22,11 @@ from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.roles.connect import rest_access
 from strongbox.roles.connect.files import PRINCIPAL, worker_acls
-from strongbox.roles.connect.host.operator_revocations import revoke_operator
+from strongbox.roles.connect.host.operator_revocations import are_operators_blocked, revoke_operator
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
 )
+from strongbox.services.broker_confirmation import is_new_host_error, query_hosts_of_run
 from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
 from strongbox.wiring.host_context import HostContext, get_host_context
 
@@ -99,6 +101,7 @@ def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
     return RevocationContext(
         cluster.ca_folder, declared.acls, declared.untouched, has_plaintext_port,
         (lambda names: _block_operators(cluster, names)) if cluster.connect_workers else None,
+        lambda names: _confirm_operators_blocked(cluster, names),
     )  # fmt: skip
 
 
@@ -108,15 +111,29 @@ def _block_operators(cluster: Cluster, operators: Sequence[str]) -> None:
     for principal, worker in product(operators, workers):
         block = host_call(revoke_operator, rest_access.describe_revocation_file(principal), False)
         try:
-            if block.run_on(inventory.get_host(worker)):
-                continue
-            reason = "the worker is starting, or was installed by an earlier release"
-        except HostCallError as error:
-            reason = error.reason
-        logger.warning(
-            f"{worker}: {reason}: it may still accept {principal}: run `strongbox revoke "
-            f"-i INVENTORY {principal}`"
-        )
+            block.run_on(inventory.get_host(worker))
+        except HostCallError as error:  # the run fails later, when Kafka has the DENY ACLs
+            logger.warning(f"{worker}: {error.reason}: {principal} was not blocked there")
+
+
+def _confirm_operators_blocked(cluster: Cluster, operators: Sequence[str]) -> list[str]:
+    """Return a line for each worker that may accept one of these revoked operators."""
+    workers = sorted(cluster.connect_workers.keys() - cluster.excluded_down_hosts)
+    call = host_call(are_operators_blocked, [*map(rest_access.describe_revocation_file, operators)])
+    lines = []
+    for worker, reply in query_hosts_of_run(workers, call.run_on).items():
+        if isinstance(reply, list):
+            blocked = {*compress(operators, reply)}
+            reason = "it lacks the revocation, is starting, or was installed by an earlier release"
+        else:
+            blocked = {*operators} if is_new_host_error(call, reply) else set()
+            reason = f"its host could not be asked ({reply})"
+        if accepted := [name for name in operators if name not in blocked]:
+            lines.append(
+                f"{worker} may still accept {abbreviate(accepted)}, as {reason}: run `pyinfra "
+                f"INVENTORY deploys/site.py --limit {worker}`, then this again"
+            )
+    return lines
 
 
 def _build_declared_access(cluster: Cluster) -> DesiredAccess:

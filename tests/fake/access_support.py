@@ -2,10 +2,17 @@
 
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.reconcile import AccessListing
+from strongbox.services.host.own_broker import BrokerReport, BrokerState
 from tests import answers
 
 LIST = ("-m", "strongbox", "access", "-i")
 NOTHING = {"topics": [], "rights": [], "quotas": []}
+CURRENT, STOPPED, OUTDATED, SILENT = (answers.answer(BrokerReport(it)) for it in BrokerState)
+
+
+def set_replies(inventory, call, **by_host):
+    for name, reply in by_host.items():
+        inventory.data(name).setdefault("fake_responses", {})[call] = reply
 
 
 def answer(inventory, outdated=(), **changed):
@@ -18,3 +25,5 @@ def answer(inventory, outdated=(), **changed):
         ".list_access": answers.answer(AccessListing()),
         "collect_state.inspect_host": answers.unreadable_host_state(),
     }
+    for _, data in inventory.groups["brokers"]:
+        data.setdefault("fake_responses", {})[".confirm_access"] = CURRENT

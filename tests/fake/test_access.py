@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests import answers, signing_ca
-from tests.fake.access_support import LIST, NOTHING, answer
+from tests.fake.access_support import LIST, NOTHING, OUTDATED, answer, set_replies
 from tests.fake.audit_support import found, page
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
@@ -76,17 +76,20 @@ def test_listing_of_an_isolated_host_is_replaced_only_by_that_of_a_connected_one
 ):
     recorded = Recorded(inventory, tmp_path / "ca")
 
-    def reply(user, **more):
+    def reply(user, lost):
         acl = ["TOPIC", "orders", "LITERAL", f"User:{user}", "*", "READ", True]
-        return {".list_access": answers.answer({"acls": [acl], **more})}
+        listing = answers.answer({"acls": [acl], "is_isolated": bool(lost)})
+        return {".list_access": listing, ".count_lost_peers": answers.answer(lost)}
 
     away = {".list_access": answers.problem("away")}
-    last = away if next_host == "down" else reply("new", is_isolated=next_host == "isolated")
-    replies = (reply("outdated", is_isolated=True), away, last)
+    last = away if next_host == "down" else reply("new", 2 * (next_host == "isolated"))
+    replies = (reply("outdated", 2), away, last)
     for number, responses in enumerate(replies, 1):
         inventory.data(f"kafka{number}")["fake_responses"] = responses
     found = holders(recorded, pyinfra).keys() & {"outdated", "new"}
     assert found == {"new" if next_host == "connected" else "outdated"}
+    warned = "may be outdated" in pyinfra(inventory, before=LIST).stderr
+    assert warned == (next_host != "connected")
 
 
 def holders(recorded, pyinfra):
@@ -313,7 +316,23 @@ def test_controllers_that_wait_for_a_migration_need_no_audit_log(inventory, pyin
     ended(pyinfra(inventory, "--refused", before=AUDIT), 1, f"zk1: {folders[1]} has no audit")
 
 
-def test_broker_that_keeps_the_previous_acls_is_named_in_a_warning(inventory, pyinfra):
-    answer(inventory, outdated=["kafka2.fake.test:9093"], changes=["- billing: Read topic orders"])
-    result = pyinfra(inventory, ACCESS, "-y")
-    ended(result, 0, "kafka2.fake.test:9093 still enforces the previous ACLs")
+@pytest.mark.parametrize("changes", [["- billing: Read topic orders"], []], ids=["run", "rerun"])
+def test_broker_that_keeps_the_previous_acls_fails_the_run_unless_skipped(
+    inventory, pyinfra, changes
+):
+    answer(inventory, changes=changes)
+    set_replies(inventory, ".confirm_access", kafka2=OUTDATED)
+    line, skip = "@fake/kafka2 has not confirmed the topics, ACLs", "skip_hosts=@fake/kafka2"
+    ended(pyinfra(inventory, ACCESS, "-y"), 1, line, skip)
+    ended(pyinfra(inventory, ACCESS, "-y", "--limit", "@fake/kafka1"), 1, line)
+    ended(pyinfra(inventory, ACCESS, "--dry"), 0, line)
+    assert "confirmed" not in ended(pyinfra(inventory, ACCESS, "-y", "--data", skip), 0)
+
+
+def test_deploy_moves_away_from_isolated_brokers(inventory, pyinfra):
+    answer(inventory, changes=["- billing: Read topic orders"])
+    inventory.data("kafka3")["fake_responses"] = {**inventory.data("kafka1")["fake_responses"]}
+    answer(inventory)
+    one, none = answers.answer(1), answers.answer(0)
+    set_replies(inventory, ".count_lost_peers", kafka1=one, kafka2=one, kafka3=none)
+    ended(pyinfra(inventory, ACCESS, "-y"), 0, "- billing: Read topic orders")

@@ -179,21 +179,24 @@ def test_revoked_client_is_removed_from_the_list_of_issued_certificates(recorded
 def test_revoke_fails_while_a_broker_lacks_the_deny_acls(recorded, revoke, acls):
     lagging = UnconfirmedBrokers(outdated=["kafka3.fake.test:9093", "other.example:9093"])
     result = revoke(in_force(*acls) | {".wait_for_acls": answer(lagging)}, "orders")
-    ended(result, 1, "orders still has access through kafka3.fake.test:9093, which did not get")
+    ended(result, 1, "kafka3 has not confirmed the DENY ACLs, as it still has the previous state")
     assert "orders" in (recorded.authorities.folder / "revoked.txt").read_text()
 
 
 @pytest.mark.parametrize(
     "reply", [answer(UnconfirmedBrokers(silent=["kafka3.fake.test:9093"])), {"success": False}]
 )
-def test_revoke_names_the_brokers_that_did_not_confirm_it(revoke, reply):
+def test_revoke_fails_if_neither_its_host_nor_another_reaches_a_broker(revoke, reply):
     result = revoke(in_force() | {".wait_for_acls": reply}, "orders")
-    ended(result, 0, "not confirmed by", "kafka3.fake.test:9093: a stopped broker gets")
+    ended(result, 1, "kafka3 has not confirmed the DENY ACLs, as its host could not be asked")
 
 
 def test_operator_is_revoked_by_its_full_principal_name(recorded, revoke):
     recorded.give("monitor", admin=True)
-    ended(revoke(in_force(), "monitor@operators"), 0, "monitor@operators is denied")
+    recorded.inventory.data("kafka3")["fake_responses"] = {".probe_super_users": answer({})}
+    failed = ended(revoke(in_force(), "monitor@operators"), 1, "did not report its super users")
+    skip = failed.split()[-2:]
+    ended(revoke(in_force(), "monitor@operators", *skip), 0, "monitor@operators is denied")
     assert not [*recorded.authorities.folder.glob("issued/*monitor*")]
 
 

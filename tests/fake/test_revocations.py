@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.super_users import SuperUsers
@@ -12,12 +13,15 @@ from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.access.revocation_list import FILE
 from tests.answers import answer, problem
 from tests.fake import access_support
+from tests.fake.access_support import CURRENT, OUTDATED, SILENT, STOPPED, set_replies
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.fake.revocations_support import FAILS, JOINS, REVOKE, kafka_has
 
 DENIED = sorted(revocation_acls("User:billing"))
 KAFKA3 = "kafka3.fake.test:9093"
+# Hosts can be skipped only if a broker is installed.
+INSTALLED = answer({"/etc/systemd/system/kafka.service": PathState(PathKind.FILE)})
 # Only this step of deploys/site.py, as recorded hosts cannot complete the whole deploy.
 STEP = """\
 from pyinfra import host
@@ -30,6 +34,13 @@ revocations = load_cluster_revocations(cluster)
 restore_revocation_list_and_acls(revocations, build_broker_connections(cluster))
 if host.name in cluster.connect_workers:
     require_complete_revocation_list(revocations, build_broker_connections(cluster))
+"""
+SCRAM_STEP = """\
+from pyinfra import host
+from strongbox.roles.kafka.deploy import set_scram_passwords
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring import get_host_context
+set_scram_passwords(get_host_context(begin_deploy(), host.name).brokers)
 """
 
 
@@ -55,12 +66,13 @@ def confirms(inventory, reply):
 
 def add_workers(inventory, *replies):
     """Add a Connect worker for each reply to a request that blocks or unblocks an operator."""
+    calls = (".revoke_operator", ".lift_operator_revocation")
     keys = ("common_cluster", "tls_authority_dir")
     shared = {key: value for key, value in inventory.data("kafka1").items() if key in keys}
     shared |= {"kafka_archive": str(inventory.archive), "kafka_archive_sha512": "0" * 128}
     inventory.groups["connect"] = [
         (f"@fake/connect{number}", {"common_hostname": f"connect{number}", **shared,
-                                    "fake_responses": {".operator_revocations.": reply}})
+                                    "fake_responses": dict.fromkeys(calls, reply)})
         for number, reply in enumerate(replies, 1)
     ]  # fmt: skip
 
@@ -139,21 +151,64 @@ def test_revocation_check_asks_every_broker(inventory, folder, verified, reply, 
     assert said in verified()
 
 
+@pytest.mark.parametrize("command", ["deploy", "revoke", "lift"])
 @pytest.mark.parametrize(
-    ("unconfirmed", "said"),
+    ("reply", "cause"),
     [
-        (UnconfirmedBrokers([KAFKA3]), f"{KAFKA3} still enforces the previous ACLs"),
-        (UnconfirmedBrokers([], [KAFKA3]), f"the ACLs were not confirmed by {KAFKA3}"),
+        pytest.param(OUTDATED, "it still has the previous state", id="outdated"),
+        pytest.param(SILENT, "it runs but gave no answer", id="silent"),
+        pytest.param(problem("away"), "its host could not be asked (away)", id="unreachable"),
+        pytest.param(STOPPED, "", id="stopped"),
+        pytest.param({"stdout": "new"}, "", id="not installed"),
     ],
-    ids=["lags", "down"],
 )
-def test_restoring_deny_acls_warns_of_a_broker_that_does_not_confirm_them(
-    inventory, pyinfra, folder, step, unconfirmed, said
+def test_each_broker_confirms_a_revocation_or_is_stopped_or_skipped(
+    inventory, pyinfra, folder, step, command, reply, cause
 ):
+    def run(*options):
+        if command == "deploy":
+            return pyinfra(inventory, step, "-y", *options)
+        lift = ["--lift"] * (command == "lift")
+        return pyinfra(inventory, "billing", *lift, *options, before=REVOKE)
+
     revocation_list.update(folder, add=["billing"])
-    kafka_has(inventory, [], change=answer(None))
-    confirms(inventory, answer(unconfirmed))
-    ended(pyinfra(inventory, step, "-y"), 0, said)
+    kafka_has(inventory, DENIED, change=answer(None))
+    confirms(inventory, answer(UnconfirmedBrokers([], [KAFKA3])))
+    set_replies(inventory, ".confirm_access", kafka3=reply)
+    set_replies(inventory, ".probe_paths", kafka1=INSTALLED)
+    skip = ()
+    if cause:
+        output = ended(run(), 1, "@fake/kafka3 has not confirmed", cause)
+        assert listed(folder) == {"billing"}
+        skip = re.search(r"add (--\S+) (\S+)", output).groups()
+    assert ended(run(*skip), 0).count("skipped") == bool(cause)
+    assert bool(listed(folder)) == (command != "lift")
+
+
+def test_revoke_takes_skipped_hosts_from_the_inventory_and_refuses_wrong_ones(
+    inventory, pyinfra, folder
+):
+    kafka_has(inventory, DENIED[1:], change=answer(None))
+    set_replies(inventory, ".confirm_access", kafka3=OUTDATED)
+    inventory.everywhere(skip_hosts=["@fake/kafka3"])
+    for names, said in ("kafka9", "no host kafka9"), ("@fake/kafka1,@fake/kafka2", "no broker"):
+        ended(pyinfra(inventory, "billing", "--skip-hosts", names, before=REVOKE), 1, said)
+    assert not listed(folder)
+    ended(pyinfra(inventory, "billing", before=REVOKE), 0, "not confirmed: @fake/kafka3")
+
+
+def test_unconfirmed_scram_password_fails_the_run(inventory, pyinfra, tmp_path):
+    (password := tmp_path / "billing").touch(0o600)
+    password.write_text("a-password-of-a-test")
+    inventory.everywhere(
+        kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
+        kafka_users={"billing": {"sha512_file": str(password)}},
+    )
+    (deploy := tmp_path / "scram.py").write_text(SCRAM_STEP)
+    set_replies(inventory, ".probe_paths", kafka1=INSTALLED)
+    set_replies(inventory, ".confirm_credentials", kafka1=CURRENT, kafka2=STOPPED, kafka3=OUTDATED)
+    ended(pyinfra(inventory, str(deploy), "-y"), 1, "kafka3 has not confirmed the SCRAM passwords")
+    ended(pyinfra(inventory, str(deploy), "-y", "--data", "skip_hosts=@fake/kafka3"), 0)
 
 
 def test_revoke_uses_another_broker_if_the_first_cannot_change_acls(inventory, pyinfra, folder):
@@ -163,20 +218,10 @@ def test_revoke_uses_another_broker_if_the_first_cannot_change_acls(inventory, p
     assert listed(folder) == {"billing"}
 
 
-def test_lift_keeps_the_principal_listed_while_a_broker_denies_it(inventory, pyinfra, folder):
-    revocation_list.update(folder, add=["billing"])
-    kafka_has(inventory, [], change=answer(None))
-    confirms(inventory, answer(UnconfirmedBrokers([KAFKA3])))
-    ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 1, f"still denied by {KAFKA3}")
-    assert listed(folder) == {"billing"}
-
-
-def test_lift_names_the_brokers_that_did_not_confirm_it(inventory, pyinfra, folder):
-    revocation_list.update(folder, add=["billing"])
-    kafka_has(inventory, DENIED, change=answer(None))
-    confirms(inventory, answer(UnconfirmedBrokers([], [KAFKA3])))
-    ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 0, f"not confirmed by {KAFKA3}")
-    assert not listed(folder)
+def test_repeated_lift_fails_while_a_broker_still_denies_the_principal(inventory, pyinfra):
+    kafka_has(inventory, [])
+    set_replies(inventory, ".confirm_access", kafka3=OUTDATED)
+    ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 1, "may still be denied:")
 
 
 @pytest.mark.parametrize(
@@ -253,7 +298,7 @@ def test_revocation_is_removed_only_by_the_lift_option(inventory, pyinfra, folde
     [
         (SuperUsers(["User:anna@operators"]), 1, "is still a super user on @fake/kafka3"),
         (SuperUsers(outdated=True), 1, "may still be a super user on @fake/kafka3"),
-        (None, 0, "unless it is a super user on @fake/kafka3, which did not answer"),
+        (None, 1, "@fake/kafka3 did not report its super users"),
         (SuperUsers(["User:admin@operators"]), 0, "anna@operators is denied: everything\n"),
     ],
 )
@@ -296,6 +341,10 @@ def test_revoked_operator_is_denied_at_the_connect_rest_api(
     lifted = pyinfra(inventory, "anna@operators", "--lift", before=REVOKE)
     ended(lifted, int(fails), "stays revoked" if fails else "is no longer revoked")
     assert bool(listed(recorded.authorities.folder)) == fails
+    if fails:
+        skip = ("anna@operators", "--skip-hosts", "@fake/connect1")
+        assert "REST API" not in ended(pyinfra(inventory, *skip, before=REVOKE), 0)
+        ended(pyinfra(inventory, *skip, "--lift", before=REVOKE), 0, "is no longer revoked")
 
 
 @pytest.mark.parametrize(
@@ -309,12 +358,15 @@ def test_operator_whose_revocation_is_restored_is_blocked_on_the_workers(
         revocation_list.update(folder, add=["anna@operators"])
     acls = sorted(revocation_acls("User:anna@operators")) if lost == "line" else []
     kafka_has(inventory, acls, change=answer(None))
-    output = ended(pyinfra(inventory, step, "-y", *limit), 0, "block anna@operators on all Connect")
-    assert {*re.findall(r"(connect\d): .*may still accept anna@", output)} == {
-        "connect2",
-        "connect3",
-    }
-    assert "connect2: disk full" in output and "connect3: the worker is starting" in output
+    yes, no = answer([True]), answer([False])
+    set_replies(
+        inventory, ".are_operators_blocked", connect1=yes, connect2=problem("x"), connect3=no
+    )
+    output = ended(pyinfra(inventory, step, "-y", *limit), 1, "block anna@operators on all Connect")
+    assert {*re.findall(r"(connect\d) may still accept anna@", output)} == {"connect2", "connect3"}
+    assert "connect2: disk full" in output
+    kafka_has(inventory, sorted(revocation_acls("User:anna@operators")))
+    ended(pyinfra(inventory, "deploys/access.py", "-y"), 1, "connect3 may still accept")
     assert listed(folder) == {"anna@operators"}
 
 

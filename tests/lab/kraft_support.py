@@ -23,6 +23,18 @@ def cut_off_from_quorum(cluster: Cluster, broker: str) -> Iterator[None]:
         cluster.ssh(broker, f"ip rule del {rule}")
 
 
+@contextmanager
+def isolated(cluster: Cluster, host: str) -> Iterator[None]:
+    """Cut a host off from all others. The operator and clients still reach it."""
+    others = " ".join(cluster.address(name) for name in cluster.hosts if name != host)
+    script = f"set -e; for to in {others}; do ip route %s unreachable $to; done"
+    cluster.ssh(host, script % "add")
+    try:
+        yield
+    finally:
+        cluster.ssh(host, script % "del")
+
+
 def followers(cluster: Cluster) -> dict[int, str]:
     """Return each voter's directory ID, by node ID."""
     output = cluster.ssh("kafka1", "kafka-cli metadata-quorum describe --replication")

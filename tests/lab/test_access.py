@@ -38,7 +38,7 @@ from tests.lab.conftest import (
     on,
     said,
 )
-from tests.lab.kraft_support import cut_off_from_quorum
+from tests.lab.kraft_support import cut_off_from_quorum, isolated
 from tests.lab.outage import fully_replicated
 from tests.lab.secrets_support import _LEFT, assert_none, sshd_pids, traced
 from tests.lab.verify_support import VERIFY, answers, verify
@@ -47,6 +47,7 @@ from tests.signing_ca import DAY, Signer, pem
 from tests.speed import HANGS_S, until
 from tests.unit.tls_support import canary
 
+ACCESS = "deploys/access.py"
 PAYROLL = "CN=payroll,O=Bank AG"
 START = datetime.datetime.now(datetime.UTC) - DAY
 ROOT, SUCCESSOR = (signing_ca.root(name, START) for name in ("Bank root", "Bank root 2"))
@@ -214,6 +215,7 @@ def test_scram_passwords_and_an_external_client_ca_are_rotated_under_load_withou
     """Clients that follow the manual's order of steps see no error."""
     old, new = declared.settings["kafka_users"]["billing"], declared.password("new")
     declared.write(kafka_reauth_s=10)
+    run(cluster, declared.inventory, "--limit", "kafka1")  # the others have no SCRAM listener yet
     run(cluster, declared.inventory)
     pids = cluster.pids()
 
@@ -255,6 +257,24 @@ def test_scram_passwords_and_an_external_client_ca_are_rotated_under_load_withou
     assert cluster.pids() == pids, "something was restarted"
     for folder, lists in [*((item, False) for item in before), *((item, True) for item in after)]:
         assert_lists(cluster, folder / "librdkafka.properties", lists)
+    scram_changes_fail_until_a_cut_off_broker_has_them(cluster, declared)
+
+
+def scram_changes_fail_until_a_cut_off_broker_has_them(
+    cluster: Cluster, declared: Declared
+) -> None:
+    site = ("-m", "pyinfra", str(declared.inventory), SITE, "-y")
+    outdated = "kafka1 has not confirmed the SCRAM passwords"
+    with fenced(cluster, 1):
+        declared.password("new")
+        output = said(cluster.python(*site))
+        assert "set the password of billing" in output and outdated in output
+        skipping = run(cluster, declared.inventory, "--data", "skip_hosts=kafka1")
+        assert "nothing changed" in skipping, "the others have the password"
+        declared.write(kafka_users={}, kafka_users_complete=True)
+        output = said(cluster.python(*site))
+        assert "remove the password of billing" in output and outdated in output
+    assert "nothing changed" in run(cluster, declared.inventory)
 
 
 @takes_long
@@ -303,7 +323,7 @@ def test_revoked_or_removed_oidc_principal_loses_access_on_its_open_connection(
                 return False
 
         let_in(*names)
-        run(cluster, declared.inventory, deploy="deploys/access.py")
+        run(cluster, declared.inventory, deploy=ACCESS)
         leaver, mover, stayer = map(connected, names)
         until(lambda: may(leaver) and may(mover) and may(stayer), "the ACLs")
         revoke = ("revoke", "-i", str(declared.inventory), "leaver")
@@ -332,6 +352,7 @@ def fenced(cluster: Cluster, broker_id: int) -> Iterator[None]:
             until(lambda: not is_registered(), "a fenced broker")
             yield
     finally:
+        cluster.ssh(f"kafka{broker_id}", "systemctl start kafka")  # if the test has stopped it
         until(is_registered, "the broker's return")
         until(lambda: fully_replicated(cluster), "full ISRs")
 
@@ -351,15 +372,40 @@ def test_revoke_and_verify_fail_until_a_broker_that_lost_the_quorum_has_the_deny
     cluster: Cluster, tmp_path: Path, broker_id: int
 ) -> None:
     revoke = issue_bundle_to_revoke(cluster, tmp_path)
+    broker = f"kafka{broker_id}"
+    outdated = f"{broker} has not confirmed the DENY ACLs, as it still has the previous state"
     with fenced(cluster, broker_id):
-        for _ in ("first run", "rerun"):
-            output = said(cluster.python(*revoke))
-            assert f"still has access through kafka{broker_id}.lab.test:9093," in output
+        with isolated(cluster, broker):
+            assert outdated in said(cluster.python(*revoke))
+            skipping = cluster.python(*revoke, "--skip-hosts", broker)
+            assert skipping.returncode == 0 and "was denied already" in skipping.stdout
+        assert outdated in said(cluster.python(*revoke))
         assert ("access.revoked", "kafka1") in answers(verify(cluster)[0], "finding")
+        if broker_id == 1:
+            quota_change_fails_until_the_isolated_first_broker_is_stopped(cluster, tmp_path, revoke)
     confirmed = cluster.python(*revoke)
     assert confirmed.returncode == 0, confirmed.stderr
-    assert "was denied already" in confirmed.stdout and "not confirmed" not in confirmed.stdout
+    assert "was denied already" in confirmed.stdout
     cluster.python(*revoke, "--lift").check_returncode()
+
+
+def quota_change_fails_until_the_isolated_first_broker_is_stopped(
+    cluster: Cluster, folder: Path, revoke: tuple[str, ...]
+) -> None:
+    inventory = lab_with(folder, access_quotas={revoke[-1]: {"consumer_byte_rate": 100_000}})
+    outdated = "kafka1 has not confirmed the topics, ACLs and quotas"
+    with isolated(cluster, "kafka1"):
+        output = said(cluster.python("-m", "pyinfra", str(inventory), ACCESS, "-y"))
+        assert outdated in output
+        drift = cluster.python("-m", "strongbox", "drift", str(inventory), ACCESS)
+        assert drift.returncode == 2, drift.stdout + drift.stderr
+        skipping = run(cluster, inventory, "--data", "skip_hosts=kafka1", deploy=ACCESS)
+        assert "nothing changed" in skipping and "confirmed" not in skipping
+        cluster.ssh("kafka1", output.partition("stop it (")[2].partition(")")[0])
+        run(cluster, inventory, deploy=ACCESS)
+        cluster.python(*revoke).check_returncode()
+    cluster.kafka("configs", "--alter", "--entity-type", "users", "--entity-name", revoke[-1],
+                  "--delete-config", "consumer_byte_rate", host="kafka2")  # fmt: skip
 
 
 @takes_long
@@ -376,7 +422,7 @@ def test_revoke_restores_deny_acls_that_only_a_cut_off_first_broker_still_has(
 
     cluster.python(*revoke).check_returncode()
     with fenced(cluster, 1):
-        assert "is still denied by kafka1.lab.test:9093 " in said(cluster.python(*revoke, "--lift"))
+        assert "kafka1 has not confirmed the removal" in said(cluster.python(*revoke, "--lift"))
         revoked = cluster.python(*revoke)
         assert revoked.returncode == 0, said(revoked)
         assert "was denied already" not in revoked.stdout

@@ -146,7 +146,7 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(small
             assert re.match("locked: volume main: run .*unlock.py$", folder.only_finding())
             assert "deploys/unlock.py" in folder.strongbox("certs", 1)
             assert " ".join(SKIP) in said(folder.attempt(SITE))
-            assert " ".join(SKIP) in said(folder.attempt(ACCESS))
+            folder.run(ACCESS)  # through another broker, and the locked one is seen to be stopped
             assert "nothing changed" in folder.run(SITE, *SKIP)
             folder.run("deploys/unlock.py")
         assert "renewal was requested" in folder.strongbox("drift", 2, SITE)

@@ -58,7 +58,7 @@ from strongbox.operator_io.secret_source import Secret
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
-from strongbox.roles.access.host.reconcile import compare_access, list_access
+from strongbox.roles.access.host.reconcile import compare_access, confirm_access, list_access
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess, Topic, revocation_acls
 from strongbox.roles.audit.host import search
@@ -110,6 +110,7 @@ from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.services import record_size_limit
 from strongbox.services.broker_controller_common import CONTROLLER, QuorumAccess, ZookeeperAccess
 from strongbox.services.host import quorum_admin, zookeeper_migration_state
+from strongbox.services.host.own_broker import BrokerReport, BrokerState
 from strongbox.services.host.readiness import StartWait
 from strongbox.services.java_service import AuditOptions, keystores_digest_command
 from strongbox.services.systemd_commands import wait_for_keystore_reload_command
@@ -383,6 +384,21 @@ def test_scram_passwords_are_set_only_where_they_differ(broker: Running) -> None
     complete = broker.declaring(users_complete=True)
     assert complete.users("set") == {"due": [], "gone": []}
     assert broker.users("look", billing=changed)["due"] == [["billing", "SCRAM-SHA-256"]]
+
+
+def test_broker_confirms_only_a_scram_password_that_it_accepts(broker: Running) -> None:
+    def confirm(target: scram_users.ScramTarget, password: str) -> BrokerReport:
+        wanted = derive_scram_credentials(CLUSTER, {"asked": {"SCRAM-SHA-512": Secret(password)}})
+        number = broker.node.settings.broker_id
+        return call_locally(host_call(scram_users.confirm_credentials, target, wanted, number, 0))
+
+    target, password = build_scram_target(broker.node), canary()
+    broker.users("set", asked={"SCRAM-SHA-512": password})
+    assert confirm(target, password).state is BrokerState.CURRENT
+    assert confirm(target, canary()).state is BrokerState.OUTDATED
+    (port,) = free_ports(1)
+    moved = replace(target, listener=target.listener.to(f"{NAME}:{port}"))
+    assert "it has a SCRAM listener, but not yet at" in confirm(moved, password).reason
 
 
 def test_scram_login_of_an_unknown_user_is_not_accepted(broker: Running) -> None:
@@ -1110,6 +1126,7 @@ def access(broker: Running, step: str, declared: DesiredAccess) -> dict[str, Any
         call_locally(make_access_change_call(connection, declared))
         both = connection.to(*(it.bootstrap_servers[0] for it in (broker.first, broker.node)))
         assert wait_for_acls(both, declared) == UnconfirmedBrokers([], [])
+        assert confirm_access(both, declared, HANGS_S).state is BrokerState.CURRENT
     return asdict(call_locally(host_call(compare_access, connection, declared)))
 
 

@@ -88,7 +88,7 @@ def check_revocations(it: CheckInput) -> CheckResult:
 
 
 def _check_every_broker(it: CheckInput, desired: DesiredAccess, evidence: str) -> CheckResult:
-    """Check that the ACLs, which one broker has reported, are in force on the others too."""
+    """Check that the ACLs and quotas that one broker has reported are in force on all."""
     connection = ServerConnection.of(it.connection)
     unconfirmed = find_unconfirmed_brokers(inventory.get_host(it.name), connection, desired)
     if len(unconfirmed.silent) == len(connection.servers):
@@ -96,7 +96,10 @@ def _check_every_broker(it: CheckInput, desired: DesiredAccess, evidence: str) -
             "the brokers' ACLs could not be compared: check that the brokers are running"
         )
     return CheckResult(
-        [f"{name} enforces other ACLs: {OUTDATED_ACLS_REMEDY}" for name in unconfirmed.outdated],
+        [
+            f"{name} enforces other ACLs or quotas: {OUTDATED_ACLS_REMEDY}"
+            for name in unconfirmed.outdated
+        ],
         evidence,
         [
             f"{name} did not list its ACLs: check that it runs, and that {it.name} reaches it"

@@ -1,16 +1,18 @@
-"""Deploy steps for topics, ACLs and quotas. One broker applies them for the whole cluster."""
+"""Deploy steps for topics, ACLs and quotas. One broker applies them, and all confirm them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 
-from pyinfra import host
+from pyinfra import host, state
 
 from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import (
     add_missing_acls,
     fetch_access_diff,
+    make_access_confirmation_call,
     sync_topics_acls_quotas,
 )
 from strongbox.roles.access.plan import DesiredAccess
@@ -20,19 +22,29 @@ from strongbox.roles.access.revocation_sync import (
     select_operators,
     sync_revocations,
 )
+from strongbox.services.broker_confirmation import (
+    Confirmation,
+    confirm_on_brokers_of_run,
+    query_hosts_of_run,
+    rank_brokers,
+    require_confirmations,
+    select_broker_of_run,
+)
 
 #: By broker name. Deploys of earlier releases pass JSON text.
 BrokerConnections = Mapping[str, ServerConnection | str]
 
 
-def apply_declared_access(wanted: DesiredAccess, questions: BrokerConnections) -> None:
-    """Apply the declared topics, ACLs and quotas through the first broker in the run. Call on every
-    host.
+def apply_declared_access(
+    wanted: DesiredAccess, questions: BrokerConnections, deferred: list[Confirmation] | None = None
+) -> None:
+    """Apply the declared topics, ACLs and quotas through one broker. Call on every host.
 
     :param questions: by broker name, the connection details with which it reaches all brokers.
+    :param deferred: see `require_confirmations`.
     """
-    name = next(filter(is_host_in_limit, questions), None)
-    if name is None:
+    name = _select_broker(questions)
+    if not name:
         raise host_error(
             "--limit excludes every broker, but topics, ACLs and quotas are managed through one: "
             "add one to --limit"
@@ -41,23 +53,32 @@ def apply_declared_access(wanted: DesiredAccess, questions: BrokerConnections) -
         sync_topics_acls_quotas(
             name="Kafka: topics, ACLs and quotas", question=questions[name], wanted=wanted
         )
+        confirm = partial(_confirm_access, "the topics, ACLs and quotas", wanted, questions)
+        require_confirmations([confirm], deferred)
 
 
-def grant_service_acls(of: str, wanted: DesiredAccess, questions: BrokerConnections) -> None:
+def grant_service_acls(
+    of: str,
+    wanted: DesiredAccess,
+    questions: BrokerConnections,
+    deferred: list[Confirmation] | None = None,
+) -> None:
     """Create the ACLs that a service needs before it starts. Call on every host, once the brokers
     serve.
 
     :param of: the name of the service, for messages.
     :param questions: as for `apply_declared_access`.
+    :param deferred: see `require_confirmations`.
     :raises OperationError: if ACLs are missing and --limit excludes every broker.
     """
-    name = next(filter(is_host_in_limit, questions), "")
+    name = _select_broker(questions)
     if host.name == name:
         add_missing_acls(name=f"Kafka: ACLs of {of}", question=questions[name], wanted=wanted)
-    first = next(iter(questions))
-    if not name and once_per_run(
+        confirm = partial(_confirm_access, f"the ACLs of {of}", wanted, questions)
+        require_confirmations([confirm], deferred)
+    elif not name and once_per_run(
         f"missing rights of {of}",
-        lambda: fetch_access_diff(first, questions[first], wanted).changes,
+        lambda: fetch_access_diff(*_select_broker_to_read(questions), wanted).changes,
     ):
         raise host_error(
             f"--limit excludes every broker, but one must create the ACLs of {of}: add one to "
@@ -66,7 +87,10 @@ def grant_service_acls(of: str, wanted: DesiredAccess, questions: BrokerConnecti
 
 
 def restore_revocation_list_and_acls(
-    of: RevocationContext, questions: BrokerConnections, in_kafka: bool = True
+    of: RevocationContext,
+    questions: BrokerConnections,
+    in_kafka: bool = True,
+    deferred: list[Confirmation] | None = None,
 ) -> None:
     """Sync the local list of revoked principals with Kafka's DENY ACLs, adding to each what only
     the other has.
@@ -76,11 +100,14 @@ def restore_revocation_list_and_acls(
     :param questions: by broker name, the connection details with which it reaches all brokers.
     :param in_kafka: False to add no ACLs here, because `apply_declared_access` follows and adds
         them.
+    :param deferred: see `require_confirmations`.
     """
-    if host.name == next(filter(is_host_in_limit, questions), ""):
+    if host.name == _select_broker(questions):
         sync_revocations(
             name="Kafka: revocations", question=questions[host.name], of=of, in_kafka=in_kafka
         )
+        if in_kafka or deferred is not None:  # otherwise the ACLs are not there yet
+            require_confirmations([partial(_confirm_revocations, of, questions)], deferred)
 
 
 def require_complete_revocation_list(of: RevocationContext, questions: BrokerConnections) -> None:
@@ -89,13 +116,49 @@ def require_complete_revocation_list(of: RevocationContext, questions: BrokerCon
     """
     if any(map(is_host_in_limit, questions)):
         return
-    first = next(iter(questions))
     _, unlisted = once_per_run(
         "revocation differences",
-        lambda: compare_revocations(first, questions[first], of, of.load_revocation_list()),
+        lambda: compare_revocations(
+            *_select_broker_to_read(questions), of, of.load_revocation_list()
+        ),
     )
     if operators := select_operators(unlisted):
         raise host_error(
             f"{operators[0]} is revoked in Kafka, but missing from the revocation list, so this "
             "host would accept it: add a broker to --limit"
         )
+
+
+def _select_broker(questions: BrokerConnections) -> str:
+    return select_broker_of_run(questions, lambda name: ServerConnection.of(questions[name]))
+
+
+def _select_broker_to_read(questions: BrokerConnections) -> tuple[str, ServerConnection]:
+    """Return the best connected broker, whatever --limit says, and its connection."""
+    connections = {name: ServerConnection.of(item) for name, item in questions.items()}
+    name = rank_brokers(query_hosts_of_run, connections)[0]
+    return name, connections[name]
+
+
+def _confirm_access(
+    what: str, wanted: DesiredAccess, questions: BrokerConnections, wait_s: int
+) -> list[str]:
+    return confirm_on_brokers_of_run(
+        what,
+        questions,
+        lambda name, seconds: make_access_confirmation_call(questions[name], wanted, seconds),
+        wait_s,
+    )
+
+
+def _confirm_revocations(
+    of: RevocationContext, questions: BrokerConnections, wait_s: int
+) -> list[str]:
+    """Confirm the revocation list as it is now, with the lines that this run has added."""
+    wanted = DesiredAccess(acls=of.required_deny_acls)
+    lines = _confirm_access("the revocations", wanted, questions, wait_s) if wanted.acls else []
+    operators = select_operators(sorted(of.load_revocation_list().principals))
+    # During planning, the run has yet to configure the workers.
+    if operators and of.confirm_on_workers and state.is_executing:
+        lines += of.confirm_on_workers(operators)
+    return lines

@@ -26,10 +26,12 @@ from strongbox.roles.access.host.reconcile import (
     AccessListing,
     apply_access,
     compare_access,
+    confirm_access,
     list_access,
 )
 from strongbox.roles.access.host.usage_log import UsageLog, read_usage_log
 from strongbox.roles.access.plan import PARTS, DesiredAccess
+from strongbox.services.host.own_broker import BrokerReport
 
 _MAX_CHANGES_SHOWN = 50
 _LABELS = {"rights": "ACLs"}
@@ -110,27 +112,18 @@ def find_unconfirmed_brokers(
     )
 
 
-def change_and_confirm_access(
+def make_access_confirmation_call(
+    connection: ServerConnection | str, wanted: DesiredAccess, wait_s: int
+) -> HostCall[BrokerReport]:
+    """Return the call with which a host waits until its own broker has *wanted*."""
+    return host_call(confirm_access, ServerConnection.of(connection), wanted, wait_s)
+
+
+def change_access(
     connection: ServerConnection | str, wanted: DesiredAccess, lasts_s: float = 0
 ) -> Commands:
-    """Yield the commands that apply *wanted*, and warn of brokers that may not enforce its ACLs."""
+    """Yield the command that applies *wanted*. The deploy steps have every broker confirm it."""
     yield CallCommand(make_access_change_call(connection, wanted, lock_holder_pid(host), lasts_s))
-    arguments = (inventory.get_host(host.name), ServerConnection.of(connection), wanted)
-    yield FunctionCommand(_warn_of_unconfirmed, arguments, {})
-
-
-def _warn_of_unconfirmed(of: Any, connection: ServerConnection, wanted: DesiredAccess) -> None:
-    unconfirmed = find_unconfirmed_brokers(of, connection, wanted)
-    if unconfirmed.silent:
-        logger.warning(
-            f"{of.print_prefix}the ACLs were not confirmed by {abbreviate(unconfirmed.silent)}, "
-            "which did not list them"
-        )
-    for server in unconfirmed.outdated:
-        logger.warning(
-            f"{of.print_prefix}{server} still enforces the previous ACLs after a minute: "
-            f"{OUTDATED_ACLS_REMEDY}"
-        )
 
 
 @operation()
@@ -143,7 +136,7 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
         _log_diff(diff)
     if diff.changes:
         report_change(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
-        yield from change_and_confirm_access(question, wanted, diff.lasts_s)
+        yield from change_access(question, wanted, diff.lasts_s)
     if diff.replicas:
         yield FunctionCommand(
             fail_operation, ("everything is as declared except replication factors: see above",), {}
@@ -166,7 +159,7 @@ def add_missing_acls(question: ServerConnection | str, wanted: DesiredAccess) ->
         host.noop("the ACLs already exist")
         return
     report_change("; ".join(changes))
-    yield from change_and_confirm_access(question, wanted)
+    yield from change_access(question, wanted)
 
 
 def _log_diff(found: AccessDiff) -> None:

@@ -26,7 +26,7 @@ from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.operations import (
-    change_and_confirm_access,
+    change_access,
     format_broker_query_remedy,
     query_access_listing,
 )
@@ -47,6 +47,7 @@ class RevocationContext:
         without ACLs, an ACL for all topics would deny everybody.
     :param block_on_workers: blocks operators at Connect's REST API, where ACLs do not apply; None
         if the cluster has no workers.
+    :param confirm_on_workers: returns a line for each worker that may accept one of the operators.
     """
 
     folder: Path
@@ -54,6 +55,7 @@ class RevocationContext:
     super_users: Collection[str]
     suspended: bool = False
     block_on_workers: Callable[[Sequence[str]], None] | None = None
+    confirm_on_workers: Callable[[Sequence[str]], list[str]] | None = None
 
     def load_revocation_list(self) -> RevocationList:
         try:
@@ -152,7 +154,7 @@ def sync_revocations(
         yield FunctionCommand(of.block_on_workers, (operators,), {})
     if missing and in_kafka:
         report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
-        yield from change_and_confirm_access(question, DesiredAccess(acls=listed.deny_acls))
+        yield from change_access(question, DesiredAccess(acls=listed.deny_acls))
     if unlisted:
         report_change(
             f"add {abbreviate(unlisted)} to {listed.path}, as revoked in Kafka: commit the file"

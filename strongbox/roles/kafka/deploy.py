@@ -19,6 +19,7 @@ from strongbox.roles.kafka.operations import (
     KAFKA,
     Brokers,
     check_restarts_possible,
+    confirm_scram_users,
     fetch_cluster_partition_state,
     find_unsafe_broker_changes,
     get_cached_partition_state,
@@ -26,6 +27,12 @@ from strongbox.roles.kafka.operations import (
     report_dynamic_overrides,
     select_credentials_to_send,
     sync_scram_users,
+)
+from strongbox.roles.kafka.shell_commands import build_broker_connection
+from strongbox.services.broker_confirmation import (
+    Confirmation,
+    require_confirmations,
+    select_broker_of_run,
 )
 from strongbox.services.lifecycle import OfHost
 
@@ -73,15 +80,18 @@ def check_scram_passwords(brokers: Brokers) -> None:
         select_credentials_to_send(brokers[name])
 
 
-def set_scram_passwords(brokers: Brokers) -> None:
-    """Set the declared SCRAM passwords through one broker. Call on every host once
-    brokers serve.
+def set_scram_passwords(brokers: Brokers, deferred: list[Confirmation] | None = None) -> None:
+    """Set the declared SCRAM passwords through one broker, and have all confirm them. Call on every
+    host once brokers serve.
+
+    :param deferred: see `require_confirmations`.
     """
-    if host.name != next(filter(is_host_in_limit, brokers), None):
+    if host.name != select_broker_of_run(brokers, lambda it: build_broker_connection(brokers[it])):
         return
     node, settings = brokers[host.name], brokers[host.name].settings
     if settings.scram_listeners and (settings.users or settings.users_complete):
         sync_scram_users(name="Kafka: SCRAM users", node=node)
+        require_confirmations([partial(confirm_scram_users, brokers)], deferred)
 
 
 @accepts_former_args("brokers", "stores_due", "stores_usable", "differs", "restart_due")

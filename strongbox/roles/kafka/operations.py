@@ -14,7 +14,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat.former_argument_names import accepts_former_args
-from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
+from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -42,7 +42,12 @@ from strongbox.roles.kafka.files import (
 )
 from strongbox.roles.kafka.host.partition_state import wait_until_out_of_isrs
 from strongbox.roles.kafka.host.resync_disk_space import estimate_resync
-from strongbox.roles.kafka.host.scram_users import ScramDiff, compare_credentials, set_credentials
+from strongbox.roles.kafka.host.scram_users import (
+    ScramDiff,
+    compare_credentials,
+    confirm_credentials,
+    set_credentials,
+)
 from strongbox.roles.kafka.host.topic_sizes import find_largest_topics
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.shell_commands import (
@@ -55,7 +60,9 @@ from strongbox.roles.kafka.shell_commands import (
     make_readiness_wait,
 )
 from strongbox.roles.kafka.shell_commands import make_in_sync_call as make_in_sync_call
+from strongbox.services.broker_confirmation import confirm_on_brokers_of_run
 from strongbox.services.dynamic_settings import describe_override
+from strongbox.services.host.own_broker import BrokerReport
 from strongbox.services.lifecycle import BatchRestartHooks, ServiceLifecycle
 from strongbox.services.restart_batches import ReplicaPlacement
 
@@ -464,6 +471,23 @@ def sync_scram_users(node: BrokerHost) -> Commands:
         for name, mechanism in slots:
             report_change(escape_unprintable(f"{verb} the password of {name} for {mechanism}"))
     yield CallCommand(host_call(set_credentials, target, wanted))
+
+
+def confirm_scram_users(brokers: Brokers, wait_s: int) -> list[str]:
+    """Return a line for each broker that may accept other SCRAM passwords than the declared ones.
+
+    Only a login shows that, so every broker's host receives the salted passwords.
+    """
+    wanted = select_credentials_to_send(brokers[host.name])
+    if not (wanted or brokers[host.name].settings.users_complete):
+        return []
+
+    def make_call(name: str, seconds: int) -> HostCall[BrokerReport]:
+        target, broker_id = build_scram_target(brokers[name]), brokers[name].settings.broker_id
+        return host_call(confirm_credentials, target, wanted, broker_id, seconds)
+
+    names = [name for name, node in brokers.items() if node.settings.scram_listeners]
+    return confirm_on_brokers_of_run("the SCRAM passwords", names, make_call, wait_s)
 
 
 def select_credentials_to_send(node: BrokerHost) -> dict[ScramUserKey, ScramCredential]:

@@ -9,16 +9,22 @@ from __future__ import annotations
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from strongbox.protocol.any_server_query import ServerConnection, query_any_server
-from strongbox.protocol.kafka_api import Transport, metadata_request, parse_metadata
+from strongbox.protocol.kafka_api import Transport
 from strongbox.protocol.polling import poll
-from strongbox.roles.access.admin_requests import fetch_acls
+from strongbox.roles.access.admin_requests import fetch_acls, fetch_quotas
 from strongbox.roles.access.plan import DesiredAccess, ObservedAccess, plan_access_changes
+from strongbox.services.host.own_broker import (
+    PARALLEL_BROKERS,
+    PROPAGATION_S,
+    list_peers_of_each,
+    list_registered_brokers,
+)
 
-_PROPAGATION_S, _POLL_S = 60.0, 0.2
-_PARALLEL_BROKERS = 16
+_POLL_S = 0.2
 
 
 @dataclass(frozen=True)
@@ -51,43 +57,40 @@ def survey_brokers(connection: ServerConnection) -> BrokerSurvey:
 
     :raises OSError: if no broker answers.
     """
-
-    def list_peers_of(server: str) -> set[str]:
-        try:
-            return query_any_server(connection.to(server), _fetch_registered_brokers)
-        except OSError:
-            return set()
-
-    first = query_any_server(connection, _fetch_registered_brokers)
-    listed = first.intersection(connection.servers)
-    with ThreadPoolExecutor(_PARALLEL_BROKERS) as pool:
-        answers = [*filter(None, pool.map(list_peers_of, listed))]
+    listed = list_registered_brokers(connection).intersection(connection.servers)
+    answers = [*filter(None, list_peers_of_each(connection, listed))]
     order = sorted(connection.servers, key=lambda it: sum(it not in peers for peers in answers))
     return BrokerSurvey(connection.to(*order), is_isolated=len(answers) == 1 < len(listed))
 
 
-def _fetch_registered_brokers(ask: Transport) -> set[str]:
-    return {*parse_metadata(ask(metadata_request([]))).brokers.values()}
+def has_acls_and_quotas(wanted: DesiredAccess, ask: Transport) -> bool:
+    """Return whether a broker has the desired ACLs and quotas.
+
+    Quotas are read last and only if needed, as a broker that has lost ZooKeeper cannot list them.
+    """
+    changes = plan_access_changes(ObservedAccess(acls=fetch_acls(ask)), wanted)
+    if changes.acls or changes.old_acls:
+        return False
+    quotas = fetch_quotas(ask) if wanted.quotas or "quotas" in wanted.complete else {}
+    return not plan_access_changes(ObservedAccess(quotas=quotas), wanted).quotas
 
 
 def wait_for_acls(connection: ServerConnection, wanted: DesiredAccess) -> UnconfirmedBrokers:
-    """Wait up to a minute for the brokers that answer with other ACLs than the desired ones.
+    """Wait up to a minute for the brokers that answer with other ACLs or quotas than desired.
 
     All brokers of the inventory are asked, rather than those that Kafka lists.
     """
 
     def is_current(server: str) -> bool | None:
         try:
-            acls = query_any_server(connection.to(server), fetch_acls)
+            return query_any_server(connection.to(server), partial(has_acls_and_quotas, wanted))
         except OSError:
             return None
-        changes = plan_access_changes(ObservedAccess(acls=acls), wanted)
-        return not (changes.acls or changes.old_acls)
 
-    with ThreadPoolExecutor(_PARALLEL_BROKERS) as pool:
+    with ThreadPoolExecutor(PARALLEL_BROKERS) as pool:
         states = dict(zip(connection.servers, pool.map(is_current, connection.servers)))
         outdated = [server for server, current in states.items() if current is False]
-        for _ in poll(_PROPAGATION_S, _POLL_S):
+        for _ in poll(PROPAGATION_S, _POLL_S):
             answers = zip(outdated, pool.map(is_current, outdated))
             outdated = [server for server, current in answers if not current]
             if not outdated:

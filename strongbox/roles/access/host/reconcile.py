@@ -54,7 +54,7 @@ from strongbox.roles.access.admin_requests import (
     fetch_acls,
     fetch_quotas,
 )
-from strongbox.roles.access.host.acl_propagation import survey_brokers
+from strongbox.roles.access.host.acl_propagation import has_acls_and_quotas, survey_brokers
 from strongbox.roles.access.plan import (
     INTERNAL,
     PARTS,
@@ -70,6 +70,7 @@ from strongbox.roles.access.plan import (
     plan_access_changes,
     undeclared_acls,
 )
+from strongbox.services.host.own_broker import BrokerReport, wait_for_own_broker
 from strongbox.services.record_retention import (
     RETENTION_DEFAULTS,
     derive_topic_retention,
@@ -398,3 +399,17 @@ def apply_access(connection: ServerConnection, wanted: DesiredAccess, holder: st
             f"topics, ACLs and quotas are not as declared yet: {error}; run deploys/access.py "
             "again when the cluster is healthy"
         ) from None
+
+
+def confirm_access(
+    connection: ServerConnection, wanted: DesiredAccess, wait_s: int
+) -> BrokerReport:
+    """Wait until this host's own broker has the desired topics, ACLs and quotas."""
+
+    def is_current(ask: Transport) -> bool:
+        if wanted.topics or wanted.delete:
+            return not plan_access_changes(fetch_access_state([*wanted.topics], ask), wanted)
+        return has_acls_and_quotas(wanted, ask)
+
+    own = connection.to(connection.servers[0])
+    return wait_for_own_broker(own, partial(query_any_server, own, is_current), wait_s)

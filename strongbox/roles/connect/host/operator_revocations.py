@@ -48,6 +48,15 @@ def revoke_operator(file: RevocationFile, dry: bool) -> bool:
     return is_configured and (marker.exists() or not marker.parent.is_dir())
 
 
+def are_operators_blocked(files: list[RevocationFile]) -> list[bool]:
+    """Return whether each revocation is written and honoured, or no worker is installed."""
+    return [
+        not Path(file.path).with_name("worker.properties").exists()
+        or (Path(file.path).exists() and revoke_operator(file, dry=True))
+        for file in files
+    ]
+
+
 def lift_operator_revocation(file: RevocationFile, dry: bool) -> bool:
     """Delete a revocation, and return whether there was one."""
     is_revoked = Path(file.path).exists()

@@ -15,17 +15,21 @@ from strongbox.protocol.any_server_query import (
     PATIENCE_S,
     ServerConnection,
     make_server_connect_function,
+    query_any_server,
 )
 from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
+    BROKER,
     ProtocolError,
     ScramCredential,
     ScramUserKey,
     alter_scram_users,
+    fetch_configs,
     fetch_scram_users,
 )
 from strongbox.protocol.polling import poll
 from strongbox.protocol.scram import REFUSED, scram_login
+from strongbox.services.host.own_broker import BrokerReport, is_own_port_open, wait_for_own_broker
 
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
 _NO_SUCH_MECHANISM = 33
@@ -175,3 +179,24 @@ def set_credentials(target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCred
     except (OSError, ProtocolError) as error:
         reason = getattr(error, "strerror", None) or error
         raise CallError(f"the SCRAM passwords were not set: {reason}") from None
+
+
+def confirm_credentials(
+    target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCredential], broker_id: int, wait_s: int
+) -> BrokerReport:
+    """Wait until this host's own broker has the wanted credentials, and none that were removed."""
+    own = target.connection.to(target.connection.servers[0])
+
+    def is_current() -> bool:
+        if not wanted or is_own_port_open(target.listener):
+            return compare_credentials(target, wanted) == ScramDiff([], [])
+        # A broker outside --limit may have no SCRAM listener yet, and then accepts no password.
+        settings = query_any_server(own, lambda ask: fetch_configs(ask, BROKER, str(broker_id)))
+        if any(".scram-sha-" in item.name for item in settings):
+            raise ProtocolError(
+                f"it has a SCRAM listener, but not yet at {target.listener.servers[0]}, which "
+                "deploys/site.py without --limit opens"
+            )
+        return True
+
+    return wait_for_own_broker(own, is_current, wait_s)

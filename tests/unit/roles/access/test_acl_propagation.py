@@ -15,6 +15,8 @@ from strongbox.roles.access.host.acl_propagation import (
     wait_for_acls,
 )
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
+from strongbox.services.host import own_broker
+from strongbox.services.host.own_broker import BrokerState
 
 DENIED = frozenset(revocation_acls("User:leaked"))
 ONE, TWO, THREE = BROKERS = ("kafka1:9093", "kafka2:9093", "kafka3:9093")
@@ -64,7 +66,7 @@ def test_broker_with_the_previous_acls_is_reported_after_a_minute(wait, down_s):
 def reorder(monkeypatch):
     """Reorder the brokers, given what each lists; return the result and the brokers contacted."""
     monkeypatch.setattr(
-        acl_propagation, "parse_metadata", lambda it: SimpleNamespace(brokers=dict(enumerate(it)))
+        own_broker, "parse_metadata", lambda it: SimpleNamespace(brokers=dict(enumerate(it)))
     )
 
     def run(listed_by):
@@ -111,3 +113,46 @@ def test_broker_that_is_known_to_be_down_is_not_contacted(reorder):
     up = (ONE, THREE)
     survey, contacted = reorder(dict.fromkeys(up, up))
     assert (survey.connection.servers, contacted) == ((ONE, THREE, TWO), {*up})
+
+
+@pytest.mark.parametrize(
+    ("listed_by", "lost"),
+    [
+        pytest.param(dict.fromkeys((ONE, TWO), (ONE, TWO)), 0, id="another is down"),
+        pytest.param({ONE: BROKERS}, 2, id="isolated"),
+        pytest.param({ONE: BROKERS, TWO: BROKERS}, 1, id="isolated with another"),
+        pytest.param({ONE: BROKERS, TWO: (TWO, THREE), THREE: (TWO, THREE)}, 2, id="fenced"),
+        pytest.param({ONE: ()}, 1, id="starting"),
+    ],
+)
+def test_peers_that_are_silent_or_have_dropped_a_broker_count_as_lost(reorder, listed_by, lost):
+    reorder(listed_by)
+    assert own_broker.count_lost_peers(ServerConnection(BROKERS)) == lost
+
+
+@pytest.mark.parametrize(
+    ("pid", "listens", "state"),
+    [
+        ("0", False, BrokerState.STOPPED),
+        ("0", True, BrokerState.SILENT),
+        ("7", False, BrokerState.SILENT),
+    ],
+)
+def test_broker_counts_as_stopped_only_without_a_process_and_a_port(
+    monkeypatch, pid, listens, state
+):
+    def is_current():
+        raise TimeoutError
+
+    monkeypatch.setattr(own_broker, "read_unit_properties", lambda *_: {"MainPID": pid})
+    monkeypatch.setattr(own_broker, "is_port_listening", lambda _: listens)
+    assert own_broker.wait_for_own_broker(ServerConnection(BROKERS), is_current, 0).state is state
+
+
+@pytest.mark.parametrize("rate", [1.0, 2.0])
+def test_broker_with_the_same_acls_is_outdated_if_a_quota_differs(monkeypatch, rate):
+    user = (("user", "billing"),)
+    monkeypatch.setattr(acl_propagation, "fetch_acls", lambda _: DENIED)
+    monkeypatch.setattr(acl_propagation, "fetch_quotas", lambda _: {user: {"rate": rate}})
+    wanted = DesiredAccess(acls=DENIED, quotas={user: {"rate": 1.0}})
+    assert acl_propagation.has_acls_and_quotas(wanted, None) == (rate == 1.0)

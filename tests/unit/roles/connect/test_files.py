@@ -14,6 +14,7 @@ from strongbox.roles.connect.files import (
 )
 from strongbox.roles.connect.host.operator_revocations import (
     RevocationFile,
+    are_operators_blocked,
     lift_operator_revocation,
     revoke_operator,
 )
@@ -216,7 +217,11 @@ def test_operator_revocation_is_written_to_the_worker_or_reported_as_ineffective
         file = RevocationFile(str(revoked), "root", str(marker))
         return call_locally(host_call(function, file, dry), umask=0o077)
 
-    assert run(revoke_operator), "no worker is installed"
+    def is_blocked():
+        files = [RevocationFile(str(revoked), "root", str(marker))]
+        return call_locally(host_call(are_operators_blocked, files)) == [True]
+
+    assert run(revoke_operator) and is_blocked(), "no worker is installed"
     config.mkdir(parents=True)
     (config / "worker.properties").write_text("group.id=a\n")
     assert not run(revoke_operator, dry=True)
@@ -231,8 +236,9 @@ def test_operator_revocation_is_written_to_the_worker_or_reported_as_ineffective
     )
     marker.parent.mkdir(parents=True)
     assert not run(revoke_operator), "it has not restarted yet"
+    assert not is_blocked()
     marker.touch()
-    assert run(revoke_operator)
+    assert run(revoke_operator) and is_blocked()
     assert run(lift_operator_revocation, dry=True) and revoked.exists()
     assert run(lift_operator_revocation) and not revoked.exists()
-    assert not run(lift_operator_revocation)
+    assert not run(lift_operator_revocation) and not is_blocked()

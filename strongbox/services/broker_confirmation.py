@@ -1,0 +1,187 @@
+"""Selects the broker through which a cluster-wide change is made, and confirms it on all of them.
+
+Each broker serves from its own copy of the ACLs, quotas, topics and SCRAM credentials, and keeps
+that copy while it is cut off from the controllers or ZooKeeper. To the other brokers it then looks
+like one that is down, so each is asked through its own host.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Protocol, TypeVar
+
+import gevent
+from pyinfra import host, inventory, logger, state
+from pyinfra.api.command import StringCommand
+from pyinfra.api.exceptions import OperationError
+from pyinfra.api.operation import operation
+
+from strongbox.engine.host_calls import NEW_HOST, HostCall, NoResponseError, host_call
+from strongbox.engine.operations import Commands, is_host_in_limit, once_per_run
+from strongbox.engine.run_options import get_run_options
+from strongbox.engine.wait_status import track_wait_status
+from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.services.host.own_broker import (
+    PROPAGATION_S,
+    BrokerReport,
+    BrokerState,
+    count_lost_peers,
+)
+
+T = TypeVar("T")
+#: Waits up to the given seconds for a change; returns a line for each host that may lack it.
+Confirmation = Callable[[int], list[str]]
+_RANKING_S = 75
+
+
+class _QueryHosts(Protocol):
+    """`query_hosts_of_run`, or its equivalent outside a deploy."""
+
+    def __call__(
+        self, names: Iterable[str], question: Callable[[Any], T]
+    ) -> dict[str, T | NoResponseError]: ...
+
+
+def query_hosts_of_run(
+    names: Iterable[str], question: Callable[[Any], T]
+) -> dict[str, T | NoResponseError]:
+    """Query hosts concurrently, also those outside --limit; return each result or error by name."""
+
+    def query(of: Any) -> T | NoResponseError:
+        try:
+            return question(of)
+        except NoResponseError as error:
+            return error
+
+    greenlets = {name: gevent.spawn(query, inventory.get_host(name)) for name in names}
+    return {name: greenlet.get() for name, greenlet in greenlets.items()}
+
+
+def rank_brokers(query: _QueryHosts, connections: Mapping[str, ServerConnection]) -> list[str]:
+    """Return the brokers' names, those that are cut off or down last.
+
+    If the first one is fully connected, the order is kept and no other host is contacted.
+    """
+
+    def count_on(of: Any) -> int:
+        return host_call(count_lost_peers, connections[of.name]).within(_RANKING_S).run_on(of)
+
+    names = [*connections]
+    if len(names) < 2 or (lost := query(names[:1], count_on))[names[0]] == 0:
+        return names
+    lost |= query(names[1:], count_on)
+    counts = {name: count for name, count in lost.items() if isinstance(count, int)}
+    return sorted(names, key=lambda name: counts.get(name, math.inf))
+
+
+def select_broker_of_run(names: Iterable[str], connect: Callable[[str], ServerConnection]) -> str:
+    """Return the broker through which this run makes changes; empty if --limit excludes all."""
+    allowed = [*filter(is_host_in_limit, names)]
+    ranked = once_per_run(
+        f"ranking of {allowed}",
+        lambda: rank_brokers(query_hosts_of_run, {name: connect(name) for name in allowed}),
+    )
+    return next(iter(ranked), "")
+
+
+def query_unconfirmed_brokers(
+    query: _QueryHosts, names: Iterable[str], make_call: Callable[[str], HostCall[BrokerReport]]
+) -> dict[str, BrokerReport | NoResponseError]:
+    """Ask each broker through its own host; return those that are neither current nor stopped."""
+
+    def is_confirmed(name: str, reply: BrokerReport | NoResponseError) -> bool:
+        if isinstance(reply, BrokerReport):
+            return reply.state in (BrokerState.CURRENT, BrokerState.STOPPED)
+        return is_new_host_error(make_call(name), reply)
+
+    replies = query(names, lambda of: make_call(of.name).run_on(of))
+    return {name: reply for name, reply in replies.items() if not is_confirmed(name, reply)}
+
+
+def is_new_host_error(call: HostCall[Any], error: NoResponseError) -> bool:
+    """Return whether a call failed because its host was never set up, and so has no service."""
+    return _get_reason(error) == str(call.parse_result(NEW_HOST))
+
+
+def _get_reason(reply: BrokerReport | NoResponseError) -> str:
+    return " ".join(getattr(reply, "reason", str(reply)).split())
+
+
+def describe_unconfirmed_brokers(
+    what: str, replies: Mapping[str, BrokerReport | NoResponseError], skip_option: str
+) -> list[str]:
+    """Return a line with the cause and the fix for each of `query_unconfirmed_brokers`."""
+    # A controlled shutdown would wait five minutes for the controllers.
+    stop = "or stop it (sudo systemctl stop --no-block kafka; sudo systemctl kill -s KILL kafka)"
+    lines = []
+    for name, reply in replies.items():
+        if isinstance(reply, NoResponseError):
+            cause = f"its host could not be asked ({_get_reason(reply)}): make it reachable"
+        elif reply.state is BrokerState.OUTDATED:
+            cause = (
+                "it still has the previous state: reconnect it to the controllers or ZooKeeper, "
+                f"{stop}"
+            )
+        else:
+            cause = (
+                f"it runs but gave no answer ({_get_reason(reply)}): check its server.log and its "
+                f"connection to the controllers or ZooKeeper, {stop}"
+            )
+        lines.append(
+            f"{name} has not confirmed {what}, as {cause}, then run again. If no client can reach "
+            f"it, add {skip_option}"
+        )
+    return lines
+
+
+def confirm_on_brokers_of_run(
+    what: str,
+    names: Iterable[str],
+    make_call: Callable[[str, int], HostCall[BrokerReport]],
+    wait_s: int,
+) -> list[str]:
+    """Return a line for each broker that may lack a change. Call on `select_broker_of_run`.
+
+    :param make_call: takes a broker's name and the seconds to wait.
+    """
+    skipped = get_run_options().absent
+    asked = [name for name in names if name not in skipped]
+    if not state.is_executing:
+        own = query_hosts_of_run([host.name], make_call(host.name, 0).run_on)[host.name]
+        if own != BrokerReport(BrokerState.CURRENT):  # the run has yet to make the change
+            return []
+        asked.remove(host.name)
+    replies = query_unconfirmed_brokers(query_hosts_of_run, asked, lambda it: make_call(it, wait_s))
+    option = f"--data skip_hosts={','.join(sorted({*skipped, *replies}))}"
+    return describe_unconfirmed_brokers(what, replies, option)
+
+
+def require_confirmations(
+    confirmations: Sequence[Confirmation], deferred: list[Confirmation] | None = None
+) -> None:
+    """Have the run fail unless the changes are confirmed, also those that an earlier run made.
+
+    :param deferred: if given, they are only added to it. The deploy passes it to this function
+        later, so that one cut-off broker does not keep further changes from the others.
+    """
+    if deferred is not None:
+        deferred.extend(confirmations)
+    elif confirmations:
+        _confirm_changes(name="Kafka: confirmation by every host", confirmations=confirmations)
+
+
+@operation()
+def _confirm_changes(confirmations: Sequence[Confirmation]) -> Commands:
+    lines: list[str] = []
+    with track_wait_status("every broker to confirm"):
+        for confirm in confirmations:
+            lines += confirm(PROPAGATION_S if state.is_executing and not lines else 0)
+    if not lines:
+        host.noop("no confirmation is missing")
+        return
+    if state.is_executing:
+        raise OperationError("\n".join(lines))
+    for line in lines:
+        logger.info(f"{host.print_prefix}{line}")
+    yield StringCommand(":")  # counts as drift
