@@ -151,7 +151,9 @@ def write_bundle(
     own_key = not login and _uses_external_certificate(cluster, name, listener)
     if not (operator or login or own_key) and (problem := principal_clash_problem(cluster, name)):
         raise CliError(problem)
-    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
+    issuer = ClientCertIssuer.from_settings(
+        cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
+    )
     issuer = replace(issuer, keyring=keyring or issuer.keyring)
     if previous and not is_out_given:
         issuer.require_signed_output_folder(previous)

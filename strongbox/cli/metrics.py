@@ -52,7 +52,9 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
             "for Prometheus, or --forget to remove it from the list of issued certificates"
         )
     cluster = load_cluster_for_cli(inventory)
-    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
+    issuer = ClientCertIssuer.from_settings(
+        cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
+    )
     record = (issuer.authorities.folder, "prometheus", True, issued_client_certs.METRICS)
     if forget:
         issued_client_certs.delete_issued_cert_records(*record)

@@ -136,7 +136,7 @@ def mirror(
             if problem := principal_clash_problem(cluster, _NAME):
                 raise CliError(problem)
             issuers[cluster.name] = ClientCertIssuer.from_settings(
-                cluster.any_host.tls, cluster.name
+                cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
             )
             servers[cluster.name] = listener_addresses(cluster, "CLIENT")
     for cluster, folder in zip(clusters, folders, strict=True):

@@ -92,10 +92,7 @@ def create_cluster(
         if passphrase_file:
             notes += [_provide_key_file("CA passphrase", passphrase_file, _create_passphrase, undo)]
             settings["tls_passphrase_file"] = _shorten_home(passphrase_file)
-        for path, text in declaration.render_files(name, hosts, settings).items():
-            (staging / path).parent.mkdir(exist_ok=True)
-            atomic_write.write_atomically(staging / path, text.encode(), 0o644)
-        project.write(staging, "premises")
+        project.write(staging, "premises", declaration.render_files(name, hosts, settings))
         if application:
             _declare_application(staging / "group_data/all.py", application)
         with chdir(staging):

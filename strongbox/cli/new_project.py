@@ -18,6 +18,7 @@ from strongbox.cli.new_cluster import create_cluster
 from strongbox.cli.new_dialog import Dialog, parse_by_host, validate_application
 from strongbox.inventory.secret_files import list_secret_paths
 from strongbox.operator_io import git
+from strongbox.operator_io.errors import OperatorError
 from strongbox.project import declaration
 from strongbox.project.pipelines import PIPELINES, write_pipeline
 from strongbox.project.ssh_target import SshTarget
@@ -172,10 +173,7 @@ def new(
             f"--hosts {count} makes every host a controller: leave out --controllers"
         )
     try:
-        rules = project.list_missing_ignore_rules(folder)
-        if rules and not os.access(folder / git.IGNORE_FILE, os.W_OK):
-            raise CliError(f"{folder / git.IGNORE_FILE} lacks rules for secrets: make it writable")
-        git.refuse_tracked_secrets(folder, list_secret_paths(folder))
+        rules = _check_git(folder)
         if hosts:
             _create_with_hosts(folder, hosts, count, options)
         else:
@@ -199,6 +197,23 @@ def new(
             f"{error.filename or folder}: {error.strerror}: choose another name, or another folder "
             "to run this in"
         ) from None
+
+
+def _check_git(folder: Path) -> list[str]:
+    """Return the rules that .gitignore lacks. If they cannot help, refuse only a new cluster."""
+    is_existing, file = project.has_cluster(folder), folder / git.IGNORE_FILE
+    git.refuse_tracked_secrets(folder, list_secret_paths(folder), only_warn=is_existing)
+    try:
+        rules = project.list_missing_ignore_rules(folder)
+        if rules and not os.access(file, os.W_OK):
+            raise OperatorError(f"{file} lacks rules for secrets: make it writable")
+    except OperatorError as error:
+        if not is_existing:
+            raise
+        click.echo(f"warning: {error}", err=True)
+        git.ignore_secrets(folder, list_secret_paths(folder))
+        return []
+    return rules
 
 
 def _create_with_hosts(

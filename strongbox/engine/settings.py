@@ -523,3 +523,15 @@ class CommonSettings(RoleSettings):
         default="/usr/bin/java",
         description="Path of the Java launcher (JDK or JRE), version 17 or later.",
     )
+    refuse_tracked_secrets: bool = Field(
+        default=False,
+        description="Refuse deploys while Git tracks a secret in clear text, and write no bundle "
+        "over tracked files. Otherwise, they only warn. If one host sets it, it applies to all. "
+        "`strongbox new` sets it in new folders.",
+    )
+    refuse_unknown_bastions: bool = Field(
+        default=False,
+        description="Refuse a bastion's unknown key even if the SSH configuration has "
+        "`StrictHostKeyChecking accept-new` or `no` for it. If one host sets it, it applies to "
+        "all. `strongbox new` sets it in new folders.",
+    )

@@ -26,7 +26,7 @@ _IN_BUNDLES = (
 
 
 def keep_secrets_out_of_git(cluster: Cluster, hosts: Iterable[Any], only_warn: bool) -> None:
-    """Make Git ignore the current folder's secrets, and refuse those that it tracks.
+    """Make Git ignore the current folder's secrets, and report those that it tracks.
 
     :param hosts: pyinfra's hosts, whose data names the files.
     :param only_warn: for a command that only reads, or is needed in an emergency.
@@ -47,7 +47,7 @@ def keep_secrets_out_of_git(cluster: Cluster, hosts: Iterable[Any], only_warn: b
             services = (it for node in cluster.nodes.values() for it in node.per_service)
             paths += [Path(f"{it.unit}.hprof") for it in services]
     git.ignore_secrets(Path(), paths)
-    git.refuse_tracked_secrets(Path(), paths, only_warn)
+    git.refuse_tracked_secrets(Path(), paths, only_warn or not cluster.refuses_tracked_secrets)
 
 
 def list_secret_paths(folder: Path) -> list[Path]:

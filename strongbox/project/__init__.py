@@ -37,7 +37,7 @@ EXAMPLES = {
 LOCK = "requirements.lock"
 _HERE = Path(__file__).parent
 _EXAMPLE_CLUSTER = "payments"  # as the examples call it
-_WITH_SETTINGS = ("all", "brokers")
+_ONLY_IF_NEW = "\n# Stricter than the defaults"  # in group_data/all.py, from here to the end
 _SECRET_RULES = ("/clients/", "/secrets/", "*.hprof")
 _TAKEN = ("all", *GROUPS)
 
@@ -54,6 +54,13 @@ def validate_cluster_name(name: str) -> None:
         )
 
 
+def has_cluster(folder: Path) -> bool:
+    """Return whether the folder is a cluster's already. Its inventory may be anywhere."""
+    config = folder / "config.py"
+    is_ours = config.is_file() and b"strongbox" in config.read_bytes()
+    return is_ours or any(folder.glob("inventories/*.py"))
+
+
 def write(folder: Path, place: str, replaced: Mapping[str, str] | None = None) -> list[Path]:
     """Writes the files that are missing, and changes none.
 
@@ -63,7 +70,7 @@ def write(folder: Path, place: str, replaced: Mapping[str, str] | None = None) -
     :return: what was added.
     :raises ProjectError:
     """
-    name, texts = folder.name, [*_shared()]
+    name, texts = folder.name, [*_shared(has_cluster(folder))]
     inventory = folder / f"inventories/{name}.py"
     if inventory.exists() or not any(inventory.parent.glob("*.py")):
         validate_cluster_name(name)
@@ -89,7 +96,7 @@ def list_missing_ignore_rules(folder: Path) -> list[str]:
     lines = git.read_rules(file).decode(errors="replace").splitlines()
     if not file.exists():
         return []
-    if any(folder.glob("inventories/*.py")) or {*template} <= {*lines}:
+    if has_cluster(folder) or {*template} <= {*lines}:
         return [rule for rule in _SECRET_RULES if not git.has_rule(file, rule)]
     return ["!/dist/", *template]  # Git would not look for the digests in an ignored dist/
 
@@ -106,12 +113,14 @@ def names_a_package(folder: Path) -> bool:
     return any(line.partition("#")[0].strip() for line in lines)
 
 
-def _shared() -> Iterator[tuple[str, str]]:
+def _shared(is_existing: bool) -> Iterator[tuple[str, str]]:
     yield ".gitignore", _text("gitignore")
     yield "requirements.txt", f"{requirement()}\n"
     yield LOCK, _text(f"templates/{LOCK}")
+    settings = _text("group_data/all.py")  # before config.py, after which the folder is not new
+    yield "group_data/all.py", settings.partition(_ONLY_IF_NEW)[0] if is_existing else settings
     deploys = sorted(f"deploys/{path.name}" for path in (_HERE / "deploys").glob("*.py"))
-    for path in ("config.py", *deploys, *(f"group_data/{group}.py" for group in _WITH_SETTINGS)):
+    for path in ("config.py", *deploys, "group_data/brokers.py"):
         yield path, _text(path)
 
 

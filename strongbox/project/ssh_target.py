@@ -147,7 +147,7 @@ class SshTarget:
     def _write_config(self) -> Iterator[str]:
         known_hosts = str(self.known_hosts) if self.known_hosts else None
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
-            yield write_ssh_config(folder, None, "yes", known_hosts)
+            yield write_ssh_config(folder, None, "yes", known_hosts, strict=True)
 
     def _run_ssh(self, options: Sequence[str], stdin: str) -> str:
         words = [word for option in (*_OPTIONS, *options) for word in ("-o", option)]

@@ -88,6 +88,7 @@ def install_pyinfra_hooks() -> None:
         at_exit.callback(_print_next_steps, state, context.params["inventory"], steps)
         context.call_on_close(at_exit.close)
         deploys = deploys_on_command_line.load_deploy_needs(operations)
+        client.apply_bastion_setting(state.inventory)
         state.strongbox_options = None  # tells `get_run_options` that config.py was read
         if any(it.name for it in deploys) or not state.inventory.groups.keys().isdisjoint(GROUPS):
             _validate_options_and_inventory(state, deploys)

@@ -28,4 +28,19 @@ def test_only_new_folders_get_the_stricter_settings(tmp_path):
     assert new.read_text().startswith(existing.read_text()), "change both files"
     settings, former = (runpy.run_path(str(path)) for path in (new, existing))
     added = {key: settings[key] for key in settings.keys() - former.keys()}
-    assert added == {"metrics_name_per_host": True, "volumes_unlock_pcrs": [7]}
+    assert added == {
+        "metrics_name_per_host": True,
+        "volumes_unlock_pcrs": [7],
+        "common_refuse_tracked_secrets": True,
+        "common_refuse_unknown_bastions": True,
+    }
+
+
+@pytest.mark.parametrize("lacks", ["config.py", "inventories/payments.py"])
+def test_completing_an_existing_folder_adds_no_stricter_setting(tmp_path, lacks):
+    folder, name = tmp_path / "payments", "group_data/all.py"
+    project.write(folder, "premises")
+    for path in (name, lacks):
+        (folder / path).unlink()
+    project.write(folder, "premises")
+    assert (folder / name).read_text() == (CLONE / name).read_text()

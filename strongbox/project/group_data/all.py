@@ -9,6 +9,10 @@ tls_store_type = "pem"
 # Refuse unknown SSH host keys. By default pyinfra trusts a key on first use.
 ssh_strict_host_key_checking = "yes"
 
+# Stricter than the defaults, which keep older folders working.
+common_refuse_tracked_secrets = True
+common_refuse_unknown_bastions = True
+
 # With metrics_port: keeps one host's node_exporter from passing as another's.
 metrics_name_per_host = True
 

@@ -182,6 +182,7 @@ class ClientCertIssuer:
     """Issues certificates to applications, users and operators, and records who has which.
 
     :param unanchored: has no effect; earlier releases accept it.
+    :param refuses_tracked: refuse, and not only warn, if Git tracks the files of a bundle.
     """
 
     authorities: ClusterCas
@@ -190,15 +191,19 @@ class ClientCertIssuer:
     now: datetime.datetime
     key_type: KeyType = KeyType.EC_P256
     unanchored: bool = False
+    refuses_tracked: bool = False
 
     @classmethod
-    def from_settings(cls, settings: TlsSettings, cluster: str) -> ClientCertIssuer:
+    def from_settings(
+        cls, settings: TlsSettings, cluster: str, refuses_tracked: bool = False
+    ) -> ClientCertIssuer:
         return cls(
             cluster_cas.load_cluster_cas(settings.authority_dir, cluster),
             CaKeyring.from_settings(settings),
             datetime.timedelta(days=settings.leaf_days),
             datetime.datetime.now(datetime.UTC),
             settings.key_type,
+            refuses_tracked=refuses_tracked,
         )
 
     def issuing_ca(self, spec: LeafSpec) -> CertificateAuthority:
@@ -336,6 +341,10 @@ def create_bundle(
             client_key = (client.name, client.operator, client.listener)
             previous = issued_client_certs.find_issued_cert_record(authorities.folder, *client_key)
             _check_bundle_may_be_written(target, renew, previous is not None, owner)
+            private = {*FILES, SIGNING_KEY} - {IGNORE, CHECK, TRUSTSTORE, TRUSTSTORE_12}
+            git.refuse_tracked_secrets(
+                target, [target / it for it in private], not issuer.refuses_tracked
+            )
             if renew:
                 options = previous.told if previous else RecordedBundleOptions()
                 location, in_doubt = previous_bundle_install_path(
@@ -406,7 +415,7 @@ def _keep_edits_from_old_bundle(
 
 def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
     """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
-    git.refuse_tracked_secrets(folder, [folder / IDENTITY])
+    git.refuse_tracked_secrets(folder, [folder / IDENTITY], not issuer.refuses_tracked)
     spec = certificate_profiles.prometheus(issuer.authorities.cluster)
     trusted = issuer.trusted_certificates(spec.authority)
     leaf = issuer.issue(spec)
@@ -669,8 +678,6 @@ def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: 
             f"{target} exists and is not a folder: move it away, or choose another folder with "
             "--out"
         )
-    secret_files = {*FILES, SIGNING_KEY} - {IGNORE, CHECK, TRUSTSTORE, TRUSTSTORE_12}
-    git.refuse_tracked_secrets(target, [target / name for name in secret_files])
     if not target.exists():
         return
     names = {path.name for path in target.iterdir() if not _OF_FILE_MANAGERS.fullmatch(path.name)}

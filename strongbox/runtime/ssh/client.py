@@ -14,6 +14,7 @@ import subprocess
 from base64 import b64decode
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any
@@ -33,6 +34,7 @@ from strongbox.runtime.ssh.config import (
     DEFAULT_IDENTITY_FILES,
     ResolvedSshConfig,
     SshConfigError,
+    find_lax_jump_host,
     make_proxy_environment,
     write_ssh_config,
 )
@@ -42,6 +44,7 @@ from strongbox.runtime.ssh.config import (
 # is waiting for the target host.
 _LOGIN_SLOTS, _LOGIN_SLOT_S = BoundedSemaphore(8), 5
 _TIMEOUT_S = 20
+_STRICT_SETTING = "common_refuse_unknown_bastions"
 _PENDING_PROXIES: set[int] = set()  # process groups that have not reached their host
 _POLICY = ssh_client.get_missing_host_key_policy
 _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requested strict checking")
@@ -50,9 +53,14 @@ _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requeste
 def install_ssh_client() -> None:
     """Replace pyinfra's SSH client and host key policy with those of this module."""
     # pyinfra chooses a policy only for the jump hosts that it reaches without OpenSSH.
-    pyinfra_patches.replace_ssh_client(OpenSshClient, lambda _: _StrictHostKeyPolicy())
+    pyinfra_patches.replace_ssh_client(OpenSshClient, _get_jump_host_policy)
     # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
     OpenSshClient.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
+
+
+def apply_bastion_setting(inventory: Any) -> None:
+    """Read the inventory's setting for jump hosts, as pyinfra passes no host data to its client."""
+    OpenSshClient.is_strict = any(host.data.get(_STRICT_SETTING) for host in inventory)
 
 
 def kill_pending_proxies() -> None:
@@ -61,6 +69,22 @@ def kill_pending_proxies() -> None:
     """
     for group in tuple(_PENDING_PROXIES):
         _kill_process_group(group)
+
+
+def _get_jump_host_policy(checking: str | None) -> Any:
+    if OpenSshClient.is_strict or not checking:
+        return _StrictHostKeyPolicy()
+    if checking not in ("yes", "ask"):
+        _warn_once_of_lax_checking("a bastion")
+    return _get_host_key_policy(checking)
+
+
+@cache
+def _warn_once_of_lax_checking(bastion: str) -> None:
+    logger.warning(
+        f"the SSH configuration accepts an unknown key of {bastion}: check its key, and set "
+        f"`StrictHostKeyChecking yes` for it. With {_STRICT_SETTING} = True, such a key is refused"
+    )
 
 
 def _get_host_key_policy(checking: str) -> Any:
@@ -85,6 +109,7 @@ class OpenSshClient(ssh_client.SSHClient):
     """
 
     usual_agent = ""
+    is_strict = False
     _known_hosts_file: str | None = None
 
     def connect(self, hostname: str, **told: Any) -> None:  # type: ignore[override]
@@ -107,7 +132,9 @@ class OpenSshClient(ssh_client.SSHClient):
         checking = strict_host_key_checking or "yes"
         timeout = overrides.get("timeout") or _TIMEOUT_S
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
-            file = write_ssh_config(folder, ssh_config_file, checking, self._known_hosts_file)
+            file = write_ssh_config(
+                folder, ssh_config_file, checking, self._known_hosts_file, self.is_strict
+            )
             try:
                 resolved = ResolvedSshConfig(
                     file, hostname, overrides.get("username"), overrides.get("port")
@@ -129,6 +156,12 @@ class OpenSshClient(ssh_client.SSHClient):
             config: dict[str, Any] = {"username": resolved["user"], "port": port}
             config["banner_timeout"] = timeout  # a host that hangs still accepts connections
             if command := resolved.build_proxy_command():
+                if (
+                    checking == "yes"
+                    and not self.is_strict
+                    and (lax := find_lax_jump_host(command))
+                ):
+                    _warn_once_of_lax_checking(f"the bastion {lax}")
                 environment = make_proxy_environment(file) | {"SSH_AUTH_SOCK": self.usual_agent}
                 config["sock"] = _connect_through_proxy(command, timeout, environment)
         if alias := resolved["hostkeyalias"]:

@@ -137,7 +137,29 @@ class ResolvedSshConfig:
             )
 
 
-def write_ssh_config(folder: str, named: str | None, checking: str, known: str | None) -> str:
+def find_lax_jump_host(proxy_command: str) -> str:
+    """Return a jump host whose unknown key a plain ``ssh`` command would accept; empty if none."""
+    with suppress(OSError, ValueError):  # ssh reports the error when it connects
+        program, *words = map(os.path.expanduser, shlex.split(proxy_command))
+        for _hop in range(_MAX_JUMPS if Path(program).name == "ssh" else 0):
+            said = subprocess.run(
+                [program, "-G", *words], stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                check=False,
+            ).stdout  # fmt: skip
+            options: dict[str, str] = dict(re.findall(r"^(\w+) (.*)$", said, re.M))
+            if options.get("stricthostkeychecking") in ("accept-new", "false"):
+                return options.get("host") or options["hostname"]
+            if "proxyjump" not in options:
+                break
+            first, _, last = options["proxyjump"].rpartition(",")
+            file = words[words.index("-F") :][:2] if "-F" in words else []
+            words = [*file, *(("-J", first) if first else ()), f"ssh://{last}"]
+    return ""
+
+
+def write_ssh_config(
+    folder: str, named: str | None, checking: str, known: str | None, strict: bool = False
+) -> str:
     """Write an SSH configuration file of the operator's settings and strongbox's options; return
     its path.
 
@@ -145,20 +167,21 @@ def write_ssh_config(folder: str, named: str | None, checking: str, known: str |
     for a jump host.
 
     :param named: the configuration file to use instead of the user's and the system's.
-    :param checking: ``StrictHostKeyChecking``. ``yes`` overrides the operator's settings, also for
-        jump hosts; run proxies with `make_proxy_environment`. Any other value is only a default.
+    :param checking: the default for ``StrictHostKeyChecking``.
     :param known: an additional ``known_hosts`` file.
+    :param strict: refuse unknown keys whatever the operator's settings say, also those of jump
+        hosts. Run proxies with `make_proxy_environment`.
     """
     home, passwd_home = str(Path.home()), ""
     with suppress(KeyError):
         passwd_home = pwd.getpwuid(os.getuid()).pw_dir
     copies: dict[Path, Path] = {}
-    forced = [*_STRICT] if checking == "yes" else []
+    forced = [*_STRICT] if strict else []
     if known:
         path = Path(known).expanduser().absolute()
         forced.append(f'GlobalKnownHostsFile="{path}" {_GLOBAL_KNOWN_HOSTS}')
     words = shlex.join(f"-o{option}" for option in forced)
-    if ssh := shutil.which("ssh"):
+    if (ssh := shutil.which("ssh")) and strict:
         _write_ssh_wrapper(Path(folder, "bin"), ssh, words)
 
     def rewrite_proxy(line: re.Match[str]) -> str:
@@ -173,7 +196,7 @@ def write_ssh_config(folder: str, named: str | None, checking: str, known: str |
             with suppress(OSError, ValueError):
                 text = decode_text(file.read_bytes(), "surrogateescape")
             text = _INCLUDE.sub(lambda line: rewrite_include(line, file), text)
-            text = _PROXY_SSH.sub(rewrite_proxy, text)
+            text = _PROXY_SSH.sub(rewrite_proxy, text) if strict else text
             # OpenSSH takes the home directory from the passwd entry, not from $HOME.
             text = text if home == passwd_home else text.replace("~/", f"{home}/")
             copies[file].touch(0o600)  # OpenSSH rejects files that others can write
@@ -225,4 +248,6 @@ def _write_ssh_wrapper(folder: Path, ssh: str, options: str) -> None:
 def make_proxy_environment(config_file: str) -> dict[str, str]:
     """Return an environment in which any ``ssh`` checks keys as `write_ssh_config`'s file says."""
     wrappers = Path(config_file).with_name("bin")
+    if not wrappers.exists():
+        return {**os.environ}
     return os.environ | {"PATH": f"{wrappers}:{os.environ.get('PATH', os.defpath)}"}
