@@ -9,6 +9,8 @@ import click
 import pytest
 from pyinfra import state
 from pyinfra.api.exceptions import OperationError
+from pyinfra.api.state import State
+from pyinfra.context import ctx_state
 
 from strongbox.engine.run_options import RunOptions
 from strongbox.engine.settings import SettingsError
@@ -192,3 +194,12 @@ def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
     said = capsys.readouterr().err
     assert f"\n  {command.replace('INVENTORY', repr('my inventories/prod.py'))}\n" in said
     assert "until the SIEM (audit_siem) trusts the new cluster CA" in said
+
+
+def test_renew_command_names_the_inventory_in_a_hosts_greenlet():
+    """click's context belongs to the main greenlet."""
+    forecast = CaRotationForecast({}, {}, 1, ("renew -i INVENTORY",))
+    with ctx_state.use(State()):
+        state.strongbox_options = RunOptions(inventory="prod.py")
+        commands = plan_table.list_client_renew_commands({CaName.CLIENTS: forecast})
+    assert commands == ["renew -i prod.py"]

@@ -6,11 +6,11 @@ import shlex
 import sys
 from collections.abc import Collection, Iterator, Mapping
 
-import click
 from cryptography import x509
 from rich.console import Console
 from rich.table import Table
 
+from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
 from strongbox.roles.tls.pki.certificate_profiles import CaName, get_common_name
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.plan import StoreDecision
@@ -63,10 +63,12 @@ def _format_reissue_reasons(decision: StoreDecision) -> str:
 
 def list_client_renew_commands(forecasts: Mapping[CaName, CaRotationForecast]) -> list[str]:
     """Return the commands that renew the clients for which a CA rotation waits."""
-    context = click.get_current_context(silent=True)
-    inventory = shlex.quote((context.params.get("inventory") if context else "") or "INVENTORY")
+    try:
+        options = get_run_options()
+    except SessionError:  # called outside a run
+        options = RunOptions()
     return [
-        command.replace("INVENTORY", inventory)
+        command.replace("INVENTORY", shlex.quote(options.inventory))
         for forecast in forecasts.values()
         for command in forecast.waits_for
         if command != SIEM
