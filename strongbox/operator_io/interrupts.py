@@ -5,6 +5,7 @@ This module is loaded first, so it must import nothing heavy.
 
 from __future__ import annotations
 
+import atexit
 import os
 import signal
 import sys
@@ -20,7 +21,7 @@ def replace_pyinfra_handler() -> None:
     """Call `exit_on_interrupt` if this process is pyinfra's command, and still has its handler."""
     if getattr(signal.getsignal(signal.SIGINT), "__module__", "") == "pyinfra_cli.main":
         with suppress(ValueError):  # not in the main thread
-            exit_on_interrupt()
+            exit_on_interrupt(atexit._run_exitfuncs)  # the project's own, as under pyinfra
 
 
 def exit_on_interrupt(clean_up: Callable[[], None] = lambda: None) -> None:

@@ -74,3 +74,13 @@ def test_interrupted_drift_ends_its_dry_run(number, inventory, ready, tmp_path):
     ended(forked_run(ready, tmp_path, words, cwd=PROJECT), 128 + number)
     assert select.select([alive], [], [], 0)[0]  # it has no writer left
     os.close(alive)
+
+
+def test_interrupted_project_still_removes_its_temporary_files(number, tmp_path):
+    (tmp_path / "config.py").write_text(
+        "import strongbox, tempfile\n"
+        "keys = tempfile.TemporaryDirectory(prefix='keys', dir='.')\ninput('decrypted')"
+    )
+    words = ("-m", "pyinfra", "@fake/a", "exec", "--", "true")
+    assert interrupt_at(b"decrypted", number, tmp_path, *words) == 128 + number
+    assert not [*tmp_path.glob("keys*")]
