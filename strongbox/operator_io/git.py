@@ -19,7 +19,9 @@ IGNORE_FILE = ".gitignore"
 #: The folder in which the manual tells operators to keep passwords.
 SECRETS = "secrets"
 _LIMIT_S = 60
-_PLACEHOLDER = re.compile(r"\.git\w+|\.keep|README(\.\w+)?|.*\.(example|sample|gpg|pub)")
+_PLACEHOLDER = re.compile(
+    r"\.git(attributes|ignore|keep)|\.keep|README(\.\w+)?|.*\.(example|sample|gpg|pub)"
+)
 # By git-crypt, age, GnuPG, Ansible Vault, OpenSSL, ssh-keygen or SOPS.
 _ENCRYPTED = re.compile(
     rb"\A(\0GITCRYPT|age-encryption\.org/|\$ANSIBLE_VAULT|Salted__|U2FsdGVkX1)"

@@ -134,7 +134,7 @@ def test_secrets_are_protected_without_an_answer_from_git(folder, trouble):
     assert BILLING not in folder.add_all()
 
 
-@pytest.mark.parametrize("name", [BILLING, "ca pass", "metrics/identity.pem"])
+@pytest.mark.parametrize("name", [BILLING, "secrets/.gitlab", "ca pass", "metrics/identity.pem"])
 def test_tracked_secret_stops_a_deploy_until_the_printed_command_has_run(folder, name):
     folder.inventory.everywhere(tls_passphrase_file="ca pass", common_refuse_tracked_secrets=True)
     folder.write(name)
