@@ -148,10 +148,13 @@ def confirm_on_brokers_of_run(
     skipped = get_run_options().absent
     asked = [name for name in names if name not in skipped]
     if not state.is_executing:
-        own = query_hosts_of_run([host.name], make_call(host.name, 0).run_on)[host.name]
-        if own != BrokerReport(BrokerState.CURRENT):  # the run has yet to make the change
+        # This broker is the best connected one only within --limit.
+        first = [name for name in asked if name == host.name or not is_host_in_limit(name)]
+        reports = query_hosts_of_run(first, lambda of: make_call(of.name, 0).run_on(of))
+        current = {name for name in first if reports[name] == BrokerReport(BrokerState.CURRENT)}
+        if not current:  # the run has yet to make the change
             return []
-        asked.remove(host.name)
+        asked = [name for name in asked if name not in current]
     replies = query_unconfirmed_brokers(query_hosts_of_run, asked, lambda it: make_call(it, wait_s))
     option = f"--data skip_hosts={','.join(sorted({*skipped, *replies}))}"
     return describe_unconfirmed_brokers(what, replies, option)

@@ -336,3 +336,12 @@ def test_deploy_moves_away_from_isolated_brokers(inventory, pyinfra):
     one, none = answers.answer(1), answers.answer(0)
     set_replies(inventory, ".count_lost_peers", kafka1=one, kafka2=one, kafka3=none)
     ended(pyinfra(inventory, ACCESS, "-y"), 0, "- billing: Read topic orders")
+
+
+def test_dry_run_that_is_limited_to_an_outdated_broker_names_it(inventory, pyinfra):
+    answer(inventory)  # its host compares the state of a connected broker
+    dry = (ACCESS, "--dry", "--limit", "@fake/kafka1")
+    set_replies(inventory, ".confirm_access", kafka1=OUTDATED)
+    ended(pyinfra(inventory, *dry), 0, "@fake/kafka1 has not confirmed")
+    set_replies(inventory, ".confirm_access", kafka2=OUTDATED, kafka3=OUTDATED)
+    assert "confirmed" not in ended(pyinfra(inventory, *dry), 0), "the change is still to be made"
