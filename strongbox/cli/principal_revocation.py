@@ -81,7 +81,7 @@ class RevocationResult:
     :param person: whether it is a person who logs in through OIDC.
     :param unchecked: the servers that could not be asked whether it is a super user.
     :param workers: the Connect workers that now reject it.
-    :param silent_brokers: the skipped brokers, which were not asked for their ACLs.
+    :param silent_brokers: ``host:port`` of the skipped brokers, which were not asked for ACLs.
     """
 
     principal: str
@@ -140,6 +140,7 @@ def revoke_principal(
             for item in all_listeners
             if item.name in external_applications or (user and item.login)
         ]
+        connections = build_broker_connections(hosts.cluster)
         brokers = _rank_brokers(hosts, skipped)
         broker, listing = query_any_broker_for_access(
             hosts, "no broker answered, so nothing was revoked", brokers
@@ -210,7 +211,7 @@ def revoke_principal(
         person,
         unchecked,
         workers,
-        sorted(skipped.intersection(brokers)),
+        [it.servers[0] for broker, it in connections.items() if broker in skipped and not dry],
     )
 
 

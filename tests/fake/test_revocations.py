@@ -35,6 +35,16 @@ restore_revocation_list_and_acls(revocations, build_broker_connections(cluster))
 if host.name in cluster.connect_workers:
     require_complete_revocation_list(revocations, build_broker_connections(cluster))
 """
+# deploys/access.py of earlier releases, which passes no `deferred` list.
+COPIED_ACCESS = """\
+from strongbox.roles.access.deploy import apply_declared_access, restore_revocation_list_and_acls
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring import access
+cluster = begin_deploy()
+brokers = access.build_broker_connections(cluster)
+restore_revocation_list_and_acls(access.load_cluster_revocations(cluster), brokers, in_kafka=False)
+apply_declared_access(access.desired_access_state(cluster), brokers)
+"""
 SCRAM_STEP = """\
 from pyinfra import host
 from strongbox.roles.kafka.deploy import set_scram_passwords
@@ -195,6 +205,16 @@ def test_revoke_takes_skipped_hosts_from_the_inventory_and_refuses_wrong_ones(
         ended(pyinfra(inventory, "billing", "--skip-hosts", names, before=REVOKE), 1, said)
     assert not listed(folder)
     ended(pyinfra(inventory, "billing", before=REVOKE), 0, "not confirmed: @fake/kafka3")
+
+
+def test_revocation_result_names_a_skipped_broker_by_its_address(inventory, pyinfra):
+    kafka_has(inventory, DENIED)
+    inventory.everywhere(skip_hosts=["@fake/kafka3"])
+    script = (
+        "import sys; from strongbox.cli.principal_revocation import revoke_principal; "
+        "print(*revoke_principal(sys.argv[1], 'billing', False, False).silent_brokers)"
+    )
+    ended(pyinfra(inventory, before=("-c", script)), 0, KAFKA3)
 
 
 def test_unconfirmed_scram_password_fails_the_run(inventory, pyinfra, tmp_path):
@@ -368,6 +388,18 @@ def test_operator_whose_revocation_is_restored_is_blocked_on_the_workers(
     kafka_has(inventory, sorted(revocation_acls("User:anna@operators")))
     ended(pyinfra(inventory, "deploys/access.py", "-y"), 1, "connect3 may still accept")
     assert listed(folder) == {"anna@operators"}
+
+
+def test_copied_access_deploy_fails_while_a_worker_accepts_a_revoked_operator(
+    inventory, pyinfra, tmp_path
+):
+    (deploy := tmp_path / "copied.py").write_text(COPIED_ACCESS)
+    add_workers(inventory, answer(False))
+    kafka_has(inventory, sorted(revocation_acls("User:anna@operators")))
+    set_replies(inventory, ".are_operators_blocked", connect1=answer([False]))
+    ended(pyinfra(inventory, str(deploy), "-y"), 1, "connect1 may still accept anna@")
+    set_replies(inventory, ".are_operators_blocked", connect1=answer([True]))
+    ended(pyinfra(inventory, str(deploy), "-y"), 0)
 
 
 def test_run_on_workers_alone_is_refused_if_the_revocation_list_lacks_an_operator(

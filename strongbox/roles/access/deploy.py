@@ -54,7 +54,7 @@ def apply_declared_access(
             name="Kafka: topics, ACLs and quotas", question=questions[name], wanted=wanted
         )
         confirm = partial(_confirm_access, "the topics, ACLs and quotas", wanted, questions)
-        require_confirmations([confirm], deferred)
+        require_confirmations([*_get_confirmations_awaiting_acls(), confirm], deferred)
 
 
 def grant_service_acls(
@@ -106,8 +106,9 @@ def restore_revocation_list_and_acls(
         sync_revocations(
             name="Kafka: revocations", question=questions[host.name], of=of, in_kafka=in_kafka
         )
-        if in_kafka or deferred is not None:  # otherwise the ACLs are not there yet
-            require_confirmations([partial(_confirm_revocations, of, questions)], deferred)
+        if not in_kafka and deferred is None:
+            deferred = _get_confirmations_awaiting_acls()
+        require_confirmations([partial(_confirm_revocations, of, questions)], deferred)
 
 
 def require_complete_revocation_list(of: RevocationContext, questions: BrokerConnections) -> None:
@@ -127,6 +128,11 @@ def require_complete_revocation_list(of: RevocationContext, questions: BrokerCon
             f"{operators[0]} is revoked in Kafka, but missing from the revocation list, so this "
             "host would accept it: add a broker to --limit"
         )
+
+
+def _get_confirmations_awaiting_acls() -> list[Confirmation]:
+    """Return those left to `apply_declared_access` by a deploy that has no *deferred* list."""
+    return once_per_run("confirmations awaiting ACLs", list)
 
 
 def _select_broker(questions: BrokerConnections) -> str:
