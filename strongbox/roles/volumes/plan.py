@@ -680,7 +680,9 @@ def _plan_new_disk(
         refusal = replace(refusal, replaces=pin.volume_key[:8])
     given = split_wipe_confirmations(confirmed)
     # The same confirmation finishes a replacement that was interrupted after the wipe.
-    given += [item.rpartition("@")[0] for item in given]
+    if refusal.reason is VolumeRefusalReason.DATA_WITHOUT_SIGNATURE:
+        parts = [item.rpartition("@") for item in given]
+        given += [disk for disk, _, key in parts if pin.volume_key[:8] in ("", key)]
     is_confirmed = refusal.confirmation and refusal.confirmation in given
     return _plan_format_and_mount_steps(why) if is_confirmed else refusal
 

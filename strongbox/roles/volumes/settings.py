@@ -83,13 +83,13 @@ def _parse_pcrs(value: object) -> tuple[int, ...]:
 
 def split_wipe_confirmations(value: str) -> list[str]:
     """Return each ``HOST:SERIAL`` of ``volumes_wipe_confirm``. A serial number may have a comma."""
-    return re.split(r",\s*(?=[a-z0-9.-]+:)", value) if value else []
+    return re.split(r",\s*(?=[\w.-]+:)", value) if value else []
 
 
 def _validate_wipe_confirmation(value: object) -> object:
     # Before the type: pyinfra reads --data of digits only as a number.
-    host, _, serial = str(value).partition(":")
-    if value != "" and not (HOSTNAME.fullmatch(host) and serial):
+    items = [item.partition(":") for item in split_wipe_confirmations(str(value))]
+    if not all(HOSTNAME.fullmatch(host) and serial for host, _, serial in items):
         raise ValueError(
             f"{value!r} is not HOST:SERIAL: copy the value from the error that refused the disk "
             "(HOST is the host's common_hostname)"

@@ -61,7 +61,7 @@ authenticate() { # MAJOR:MINOR MAPPING
     # Verification also runs this script on hosts of earlier releases.
     [ -n "$uuid" ] || return 0
     pair=$(sample "$1" 0)$(ciphertext "$1") || :
-    [ "${#pair}" = 64 ] || refuse "$dir: the first block of /dev/mapper/$2 cannot be read: see dmesg"
+    [ "${#pair}" = 64 ] || refuse "$dir: the first block of /dev/mapper/$2 cannot be read with python3: see dmesg"
     measured=$(printf %s "$pair" | sha256sum)
     problem="cannot be authenticated, as $pins has no check value of its volume key: run deploys/unlock.py"
     [ -r "$pins/$uuid.check" ] || refuse "$dir: /dev/mapper/$2 $problem"

@@ -228,6 +228,7 @@ def test_confirmation_that_replaces_a_volume_works_only_for_its_pinned_key(seen)
     assert refusal(with_pin(seen, replace(OTHER_PIN, volume_key="fedcba")), confirmed)
     wiped = with_pin(replace(EMPTY, head_zero=False), Pin())
     assert steps(wiped, confirmed)[0].why is VolumeStepReason.WIPE_CONFIRMED
+    assert refusal(with_pin(wiped, replace(OTHER_PIN, volume_key="fedcba")), confirmed)
 
 
 def test_advice_keeps_the_confirmations_of_other_disks() -> None:
@@ -519,7 +520,9 @@ def test_own_luks_volume_is_not_wiped_to_become_an_ebs_volume() -> None:
     assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.OTHER_VOLUME
 
 
-@pytest.mark.parametrize("given", ["DISK-0001", "Kafka1:DISK", "kafka1:", ":DISK", 12345, None])
+@pytest.mark.parametrize(
+    "given", ["DISK-0001", "Kafka1:DISK", "kafka1:", ":DISK", "k1:A,k2:", "k1:A,K_2:B", 12345, None]
+)
 def test_wipe_confirmation_without_its_host_is_refused(given: object) -> None:
     layout = {"main": {"device": DEVICE, "min_gib": 1, "max_gib": 2}}
     with pytest.raises(ValueError, match="is not HOST:SERIAL: copy the value from the error"):
