@@ -14,11 +14,14 @@ from typing import Any
 import pytest
 
 from lab.state import PROJECT, Lab
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes.crypto_assets import list_luks_key_inventory_entries
+from strongbox.roles.volumes.files import GUARD
+from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor, LuksVolume, fetch_luks_header
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.token import Purpose, Token
@@ -208,6 +211,12 @@ def _refused(guest: Guest) -> None:
         assert said in guest.pyinfra(f"deploys/{deploy}.py", *data, status=1)
 
 
+def _assert_mapping_is_authentic(guest: Guest) -> None:
+    guest.ssh(f"sudo {GUARD} {MOUNT}")
+    probe = host_call(probe_volumes, [("main", DISK, "strongbox-main", MOUNT)])
+    assert guest.run_script(probe).get_disk("main").mapping.has_key_of == {guest.keys.uuid: True}
+
+
 def _reencryption_through_a_power_cut(guest: Guest) -> None:
     digests = guest.header().metadata["digests"]
     old_key = next(list_luks_key_inventory_entries(guest.keys, guest.header()))
@@ -220,6 +229,10 @@ def _reencryption_through_a_power_cut(guest: Guest) -> None:
     )
     # Some of the data is under the new volume key now, some under the old.
     until(lambda: len(guest.header().metadata["segments"]) > 2, "data is re-encrypted")
+    until(
+        lambda: "CRYPT-SUBDEV-" in guest.ssh("sudo dmsetup info -c -o uuid"), "the overlay device"
+    )
+    _assert_mapping_is_authentic(guest)
     assert guest.tool("cut", HOST).returncode == 0
     run.kill()
     run.communicate()
@@ -230,6 +243,7 @@ def _reencryption_through_a_power_cut(guest: Guest) -> None:
     guest.pyinfra("tests/lab/volumes_only.py", "--data", "x_step=unlock")
     assert "canary-of-reencryption" in guest.ssh(f"sudo cat {MOUNT}/canary")
     guest.pyinfra("deploys/reencrypt_volumes.py", *confirm)
+    _assert_mapping_is_authentic(guest)
     after = guest.header()
     assert not after.mandatory_requirements
     assert after.metadata["digests"] != digests
