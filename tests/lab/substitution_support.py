@@ -111,7 +111,7 @@ def assert_refused_and_replaced(booting, volume):
 
     close_as_printed(cluster, _BROKER, status.stdout)
     advice = said(booting.deploy(UNLOCK, BOOT))
-    deploy, *options = re.search(r"empty volume: pyinfra \S+ (\S+ --data \S+)", advice)[1].split()
+    deploy, *options = re.search(r"empty volume: `pyinfra \S+ ([^`]+)`", advice)[1].split()
     booting.works(deploy, BOOT, *options)
     cluster.tool("reboot", _BROKER)
     outage.until_active(cluster, _BROKER)

@@ -341,7 +341,8 @@ def ensure_volumes_mounted(volumes: VolumesHost, set_up: bool = True) -> Command
     if not set_up:
         blocks = {}
         for name in new:
-            host.log(f"volume {name!r} was never set up: skipped; run deploys/site.py for it")
+            why = "is to be formatted" if volumes.settings.wipe_confirm else "was never set up"
+            host.log(f"volume {name!r} {why}: skipped; run deploys/site.py for it")
             steps[name] = []
     if not any(steps.values()) and not blocks:
         host.noop("volumes are mounted")

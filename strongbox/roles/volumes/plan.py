@@ -277,7 +277,8 @@ class VolumeRefusal:
     and its remedy.
 
     :param replaces: identifies the pinned volume key that a wipe would give up.
-    :param confirmed: the run's ``volumes_wipe_confirm``, which the advice extends.
+    :param confirmed: further values of ``volumes_wipe_confirm`` that the advised run needs.
+    :param is_host_locked: another volume of the host is closed.
     """
 
     reason: VolumeRefusalReason
@@ -285,7 +286,8 @@ class VolumeRefusal:
     detail: str = ""
     serial: str = ""
     replaces: str = ""
-    confirmed: str = field(default="", compare=False)
+    confirmed: tuple[str, ...] = field(default=(), compare=False)
+    is_host_locked: bool = field(default=False, compare=False)
 
     @property
     def confirmation(self) -> str:
@@ -330,11 +332,14 @@ class VolumeRefusal:
         instead = "attach the original disk" if self.replaces else "declare another disk"
         if not self.confirmation:
             return f"{instead}, or wipe it by hand (it has no unique serial number to confirm)"
-        option = format_wipe_option(",".join(filter(None, (self.confirmed, self.confirmation))))
+        values = dict.fromkeys(filter(None, (*self.confirmed, self.confirmation)))
+        option = format_wipe_option(",".join(values))
         if self.replaces:
+            deploys = ("unlock", "site") if self.is_host_locked else ("site",)
+            command = " && ".join(f"pyinfra INVENTORY deploys/{it}.py {option}" for it in deploys)
             return (
                 f"{instead}, or, if other hosts have replicas of its data, start with an empty "
-                f"volume: pyinfra INVENTORY deploys/site.py {option}"
+                f"volume: `{command}`"
             )
         return f"{instead}, or, if nothing on it is needed, run once with {option}"
 
@@ -443,9 +448,13 @@ def plan_host_volumes(
         result = _find_first_refusal(volume, disk, [same_disk]) or plan_volume(
             volume, disk, ours, verified_ebs, confirmed
         )
-        if isinstance(result, VolumeRefusal):
-            result = replace(result, confirmed=confirmed)
         results[volume.name] = result
+    # Any refusal or closed volume stops a run, so the advice for one disk covers the others.
+    refusals = {name: it for name, it in results.items() if isinstance(it, VolumeRefusal)}
+    is_locked = any(isinstance(it, list) and needs_unlocking(it) for it in results.values())
+    for name, refusal in refusals.items():
+        others = [it.confirmation for it in refusals.values() if it.replaces and refusal.replaces]
+        results[name] = replace(refusal, confirmed=(confirmed, *others), is_host_locked=is_locked)
     return results
 
 

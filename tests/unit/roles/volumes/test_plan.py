@@ -216,7 +216,7 @@ OTHER_PIN = Pin("0123456789", entries=(PinEntry("recovery", 1),))
 def test_empty_disk_replaces_a_used_volume_only_with_the_printed_confirmation(seen) -> None:
     found = refusal(with_pin(seen, OTHER_PIN))
     assert found.reason is VolumeRefusalReason.ZEROED
-    confirmed = str(found).split("volumes_wipe_confirm=")[1]
+    confirmed = str(found).split("volumes_wipe_confirm=")[1].rstrip("`")
     assert steps(with_pin(seen, OTHER_PIN), confirmed) == steps(seen)
     assert steps(with_pin(seen, Pin())) == steps(seen), "an erased volume needs no confirmation"
 
@@ -231,10 +231,22 @@ def test_confirmation_that_replaces_a_volume_works_only_for_its_pinned_key(seen)
     assert refusal(with_pin(wiped, replace(OTHER_PIN, volume_key="fedcba")), confirmed)
 
 
+def test_advice_covers_the_hosts_other_replaced_and_closed_volumes() -> None:
+    seen = {
+        name: replace(with_pin(EMPTY, OTHER_PIN), kernel=name, serial=name) for name in ("a", "b")
+    } | {"main": CLOSED}
+    found = plan_host_volumes([replace(VOLUME, name=name) for name in seen], seen, OURS)
+    option = f"--data volumes_wipe_confirm={HOST}:a@01234567,{HOST}:b@01234567"
+    for name in "ab":
+        assert str(found[name]).endswith(
+            f"unlock.py {option} && pyinfra INVENTORY deploys/site.py {option}`"
+        )
+
+
 def test_advice_keeps_the_confirmations_of_other_disks() -> None:
     seen = {"main": with_pin(CLOSED, OTHER_PIN)}
     advice = str(plan_host_volumes([VOLUME], seen, OURS, confirmed="kafka2:A,B")["main"])
-    confirmed = advice.split("volumes_wipe_confirm=")[1]
+    confirmed = advice.split("volumes_wipe_confirm=")[1].rstrip("`")
     assert confirmed == f"kafka2:A,B,{CONFIRMED}@01234567"
     assert is_new_volume_setup(plan_host_volumes([VOLUME], seen, OURS, confirmed=confirmed)["main"])
 
