@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import ast
 import base64
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from inspect import unwrap
 from pathlib import Path
 from typing import Any
@@ -19,7 +21,24 @@ from strongbox.roles.volumes.scripts import ScriptError
 
 def get_host_program_source_for_step(name: str) -> str:
     program = "luks_keyslots" if name.startswith("keys-") else "volume_setup"
-    return bundle_program(Path(__file__).with_name(f"roles_volumes_host_{program}.py"))
+    return _drop_docstrings(
+        bundle_program(Path(__file__).with_name(f"roles_volumes_host_{program}.py"))
+    )
+
+
+@cache
+def _drop_docstrings(source: str) -> str:
+    """Shorten a program that travels as one argument, which Linux limits to 128 KiB."""
+    lines = source.splitlines(keepends=True)
+    for node in ast.walk(ast.parse(source)):
+        if (
+            isinstance(node, ast.FunctionDef | ast.ClassDef)
+            and ast.get_docstring(node)
+            and node.body[1:]
+        ):
+            for index in range(node.body[0].lineno - 1, node.body[0].end_lineno or 0):
+                lines[index] = ""
+    return "".join(lines)
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ from strongbox.services.host.service_state import read_unit_properties
 
 PARALLEL_BROKERS = 16
 PROPAGATION_S = 60
-_PAUSE_S = 2  # an attempt may be a failed login, which the broker logs
+_RETRY_S = 2  # an attempt may be a failed login, which the broker logs
 
 
 class BrokerState(Enum):
@@ -43,7 +43,7 @@ def wait_for_own_broker(
     connection: ServerConnection, is_current: Callable[[], bool], wait_s: int
 ) -> BrokerReport:
     """Wait until the broker is current or stopped, and return its last state."""
-    for _ in poll(wait_s, _PAUSE_S):
+    for _ in poll(wait_s, _RETRY_S):
         # The port also shows a broker that was started without systemd.
         if not is_own_port_open(connection) and not _has_broker_process():
             return BrokerReport(BrokerState.STOPPED)

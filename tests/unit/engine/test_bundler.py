@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import vermin
 
+from strongbox.compat.retired.roles_volumes_scripts import get_host_program_source_for_step
 from strongbox.engine.bundler import bundle_program
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
 from strongbox.roles.volumes.boot.files import PIN_MODULES
@@ -49,6 +50,8 @@ def test_bundled_modules_have_no_conflicting_top_level_names(path):
 def test_bundled_program_fits_the_size_limit_and_needs_only_python(path, tmp_path):
     """Without input, the program must load and fail only when it reads its arguments or stdin."""
     text = bundle_program(path)
+    if path.stem == "roles_volumes_host_volume_setup":  # as it is run
+        text = get_host_program_source_for_step("format")
     assert len(text.encode()) < MOST_BYTES * 3 / 4
     said = subprocess.run(
         [sys.executable, "-I", "-S", "-c", text], cwd=tmp_path, capture_output=True, text=True,
