@@ -65,12 +65,23 @@ def whole(booting: Booting) -> Cluster:
     return cluster
 
 
+def test_host_of_the_earlier_release_is_upgraded_and_still_unlocks_at_boot(
+    booting: Booting,
+) -> None:
+    assert "its open mapping is not authenticated" in booting.status().stdout
+    booting.works(SITE, BOOT)
+    assert "not authenticated" not in booting.status().stdout
+    booting.boot()
+    booting.until(ACTIVE, "active")
+
+
 def test_upgrade_refuses_a_substituted_disk_that_the_earlier_release_opened(
     booting: Booting, release: Path, tmp_path: Path
 ) -> None:
     """Also after that release has restored the header. The original disk is then put back."""
     cluster, saved = booting.cluster, tmp_path / "original.img"
-    assert "its open mapping is not authenticated" in booting.status().stdout
+    replace(booting, release=release).works(SITE, BOOT)  # back to how that release left the host
+    booting.ssh("rm /etc/strongbox/luks/*.check")
     image = cluster.lab.disks(cluster.lab.host(HOST))[0].image
     substitution.substitute(cluster, HOST, "main", original=saved)
     booting.boot()
