@@ -840,4 +840,8 @@ def test_disk_with_unknown_state_is_always_refused(
     found = plan_volume(
         volume, replace(seen, unknown=("x",)), OURS, VERIFIED, f"{HOST}:{seen.serial}"
     )
-    assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.UNREADABLE
+    # An open volume that is not authentic is reported first, as Kafka may be writing to it.
+    urgent = (VolumeRefusalReason.OTHER_KEY, VolumeRefusalReason.SUBSTITUTED_OPEN)
+    if_known = getattr(plan_volume(volume, seen, OURS, VERIFIED), "reason", None)
+    assert isinstance(found, VolumeRefusal)
+    assert found.reason is (if_known if if_known in urgent else VolumeRefusalReason.UNREADABLE)
