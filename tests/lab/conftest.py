@@ -44,6 +44,10 @@ _TOPOLOGIES = {
     ZOOKEEPER: ("i", "--zookeepers", "3", "--brokers", "1"),
     SIX_HOSTS: ("j", "--zookeepers", "3", "--brokers", "3"),
 }
+#: A scenario sets this variable to its topology, lab and cluster folder, as JSON. Only that
+#: topology's tests run then, on the scenario's cluster.
+ATTACH = "STRONGBOX_ATTACH"
+_ATTACHED = json.loads(os.environ.get(ATTACH, "null"))
 _SHARED_FILES = selection.load(PROJECT).shared
 # These run last on each shared cluster, in this order, as the last leaves it with other settings.
 _LAST_FILES = (
@@ -99,6 +103,7 @@ class Cluster:
     """A lab, with methods that run commands against it.
 
     :ivar client: the client properties for `load`, if they differ from the lab's bundles.
+    :ivar folder: the cluster folder, in which pyinfra and strongbox run.
     """
 
     lab: Lab
@@ -106,6 +111,7 @@ class Cluster:
     info: dict[str, Any] = field(default_factory=dict, repr=False)
     ready: subprocess.Popen[str] | None = field(default=None, repr=False)
     busy: Lock = field(default_factory=Lock, repr=False)
+    folder: Path = field(default=PROJECT, repr=False)
 
     @property
     def hosts(self) -> list[str]:
@@ -133,12 +139,14 @@ class Cluster:
 
     def environment(self, **more: str) -> dict[str, str]:
         kept = {key: value for key, value in os.environ.items() if not key.startswith("PYINFRA_")}
+        if self.folder != PROJECT:
+            kept["PYTHONPATH"] = str(PROJECT)  # the lab's inventory imports `lab`
         return kept | {"STRONGBOX_LAB": self.lab.name, "PYINFRA_PROGRESS": "off"} | more
 
     def run(self, *command: str, **environment: str) -> Result:
         return subprocess.run(
             command,
-            cwd=PROJECT,
+            cwd=self.folder if {"pyinfra", "strongbox"} & {*command} else PROJECT,
             env=self.environment(**environment),
             capture_output=True,
             text=True,
@@ -154,8 +162,8 @@ class Cluster:
             return self.run(sys.executable, *arguments, **environment)
         try:
             with tempfile.TemporaryDirectory() as folder:
-                variables = self.environment(**environment)
-                return forked_run(self.ready, Path(folder), [*arguments[1:]], variables)
+                words, variables = [*arguments[1:]], self.environment(**environment)
+                return forked_run(self.ready, Path(folder), words, variables, cwd=self.folder)
         finally:
             self.busy.release()
 
@@ -295,7 +303,7 @@ class Cluster:
         command = [sys.executable, "-m", "pyinfra", inventory, deploy, "-y", *options]
         return Running(
             subprocess.Popen(
-                command, cwd=PROJECT, env=self.environment(**environment),
+                command, cwd=self.folder, env=self.environment(**environment),
                 stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT,
             ),
             said,
@@ -386,11 +394,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> Generator[None, N
         hosts, file = _hosts(item.nodeid), item.path.name
         if hosts != "cluster":
             return (_SLOWEST.index(hosts) if hosts in _SLOWEST else len(_SLOWEST),)
-        topology = item.callspec.params.get("cluster") if hasattr(item, "callspec") else None
         last = _LAST_FILES.index(file) if file in _LAST_FILES else -1
-        return 0, [*_TOPOLOGIES].index(topology or KRAFT), last, collected[item]
+        return 0, [*_TOPOLOGIES].index(_topology(item)), last, collected[item]
 
     items.sort(key=place)
+    if _ATTACHED:
+        wanted = ("cluster", _ATTACHED[0])
+        items[:] = [item for item in items if (_hosts(item.nodeid), _topology(item)) == wanted]
+
+
+def _topology(item: pytest.Item) -> str:
+    return (item.callspec.params.get("cluster") if hasattr(item, "callspec") else None) or KRAFT
 
 
 @pytest.hookimpl(wrapper=True)
@@ -426,8 +440,19 @@ def cluster(request: pytest.FixtureRequest, ready: subprocess.Popen[str]) -> Ite
     By default Kafka 4 with one controller and three brokers; `on` selects another topology. pytest
     removes one before it provisions the next.
     """
-    kind, *size = _TOPOLOGIES[getattr(request, "param", None) or KRAFT]
-    yield from provisioned(lab_beside(kind), ready, "--driver", "nspawn", "--corporate", *size)
+    if _ATTACHED:
+        _, lab, folder = _ATTACHED
+        attached = Cluster(Lab(lab), ready=ready, folder=Path(folder))
+        attached.info = json.loads(attached.tool("info", "--json"))
+        yield attached
+        return
+    topology = getattr(request, "param", None) or KRAFT
+    yield from provisioned(lab_beside(_TOPOLOGIES[topology][0]), ready, *hosts_of(topology))
+
+
+def hosts_of(topology: str) -> tuple[str, ...]:
+    """Return the options of ``python -m lab up`` for a shared topology."""
+    return ("--driver", "nspawn", "--corporate", *_TOPOLOGIES[topology][1:])
 
 
 def lab_beside(kind: str) -> Lab:
