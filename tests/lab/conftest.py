@@ -55,7 +55,7 @@ _LAST_FILES = (
     "test_access.py", "test_rotation.py", "test_rotation_kills.py", "test_site_restarts.py",
 )  # fmt: skip
 # The groups that have short tests, the slowest first. All others follow.
-_SLOWEST = ("cluster", "test_volumes_hosts.py", "machine", "disks")
+_SLOWEST = ("cluster", "machine", "disks")
 _WITH = """\
 import runpy
 _lab = runpy.run_path({lab!r})

@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
+from cryptography import x509
+
 from lab.state import PROJECT
 from tests.lab.conftest import ATTACH, INVENTORY, Cluster, Result, nothing_lost, said
 from tests.lab.verify_support import answers, verify
@@ -135,6 +137,12 @@ class Scenario(Cluster):
         """Run kcat as the application, and return its output."""
         client = self.client or self.lab.clients / "demo/librdkafka.properties"
         return _succeeded(self.within("timeout", "600", "kcat", "-F", str(client), *words)).stdout
+
+    def served_certificate(self, host: str, port: int) -> x509.Certificate:
+        """Return the certificate that a new connection to the port gets."""
+        shown = self.within("openssl", "s_client", "-connect", f"{self.address(host)}:{port}")
+        assert "BEGIN CERTIFICATE" in shown.stdout, shown.stderr
+        return x509.load_pem_x509_certificate(shown.stdout.encode())
 
     def check_ledger(self, step: str) -> None:
         """Append a record to each partition, which must then hold all earlier ones, in order.

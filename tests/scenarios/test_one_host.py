@@ -1,0 +1,89 @@
+"""A first cluster: one host with LUKS and a company's baseline, through both rotations and a power
+cut. `make test` runs it."""
+
+import json
+
+from tests.lab import at_rest_support as at_rest
+from tests.lab import leaks
+from tests.lab.conftest import changed, nothing_lost
+
+HOST = "kafka1"
+_UNITS = "systemctl is-active kafka-controller kafka || :"
+
+
+def _assert_no_key_was_recorded(cluster):
+    keys = leaks.tls_secrets(cluster) | leaks.volume_secrets(cluster)
+    assert leaks.in_recordings(cluster, HOST, keys) == set()
+
+
+def test_install(cluster):
+    cluster.up("--driver", "uml", "--corporate", "--hosts", "1")
+    cluster.install()
+    at_rest.assert_service_folders_are_on_luks(cluster)
+    _assert_no_key_was_recorded(cluster)
+
+
+def test_second_run_changes_nothing(cluster):
+    pids = cluster.pids()
+    assert changed(cluster.site()) == {}
+    assert cluster.pids() == pids
+
+
+def test_disks_contain_no_plaintext(cluster, tmp_path):
+    at_rest.assert_no_plaintext_on_disks(cluster, tmp_path)
+
+
+def test_compression_works_on_noexec_volumes(cluster):
+    """The broker decompresses batches to validate them, with native libraries that it unpacks."""
+    for codec in ("gzip", "lz4", "snappy", "zstd"):
+        options = ("--topic", "load", "--messages", "300", "--compression", codec)
+        nothing_lost(json.loads(cluster.run(*cluster.load(*options, admin=False)).stdout))
+
+
+def test_rotate_certificates(cluster):
+    listeners = cluster.info["listeners"]
+    ports = [listeners[name].partition(":")[2] for name in ("CLIENT", "INTERNAL", "CONTROLLER")]
+    pids, old = cluster.pids(), {port: cluster.served_certificate(HOST, port) for port in ports}
+    with cluster.loses_nothing():
+        at_once = ("--rotate-again-after-minutes", "0")
+        cluster.strongbox("run", "rotate-certs", "-y", "--rotate", "leaf", *at_once)
+    for port in ports:
+        assert cluster.served_certificate(HOST, port).public_key() != old[port].public_key()
+    assert cluster.pids() == pids
+
+
+def test_rotate_volume_keys(cluster):
+    pids, old = cluster.pids(), at_rest.read_keys(cluster, HOST)
+    with cluster.loses_nothing():
+        cluster.deploy("rotate_volume_keys", volumes_rotate="all")
+    new = at_rest.read_keys(cluster, HOST)
+    for kind in ("machine key", "recovery key"):
+        assert at_rest.opens(cluster, HOST, new[kind]), kind
+        assert not at_rest.opens(cluster, HOST, old[kind]), kind
+    assert cluster.pids() == pids
+
+
+def test_unlock_after_a_power_cut(cluster):
+    cluster.ssh(HOST, "sync")  # Kafka acknowledges records before they are on disk
+    cluster.tool("cut", HOST)
+    cluster.tool("start", HOST)
+    assert cluster.ssh(HOST, "ls -A /srv/strongbox") == ""
+    # A manual start does nothing, as the unit requires its mount points.
+    assert cluster.ssh(HOST, f"systemctl start kafka; {_UNITS}").split() == ["inactive"] * 2
+    on_another_file_system = """
+        mount -t tmpfs other /srv/strongbox; mkdir -p /srv/strongbox/kafka/tmp
+        systemctl start kafka; systemctl stop 'kafka*' 'host-audit*' 'host-metrics*'
+        journalctl -b -u kafka -o cat; systemctl reset-failed; umount /srv/strongbox"""
+    assert "strongbox guard: /srv/strongbox" in cluster.ssh(HOST, on_another_file_system)
+    status = cluster.python("-m", "strongbox", "status")
+    assert status.returncode == 2 and "unlock" in status.stdout, status.stdout + status.stderr
+
+    cluster.deploy("unlock")
+    assert cluster.ssh(HOST, _UNITS).split() == ["active"] * 2
+    _assert_no_key_was_recorded(cluster)
+
+
+def test_verify(cluster):
+    cluster.assert_in_step()
+    report = cluster.assert_verified()
+    assert report["inventory"]["gaps"] == []
