@@ -12,6 +12,7 @@ from pathlib import Path
 from tests.lab import held, leaks, raw
 from tests.lab.clients import bundles, exchange
 from tests.lab.conftest import Cluster
+from tests.lab.verify_support import answers, verify
 from tests.lab.volumes_support import DISK
 
 
@@ -79,6 +80,20 @@ def assert_service_folders_are_on_luks(cluster: Cluster) -> None:
         assert [line[0] for line in lines] == ["/dev/mapper/strongbox-main"] * folders, host
         for _, options in lines:
             assert {"noatime", "nodev", "nosuid", "noexec"} <= set(options.split(","))
+
+
+def assert_verified_after_power_cut(cluster: Cluster) -> None:
+    report, result = verify(cluster)
+    found = answers(report, "finding")
+    # A power cut can cost the journal its last lines, and the report must say so.
+    for (claim, _), lines in found.items():
+        assert claim == "audit.written", found
+        assert all("Lines of the journal are missing" in line for line in lines), found
+    assert answers(report, "could not tell") == {}
+    assert result.returncode == (2 if found else 0)
+    assert report["inventory"]["gaps"] == []
+    luks = [it for it in report["inventory"]["assets"] if it.get("kind") in ("machine", "volume")]
+    assert {it["host"] for it in luks} == {*cluster.hosts} and all(it["created"] for it in luks)
 
 
 def read_keys(cluster: Cluster, host: str) -> dict[str, bytes]:

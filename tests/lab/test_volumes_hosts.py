@@ -15,7 +15,6 @@ from tests.lab import leaks, outage
 from tests.lab.conftest import Cluster, changed, lab_beside, nothing_lost, provisioned
 from tests.lab.prometheus import programs as programs
 from tests.lab.prometheus import watching
-from tests.lab.verify_support import answers, verify
 from tests.lab.volumes_support import ROTATE, unlock
 from tests.speed import until
 
@@ -93,17 +92,7 @@ def test_acknowledged_records_survive_an_outage_of_all_hosts(encrypted: Cluster,
 def test_verification_of_an_encrypted_cluster_has_no_finding_but_journal_gaps(
     encrypted: Cluster,
 ) -> None:
-    report, result = verify(encrypted)
-    found = answers(report, "finding")
-    # The power cuts above can cost the journal its last lines, and the report must say so.
-    for (claim, _), lines in found.items():
-        assert claim == "audit.written", found
-        assert all("Lines of the journal are missing" in line for line in lines), found
-    assert answers(report, "could not tell") == {}
-    assert result.returncode == (2 if found else 0)
-    assert report["inventory"]["gaps"] == []
-    luks = [it for it in report["inventory"]["assets"] if it.get("kind") in ("machine", "volume")]
-    assert {it["host"] for it in luks} == {*encrypted.hosts} and all(it["created"] for it in luks)
+    at_rest.assert_verified_after_power_cut(encrypted)
 
 
 def test_prometheus_alerts_on_full_disks_and_locked_volumes(

@@ -118,6 +118,8 @@ def test_patch_and_reboot(cluster):
 def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
     """One run of site.py enables unlocking at boot, and changes the keystores and the heap."""
     cluster.ssh(HOST, forward(VAULT))
+    defaults = cluster.folder / "group_data/all.py"
+    defaults.write_text(defaults.read_text().replace("volumes_unlock_pcrs = [7]", ""))  # no TPM
     cluster.declare(
         custody_kind="vault",
         custody_vault_address=openbao.address,
@@ -127,7 +129,6 @@ def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
         volumes_unlock="boot",
         volumes_unlock_identity=f"{tmp_path}/secrets/{{host}}",
         volumes_unlock_sealed_by="host",
-        volumes_unlock_pcrs=[16],  # the default, as the host has no TPM
         tls_store_type="pkcs12",
         kafka_heap="400m",
     )

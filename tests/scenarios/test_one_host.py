@@ -85,5 +85,4 @@ def test_unlock_after_a_power_cut(cluster):
 
 def test_verify(cluster):
     cluster.assert_in_step()
-    report = cluster.assert_verified()
-    assert report["inventory"]["gaps"] == []
+    at_rest.assert_verified_after_power_cut(cluster)
