@@ -73,9 +73,11 @@ def assert_service_folders_are_on_luks(cluster: Cluster) -> None:
         for service in /srv/strongbox/[kz]*; do for folder in data tls logs tmp; do
             findmnt -no SOURCE,OPTIONS --target $service/$folder
         done; done
-        find /srv/strongbox* -ignore_readdir_race -xdev -perm /o=rwx ! -type l -print"""
+        find /srv/strongbox* -ignore_readdir_race -xdev -perm /o=rwx ! -type l -printf '%p %m\\n'"""
     for host, output in cluster.everywhere(script).items():
         lines = [line.split() for line in output.splitlines()]
+        if cluster.lab.host(host).shared_with:  # the accounts of all its services pass through
+            lines.remove(["/srv/strongbox", "751"])
         folders = 4 * len(cluster.lab.host(host).groups)
         assert [line[0] for line in lines] == ["/dev/mapper/strongbox-main"] * folders, host
         for _, options in lines:

@@ -34,8 +34,9 @@ def _name(item):
 def pytest_collection_modifyitems(config, items):
     if not (wanted := config.getoption("from", None)):
         return
-    names = [*map(_name, items)]
-    matching = [index for index, name in enumerate(names) if wanted.removeprefix("test_") in name]
+    names, wanted = [*map(_name, items)], wanted.removeprefix("test_")
+    matching = [index for index, name in enumerate(names) if wanted in name]
+    matching = [index for index in matching if names[index] == wanted] or matching
     if len(matching) != 1 or len({item.path for item in items}) != 1:
         raise pytest.UsageError(f"{wanted}: name one step of one scenario: {', '.join(names)}")
     config.hook.pytest_deselected(items=items[: matching[0]])
