@@ -14,17 +14,20 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check docs libraries \
   test-libraries test test-hosts test-changed test-file test-long bench lock vagrant vagrant-box \
-  vagrant-down vagrant-prerequisites picture
+  vagrant-down vagrant-prerequisites picture for-tests test-scenarios
 
 help:
 	@echo 'make tools     strongbox and pyinfra in .venv, for hosts of your own'
 	@echo 'make lab       a cluster on six local hosts with ZooKeeper, TLS and LUKS: docs/lab.md'
 	@echo '               HOSTS=1 or HOSTS=3: that many hosts with KRaft; 1 is the quickest trial'
 	@echo 'make lab-down  removes the hosts, their network and their files'
-	@echo 'make test      the main test suite, on hosts of its own'
+	@echo 'make test      make check, the tests of the libraries, and a scenario on one local host'
+	@echo 'make test-scenarios  every deploy on local hosts, and the short tests on brokers and disks'
+	@echo '               SCENARIO=NAME runs one, KEEP=1 keeps its lab, FROM=STEP continues on that'
+	@echo 'make test-hosts  only the short tests on brokers and disks'
 	@echo 'make test-changed  the long tests that your change affects: [BASE=COMMIT] [MINUTES=N] [LIST=1]'
 	@echo 'make test-file FILE=tests/lab/test_kraft.py  one test file with its long tests'
-	@echo 'make test-long make test and all long tests, for many hours; or one PART of tests/long.toml'
+	@echo 'make test-long all tests, for hours; resumes on the same commit: [RESUME=0] [PART=WORD] [LIST=1]'
 	@echo 'make bench     compares a run that changes nothing with an Ansible playbook'
 	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/vagrant.md'
 	@echo 'make check     lint, types, unit and fake-host tests; needs no root'
@@ -118,6 +121,8 @@ KAFKA_4 := .lab/dist/kafka_2.13-4.4.0.tgz
 $(KAFKA_4): | $(STAMP) prerequisites
 	@$(BIN)/python -m lab.dist --release 4.4.0 >/dev/null
 
+for-tests: prerequisites | $(KAFKA_4)
+
 test-libraries: $(STAMP) | $(KAFKA_4)
 	@echo '--> message encryption, in Python and in Java'
 	@cd libraries/python && ../../$(BIN)/mypy && ../../$(BIN)/pytest -q
@@ -133,21 +138,27 @@ define on_labs
   done; exit $$status
 endef
 
-# In parallel, as the tests on hosts spend much time waiting.
 test: python
 	@python3 -m lab.preflight test
-	@$(MAKE) --no-print-directory --silent prerequisites $(KAFKA_4)
-	@$(BIN)/python -m tests.suite test-hosts check test-libraries
+	@$(MAKE) --no-print-directory --silent for-tests
+	@$(BIN)/python -m tests.suite test
+
+# .ci/run sets RESUME and MINUTES. With FROM, the lab has its memory already.
+test-scenarios: $(STAMP)
+	@$(if $(FROM),,python3 -m lab.preflight $(if $(SCENARIO),test,test-scenarios))
+	@$(BIN)/python -m tests.suite scenarios --scenario='$(SCENARIO)' --keep='$(KEEP)' \
+	  --from='$(FROM)' --resume='$(RESUME)' --minutes='$(MINUTES)'
 
 # Three at a time: with more, each lab is up for longer, and idle servers use CPU time too.
-test-hosts: $(STAMP) | $(KAFKA_4)
-	@echo '--> tests on disks, containers and guests (the longest part)'
+test-hosts: for-tests
+	@echo '--> the short tests on brokers and disks'
 	$(call on_labs,tests/lab tests/machine,3)
+
+LONG = $(BIN)/python -m tests.long --minutes='$(MINUTES)' --list='$(LIST)'
 
 # tests/long.toml maps changed files to long tests.
 test-changed: $(STAMP)
-	@$(BIN)/python -m tests.long $(if $(BASE),--base='$(BASE)') $(if $(MINUTES),--minutes=$(MINUTES)) \
-	  $(if $(filter 1,$(ROTATE)),--rotate) $(if $(filter 1,$(LIST)),--list)
+	@$(LONG) --changed --base='$(BASE)' --resume='$(RESUME)'
 
 # SEED makes property tests repeatable. JOBS is the number of pytest workers, JUNIT a report's path.
 NEEDS_LIBRARIES := $(findstring test_database,$(FILE))$(findstring test_messages_clients,$(FILE))
@@ -157,12 +168,11 @@ test-file: prerequisites $(if $(NEEDS_LIBRARIES),libraries) | $(KAFKA_4)
 	$(if $(FILE),,$(error name a test file: make test-file FILE=tests/lab/test_kraft.py))
 	$(call on_labs,$(if $(SEED),--hypothesis-seed=$(SEED)) $(JUNIT:%=--junitxml=%) $(FILE),$(or $(JOBS),0))
 
-# `make test` and every long test. tests/long.toml lists the parts.
 test-long: $(STAMP)
-	@$(BIN)/python -m tests.long.parts $(PART)
+	@$(LONG) --part='$(PART)' --resume='$(or $(RESUME),1)'
 
-test-long-%: $(STAMP)
-	@$(BIN)/python -m tests.long.parts $*
+test-long-%:
+	@$(MAKE) --no-print-directory test-long PART='$*'
 
 bench: prerequisites
 	@$(BIN)/python -m bench.converge

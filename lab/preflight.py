@@ -1,4 +1,4 @@
-"""Checks that this machine can run labs: ``python3 -m lab.preflight lab [HOSTS]`` or ``… test``.
+"""Checks that this machine can run labs: ``python3 -m lab.preflight TARGET [HOSTS]``.
 
 It runs before anything is installed, so it uses only the standard library.
 """
@@ -15,8 +15,8 @@ from pathlib import Path
 from lab import cgroups
 from lab.state import UML, LabError, current, plan_hosts
 
-#: A lower bound: `make test` runs three labs beside the unit tests.
-TEST_MIB = 7 * 1024
+#: Lower bounds: one guest beside the unit tests, and two labs.
+_TEST_MIB = {"test": 4 * 1024, "test-scenarios": 7 * 1024}
 _MEMINFO = Path("/proc/meminfo")
 _CGROUP_LIMIT = Path("/sys/fs/cgroup/memory.max")
 _HOSTS = {
@@ -26,7 +26,7 @@ _HOSTS = {
 }
 _INSTEAD = {
     "lab": "`make tools` installs strongbox, and `strongbox new trial HOST` uses a host of yours",
-    "test": "`make check` runs lint, types and the tests that need no hosts",
+    **dict.fromkeys(_TEST_MIB, "`make check` runs lint, types and the tests that need no hosts"),
 }
 
 
@@ -58,8 +58,8 @@ def check(target: str, hosts: str = "6") -> None:
     """Raise `LabError` if that target of make cannot work, naming what can be run instead."""
     if hosts not in _HOSTS:
         raise LabError(f"HOSTS={hosts}: use 1, 3 or 6")
-    instead, needed = _INSTEAD[target], TEST_MIB
-    needs_guests = target == "test" or (os.environ.get("STRONGBOX_LAB_DRIVER") or UML) == UML
+    instead, needed = _INSTEAD[target], _TEST_MIB.get(target, 0)
+    needs_guests = target != "lab" or (os.environ.get("STRONGBOX_LAB_DRIVER") or UML) == UML
     if obstacle := find_obstacle(needs_guests):
         raise LabError(f"`make {target}` {obstacle}.\nInstead, {instead}.")
     available = available_mib()

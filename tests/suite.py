@@ -1,80 +1,156 @@
-"""Runs make targets in parallel for `make test`, and prints their progress and one summary.
-
-The output of a target is kept in ``.lab/test.logs``, and printed if the target fails.
-"""
+"""What `make test` and `make test-scenarios` run. Each option is a variable of make."""
 
 from __future__ import annotations
 
-import re
+import math
 import subprocess
 import sys
-import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
-from lab.state import PROJECT
+import click
 
-PROGRESS_EVERY_S = 30
-_PERCENT = re.compile(r"\[ *(\d+)%\]")
-_FAILURE = re.compile(r"\] (FAILED|ERROR) ")
-_STARTED = re.compile(r"tests/\S+::.* $")
-_TOTALS = re.compile(r"^=* ?(\d+ [a-z]+(?:, \d+ [a-z]+)*) in [\d.]+s", re.MULTILINE)
+from tests.jobs import LABS, LEFT_OUT, PASSED, Job, measure_slowdown, reuse_results, run_jobs
+from tests.long import changes
 
-
-class Target:
-    """A running target. It writes to a file, as a leftover process could hold a pipe open."""
-
-    def __init__(self, name: str, folder: Path, logs: Path) -> None:
-        self.name, self.log = name, logs / f"{name}.log"
-        self.began, self.minutes, self.percent, self.lines_read = time.monotonic(), 0.0, 0, 0
-        with self.log.open("w") as log:
-            command = ["make", "--no-print-directory", name]
-            self.process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
-
-    def read_log(self) -> str:
-        return self.log.read_text(errors="replace")
-
-    def follow(self) -> bool:
-        """Print new failures, and return whether the target is still running."""
-        status = self.process.poll()
-        self.minutes = (time.monotonic() - self.began) / 60
-        lines = self.read_log().split("\n")
-        for line in lines[self.lines_read : -1]:  # the last one is incomplete
-            if percent := _PERCENT.search(line):
-                self.percent = int(percent[1])
-                if _FAILURE.search(line):
-                    print(line, flush=True)
-        self.lines_read = len(lines) - 1
-        if status:
-            kept = (it for it in lines if it and not (_PERCENT.search(it) or _STARTED.match(it)))
-            print(f"--> make {self.name} failed:", *kept, sep="\n", flush=True)
-        return status is None
-
-    @property
-    def state(self) -> str:
-        if self.process.returncode is None:
-            return f"{self.percent}%"
-        return "FAILED" if self.process.returncode else "passed"
+#: Each job's minutes on an idle machine with two cores: one_host in `make test`, the others beside
+#: one other job.
+MINUTES = {
+    "one_host": 7,
+    "maintenance": 8,
+    "kraft": 16,
+    "zookeeper": 13,
+    "adopt": 6,
+    "aws": 6,
+    "machine": 8,
+}
+LANES = 2
+MAKE = ("make", "--no-print-directory")
+PYTEST = (sys.executable, "-m", "pytest", "-v", "-ra", "--tb=short")
 
 
-def run_targets(names: Sequence[str], folder: Path, logs: Path) -> bool:
-    """Return whether all targets passed."""
-    logs.mkdir(parents=True, exist_ok=True)
-    print(f"--> make {' '.join(names)}; their output is in {logs}", flush=True)
-    running = targets = [Target(name, folder, logs) for name in names]
-    seconds = 0
-    while running := [target for target in running if target.follow()]:
-        time.sleep(1)
-        seconds += 1
-        if seconds % PROGRESS_EVERY_S == 0:
-            states = ", ".join(f"{target.name} {target.state}" for target in targets)
-            print(f"{running[0].minutes:5.1f} min  {states}", flush=True)
-    print("--> summary; `make test-long` runs the skipped long tests")
-    for it in targets:
-        totals = "; ".join(_TOTALS.findall(it.read_log()))
-        print(f"{it.state}  {it.name:15}{it.minutes:5.1f} min  {totals}".rstrip())
-    return not any(target.process.returncode for target in targets)
+def parse_minutes(_context: click.Context, _option: click.Parameter, text: str | None) -> float:
+    with suppress(ValueError):
+        if not math.isnan(minutes := float(text or "inf")):
+            return minutes
+    raise click.ClickException(f"MINUTES={text} is not a number: give one such as MINUTES=30")
+
+
+def parse_switch(_context: click.Context, option: click.Parameter, text: str | None) -> bool:
+    if text and text not in ("0", "1"):
+        raise click.ClickException(f"{option.opts[0][2:].upper()}={text}: use 1 or 0")
+    return text == "1"
+
+
+def prepare(*targets: str) -> None:
+    """Make what the jobs need beforehand, as they could not install it in parallel."""
+    if status := subprocess.call([*MAKE, "--silent", *targets]):
+        sys.exit(status)
+
+
+def list_check_jobs() -> list[Job]:
+    return [Job(target, [*MAKE, target]) for target in ("check", "test-libraries")]
+
+
+def list_scenario_jobs() -> dict[str, Job]:
+    """Return a job for each scenario, and one for the short tests of tests/machine."""
+    jobs = {"machine": Job("machine", [*PYTEST, "tests/machine"], lab="smachine")}
+    for file in sorted(Path("tests/scenarios").glob("test_*.py")):
+        name = file.stem.removeprefix("test_")
+        lab = f"s{name.replace('_', '')[:7]}"  # as in tests/scenarios/conftest.py
+        jobs[name] = Job(name, [*PYTEST, str(file)], lab=lab, has_steps=True)
+    for name, job in jobs.items():
+        job.estimate = MINUTES.get(name, max(MINUTES.values()))
+    return jobs
+
+
+def order_jobs(jobs: Sequence[Job], turn: int, minutes: float) -> list[Job]:
+    """Return the jobs in the order in which to start them, after those that have passed.
+
+    The order rotates by about half with each turn, so a run begins with what came late in the one
+    before. If all are expected to fit, only the first job rotates. The others then follow longest
+    first, so that the lanes end close together.
+    """
+    passed = [job for job in jobs if job.result.outcome == PASSED]
+    if not (waiting := [job for job in jobs if job not in passed]):
+        return passed
+    start = (turn // 2 + turn % 2 * math.ceil(len(waiting) / 2)) % len(waiting)
+    first, *others = waiting[start:] + waiting[:start]
+    if sum(job.estimate for job in waiting) * measure_slowdown(jobs) <= minutes * LANES:
+        others.sort(key=lambda job: -job.estimate)
+    return [*passed, first, *others]
+
+
+def _continue_from(job: Job, step: str) -> None:
+    if not (LABS / job.lab / "scenario.json").exists():
+        raise click.ClickException(f"FROM={step}: {job.name} has no kept lab: run it with KEEP=1")
+    job.command, job.is_continued = [*job.command, f"--from={step}"], True
+    command = [*job.command, "--collect-only"]
+    errors = subprocess.run(command, capture_output=True, text=True, check=False).stderr
+    if errors.startswith("ERROR: "):
+        raise click.ClickException(f"FROM={errors.removeprefix('ERROR: ').strip()}")
+
+
+def _report_coverage(jobs: Sequence[Job]) -> bool:
+    """Name what did not run. Return False if a deploy is missing although every scenario ran."""
+    deploys = {file.stem for file in Path("deploys").glob("*.py")}
+    missing = deploys.difference(*(step["deploys"] for job in jobs for step in job.result.steps))
+    if left_out := [job for job in jobs if job.result.outcome == LEFT_OUT]:
+        print(f"left out, and untested: {', '.join(job.name for job in left_out)}")
+    if not missing:
+        print(f"all {len(deploys)} deploys completed")
+        return True
+    is_expected = any(job.has_steps for job in left_out)
+    heading = "deploys left out" if is_expected else "FAILED: no scenario completed these deploys"
+    print(f"{heading}: {', '.join(sorted(missing))}")
+    return is_expected
+
+
+@click.group()
+def main() -> None:
+    """Run a test suite."""
+
+
+@main.command("test")
+def _run_main_suite() -> None:
+    """Run the checks, the libraries' tests and the scenario one_host, in parallel."""
+    scenario = list_scenario_jobs()["one_host"]
+    # Its steps are sequential, so it could not make up for lost time once the others have ended.
+    scenario.command = ["nice", "-n", "-5", *scenario.command]
+    jobs = [scenario, *list_check_jobs()]
+    sys.exit(not run_jobs(jobs, len(jobs)))
+
+
+@main.command("scenarios")
+@click.option("--scenario", help="Run only this one.")
+@click.option("--keep", callback=parse_switch, help="1 keeps its lab.")
+@click.option("--from", "step", help="Continue with this step on its kept lab, which stays.")
+@click.option("--resume", callback=parse_switch, help="1 skips what has passed on this commit.")
+@click.option("--minutes", callback=parse_minutes, help="Start only the jobs that fit.")
+def _run_scenarios(scenario: str, keep: bool, step: str, resume: bool, minutes: float) -> None:
+    """Run the scenarios and the short tests of tests/machine."""
+    known = list_scenario_jobs()
+    if scenario and scenario not in known:
+        raise click.ClickException(f"SCENARIO={scenario}: use one of {', '.join(known)}")
+    jobs = [known[scenario]] if scenario else [*known.values()]
+    if keep or step:
+        if not (scenario and jobs[0].has_steps):
+            raise click.ClickException("KEEP and FROM need a scenario, such as SCENARIO=one_host")
+        jobs[0].keeps_lab = True
+        if step:
+            _continue_from(jobs[0], step)
+    elif resume:
+        reuse_results(jobs)
+    prepare("for-tests")
+    jobs = order_jobs(jobs, changes.find_turn(Path()), minutes)
+    has_passed = run_jobs(jobs, LANES, minutes)
+    if keep or step:
+        print(f"remove the kept lab with: make lab-down STRONGBOX_LAB={jobs[0].lab}")
+    if not scenario:
+        has_passed &= _report_coverage(jobs)
+    sys.exit(not has_passed)
 
 
 if __name__ == "__main__":
-    sys.exit(not run_targets(sys.argv[1:], PROJECT, PROJECT / ".lab/test.logs"))
+    main()

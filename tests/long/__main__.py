@@ -1,119 +1,107 @@
-"""What ``make test-changed`` runs: the long tests that the changes since a base commit affect."""
+"""What `make test-long` and `make test-changed` run. Each option is a variable of make."""
 
 from __future__ import annotations
 
-import math
 import shutil
 import sys
-from contextlib import suppress
+from pathlib import Path
 
 import click
 
-from lab.state import PROJECT, VAGRANT, Lab
-from tests.long import budget, changes, selection
-from tests.long.runs import run_make, run_together
+from lab.state import VAGRANT
+from tests import suite
+from tests.jobs import LABS, PASSED, Job, reuse_results, run_jobs
+from tests.long import changes, selection
 
-# Not the developer's own lab, which `make lab-down` would remove.
-_LAB = "STRONGBOX_LAB=testx"
+# The cheapest come first.
+_FOLDERS = ("tests/unit", "tests/fake", "tests/machine", "tests/lab")
+_NEED_LIBRARIES = {"tests/lab/test_database.py", "tests/lab/test_messages_clients.py"}
+# Not the developer's own lab, which would be removed.
+_LAB = "testx"
 
 
-def run_test(test: str) -> bool:
-    """Run one entry of the map on hosts of its own, and return whether it passed."""
-    click.echo(f"--> {test}")
-    if test == "make lab":
-        passed = run_make("lab", _LAB)
-        return run_make("lab-down", _LAB) and passed
-    if test == "make vagrant":
-        if Lab(VAGRANT).folder.exists():
-            click.echo("this would remove your Vagrant machines: run `make vagrant-down` first")
-            return False
-        return run_make("vagrant")
+def _list_file_jobs(test_map: selection.LongTestMap, *options: str) -> list[Job]:
+    """Return a job for each file with long tests, and one for each folder's other files."""
+    groups: dict[str, list[str]] = {}
+    for folder in _FOLDERS:
+        for file in sorted(map(str, Path(folder).rglob("test_*.py"))):
+            groups.setdefault(file if file in test_map.tests else f"{folder}/*", []).append(file)
+    return [
+        Job(name, [*suite.PYTEST, *options, *files], {"STRONGBOX_THOROUGH": "1"}, f"long{index}")
+        for index, (name, files) in enumerate(groups.items())
+    ]
+
+
+def _select_parts(test_map: selection.LongTestMap, parts: list[str]) -> list[Job]:
+    checks, scenarios = suite.list_check_jobs(), [*suite.list_scenario_jobs().values()]
+    jobs = [*checks, *scenarios, *_list_file_jobs(test_map)]
+    chosen: list[Job] = []
+    for part in parts:
+        named = {"checks": checks, "scenarios": scenarios}.get(part)
+        if not (matching := named or [job for job in jobs if part in job.name]):
+            raise click.ClickException(
+                f"PART={part}: use checks, scenarios, or a part of a name in "
+                "`make test-long LIST=1`"
+            )
+        chosen += matching
+    return [job for job in jobs if job in chosen or not parts]
+
+
+def _select_changed(test_map: selection.LongTestMap, base: str) -> list[Job]:
+    project = Path()
+    try:
+        base = changes.find_base(project, base)
+        changed = changes.list_changed(project, base)
+    except changes.GitError as error:
+        raise click.ClickException(str(error)) from None
+    sources = {str(file): file.read_text() for file in Path("tests").rglob("*.py")}
+    tests = test_map.select(changed, sources)
     # With a fixed seed, a property that fails was broken by the change and not found by chance.
-    return run_make("test-file", f"FILE={test}", "SEED=1")
-
-
-def _parse_minutes(_context: click.Context, _option: click.Parameter, text: str) -> float:
-    with suppress(ValueError):
-        if not math.isnan(minutes := float(text)):
-            return minutes
-    raise click.ClickException(f"MINUTES={text} is not a number: give one such as MINUTES=30")
+    jobs = [
+        *_list_file_jobs(test_map, "--hypothesis-seed=1"),
+        Job("make lab", [*suite.MAKE, "lab", f"STRONGBOX_LAB={_LAB}"], lab=_LAB, runs_alone=True),
+        Job("make vagrant", [*suite.MAKE, "vagrant"], runs_alone=True),
+    ]
+    if gone := tests - {job.name for job in jobs}:
+        raise click.ClickException(f"{min(gone)} no longer exists: update {selection.MAP_FILE}")
+    print(f"--> files changed since {base[:8]}: {len(changed)}; long tests: {len(tests)}")
+    if changes.is_shallow(project):
+        print("warning: in a shallow clone all files may count as changed: git fetch --unshallow")
+    return [job for job in jobs if job.name in tests]
 
 
 @click.command()
+@click.option("--changed", is_flag=True, help="Run only the long tests that a change affects.")
 @click.option("--base", default="", help="The commit to compare with.")
-@click.option(
-    "--minutes", default="inf", callback=_parse_minutes, help="Start only the tests that fit."
-)
-@click.option("--rotate", is_flag=True, help="If nothing is selected, run the next test in turn.")
-@click.option("--list", "list_only", is_flag=True, help="Print the selection and run nothing.")
-def main(base: str, minutes: float, rotate: bool, list_only: bool) -> None:
-    """Run the long tests that a change affects, cheapest first."""
-    test_map = selection.load(PROJECT)
-    try:
-        base = changes.find_base(PROJECT, base)
-        changed = changes.list_changed(PROJECT, base)
-        commits = changes.count_commits(PROJECT)
-        files = changes.list_files(PROJECT)
-    except changes.GitError as error:
-        raise click.ClickException(str(error)) from None
-    sources = {
-        path: (PROJECT / path).read_text()
-        for path in files
-        if path.startswith("tests/") and path.endswith(".py")
-    }
-    tests = test_map.select(changed, sources)
-    click.echo(f"--> files changed since {base[:8]}: {len(changed)}; long tests: {len(tests)}")
-    if changes.is_shallow(PROJECT):
-        click.echo(
-            "warning: in a shallow clone all files may count as changed: git fetch --unshallow"
-        )
-    unavailable = [it for it, program in test_map.needs.items() if not shutil.which(program)]
-    untested = [
-        f"{test} is not run: it needs {test_map.needs[test]} in PATH"
-        for test in tests
-        if test in unavailable
-    ]
-    tests = [test for test in tests if test not in unavailable]
-    if rotate and not tests:
-        tests = [test_map.next_in_rotation(commits, without=unavailable)]
-        click.echo("--> taking the next long test in turn")
-    for test in tests:
-        if test in changed and not (PROJECT / test).exists():
-            raise click.ClickException(f"{test} no longer exists: update {selection.MAP_FILE}")
-    total = 0.0
-    for test in tests:
-        is_over = total > 0 and total + test_map.minutes[test] > minutes
-        total += test_map.minutes[test]
-        click.echo(f"{test_map.minutes[test]:6.1f} min  {test}{' (over MINUTES)' * is_over}")
-    click.echo(f"{total:6.1f} min  in all")
-    if list_only or not tests:
-        for line in untested:
-            click.echo(line)
-        return
-    results = list(
-        budget.run_within(
-            minutes,
-            tests,
-            test_map.minutes,
-            run_test,
-            shared=test_map.shared,
-            run_shared=run_together,
-        )
-    )
-    click.echo("--> long tests")
-    for result in results:
-        click.echo(f"{result.outcome:<8}{result.minutes:6.1f} min  {result.test}")
-    for line in untested:
-        click.echo(line)
-    outcomes = [result.outcome for result in results]
-    if left := outcomes.count("not run"):
-        click.echo(
-            f"{left} did not fit into {minutes:.0f} minutes and are untested: "
-            f"`make test-changed BASE={base[:8]}` runs the whole selection"
-        )
-    passed, failed = outcomes.count("passed"), outcomes.count("FAILED")
-    click.echo(f"{passed} passed, {failed} failed, {left + len(untested)} skipped")
-    sys.exit("FAILED" in outcomes)
+@click.option("--part", default="", help="Run only the jobs with one of these words in their name.")
+@click.option("--resume", callback=suite.parse_switch, help="1 skips what passed on this commit.")
+@click.option("--minutes", callback=suite.parse_minutes, help="Start no job after this time.")
+@click.option("--list", "lists", callback=suite.parse_switch, help="1 only prints the jobs.")
+def main(changed: bool, base: str, part: str, resume: bool, minutes: float, lists: bool) -> None:
+    """Run all tests with their long cases, or a selection."""
+    test_map = selection.load(Path())
+    selected = _select_changed(test_map, base) if changed else _select_parts(test_map, part.split())
+    missing = {test: it for test, it in test_map.needs.items() if not shutil.which(it)}
+    jobs = [job for job in selected if job.name not in missing]
+    if resume:
+        reuse_results(jobs)
+    waiting = [job.name for job in jobs if job.result.outcome != PASSED]
+    has_passed = True
+    if lists:
+        print(*waiting, sep="\n")
+    elif jobs:
+        if "make vagrant" in waiting and (LABS / VAGRANT).exists():
+            raise click.ClickException(
+                "this would remove your Vagrant machines: run `make vagrant-down` first"
+            )
+        suite.prepare("for-tests")
+        if _NEED_LIBRARIES.intersection(waiting):
+            suite.prepare("libraries")
+        has_passed = run_jobs(jobs, suite.LANES, minutes)
+    for job in selected:
+        if job.name in missing:
+            print(f"{job.name} is not run: it needs {missing[job.name]} in PATH")
+    sys.exit(not has_passed)
 
 
 if __name__ == "__main__":

@@ -5,9 +5,6 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-# On main, the commits of these hours count as one change: a push often has several commits.
-_RECENT_HOURS = 6
-
 
 class GitError(Exception):
     """Git could not answer; the message is one line with the fix."""
@@ -30,8 +27,16 @@ def list_files(project: Path) -> list[str]:
     return [path for path in files.split("\0") if (project / path).is_file()]
 
 
-def count_commits(project: Path) -> int:
-    return int(_git(project, "rev-list", "--count", "HEAD"))
+def find_clean_commit(project: Path) -> str:
+    """Return HEAD; empty if the work tree differs from it, or is not a clone."""
+    head = _git(project, "rev-parse", "--quiet", "--verify", "HEAD", check=False)
+    return "" if not head or list_changed(project, head) else head
+
+
+def find_turn(project: Path) -> int:
+    """Return a number that changes with each commit: their count, or a shallow clone's hash."""
+    count = int(_git(project, "rev-list", "--count", "HEAD", check=False) or 0)
+    return int(_git(project, "rev-parse", "HEAD"), 16) if count and is_shallow(project) else count
 
 
 def is_shallow(project: Path) -> bool:
@@ -43,7 +48,7 @@ def find_base(project: Path, requested: str = "") -> str:
 
     1. The requested one, or the commit at which HEAD branched off it.
     2. Where HEAD branched off main, if there are commits or uncommitted changes since.
-    3. The last commit that is six hours older than HEAD; in a shorter history, the empty tree.
+    3. The parent of HEAD, or the empty tree if it has none.
     """
     head = _git(project, "rev-parse", "HEAD")
     if requested:
@@ -57,9 +62,8 @@ def find_base(project: Path, requested: str = "") -> str:
             if base != head or list_changed(project, head):
                 return base
             break
-    before = int(_git(project, "log", "-1", "--format=%ct")) - _RECENT_HOURS * 3600
-    older = _git(project, "rev-list", "-1", "--first-parent", f"--before=@{before}", head)
-    return older or _git(project, "hash-object", "-t", "tree", "--stdin")
+    parent = _git(project, "rev-parse", "--quiet", "--verify", "HEAD^", check=False)
+    return parent or _git(project, "hash-object", "-t", "tree", "--stdin")
 
 
 def list_changed(project: Path, base: str) -> list[str]:

@@ -25,43 +25,29 @@ class Rule:
 
 @dataclass(frozen=True)
 class LongTestMap:
-    """:ivar minutes: duration of each long test: the path of a test file, or ``make TARGET``.
-    :ivar parts: the patterns of the files in each part of ``make test-long``.
-    :ivar shared: the files that use the shared clusters of ``tests/lab``.
+    """:ivar shared: the files that use the shared clusters of ``tests/lab``.
     :ivar needs: the program without which a file runs no test.
     """
 
-    minutes: Mapping[str, float]
     rules: tuple[Rule, ...]
-    parts: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     shared: frozenset[str] = frozenset()
     needs: Mapping[str, str] = field(default_factory=dict)
 
-    def split_into_parts(self, files: Iterable[str]) -> dict[str, list[str]]:
-        """Return the files of each part. A file is in the first part that matches it."""
-        found: dict[str, list[str]] = {name: [] for name in self.parts}
-        for file in files:
-            for name, patterns in self.parts.items():
-                if any(fnmatchcase(file, pattern) for pattern in patterns):
-                    found[name].append(file)
-                    break
-        return found
+    @property
+    def tests(self) -> set[str]:
+        """All long tests. Each is the path of a test file, or ``make TARGET``."""
+        return {test for rule in self.rules for test in rule.tests}
 
-    def select(self, changed: Collection[str], test_sources: Mapping[str, str]) -> list[str]:
-        """Return the long tests that the changed files affect, cheapest first.
+    def select(self, changed: Collection[str], test_sources: Mapping[str, str]) -> set[str]:
+        """Return the long tests that the changed files affect.
 
         :param test_sources: the text of each Python file under ``tests/``, by path.
         """
-        selected = find_dependents(changed, test_sources) & self.minutes.keys()
+        selected = find_dependents(changed, test_sources) & self.tests
         for rule in self.rules:
             if any(map(rule.matches, changed)):
                 selected.update(rule.tests)
-        return sorted(selected, key=lambda test: (self.minutes[test], test))
-
-    def next_in_rotation(self, commit_count: int, without: Collection[str] = ()) -> str:
-        """Return the long test whose turn it is: each commit advances the rotation by one."""
-        tests = sorted(self.minutes.keys() - without)
-        return tests[commit_count % len(tests)]
+        return selected
 
 
 def load(project: Path) -> LongTestMap:
@@ -70,13 +56,9 @@ def load(project: Path) -> LongTestMap:
         Rule(_expand(rule["paths"]), tuple(map(_full_name, _expand(rule["tests"]))))
         for rule in data["rule"]
     )
-    minutes = {_full_name(name): value for name, value in data["minutes"].items()}
-    parts = {
-        name: tuple(map(_full_name, _expand(it))) for name, it in data.get("parts", {}).items()
-    }
     shared = frozenset(map(_full_name, _expand(data.get("shared", ()))))
     needs = {_full_name(name): program for name, program in data.get("needs", {}).items()}
-    return LongTestMap(minutes, tuple(rules), parts, shared, needs)
+    return LongTestMap(tuple(rules), shared, needs)
 
 
 def _full_name(name: str) -> str:

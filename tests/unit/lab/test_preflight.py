@@ -57,6 +57,13 @@ def test_cgroup_memory_limit_of_3_gib_allows_only_a_one_host_lab(machine):
         preflight.check("test")
 
 
+def test_5_gib_suffice_for_the_main_suite_but_not_for_all_scenarios(machine):
+    (machine / "memory.max").write_text(f"{5 << 30}\n")
+    preflight.check("test")
+    with pytest.raises(LabError, match="`make test-scenarios` needs 7168 MiB"):
+        preflight.check("test-scenarios")
+
+
 def test_memory_check_is_skipped_for_an_existing_lab(machine):
     (machine / "meminfo").write_text("MemAvailable: 1024 kB\n")
     Lab("lab", machine).write_plan(Plan("uml", 0, plan_hosts(3, 3)))

@@ -7,36 +7,21 @@ from fnmatch import fnmatchcase
 import pytest
 
 from lab.state import PROJECT
-from tests.long import changes, parts, selection
+from tests.long import changes, selection
 
 MAP = selection.load(PROJECT)
 FILES = changes.list_files(PROJECT)
 SOURCES = {path: (PROJECT / path).read_text() for path in FILES if fnmatchcase(path, "tests/*.py")}
-# .ci/run has 60 minutes, of which the fresh root and `make test` take about 20.
-CI_MINUTES = 38
 
 
-def test_the_map_has_minutes_for_exactly_the_long_tests():
+def test_the_rules_name_exactly_the_long_tests():
     long_files = {
         path
         for path, text in SOURCES.items()
         if "/test_" in path
         and re.search(r"^from tests(\.examples | import .*examples)", text, re.M)
     }
-    assert set(MAP.minutes) == long_files | {"make lab", "make vagrant"}
-
-
-def test_every_long_test_is_in_a_rule_and_rules_name_no_others():
-    assert {test for rule in MAP.rules for test in rule.tests} == set(MAP.minutes)
-
-
-def test_every_test_file_is_in_exactly_one_suite_part_and_no_part_has_an_unused_pattern():
-    files = parts.list_test_files()
-    split = MAP.split_into_parts(files)
-    assert sorted(file for part in split.values() for file in part) == files
-    for name, patterns in MAP.parts.items():
-        assert all(any(fnmatchcase(file, it) for file in split[name]) for it in patterns), name
-        assert len({file.startswith("tests/lab/") for file in split[name]}) == 1, name
+    assert MAP.tests == long_files | {"make lab", "make vagrant"}
 
 
 def test_the_map_lists_as_shared_exactly_the_files_that_use_the_shared_cluster():
@@ -50,10 +35,10 @@ def test_the_map_lists_as_shared_exactly_the_files_that_use_the_shared_cluster()
 
 
 def test_the_map_names_the_program_of_each_long_file_that_can_be_skipped_as_a_whole():
-    """Otherwise the file fails in CI's fresh Debian, as a long run in which no test ran."""
+    """Otherwise the file fails in a fresh Debian, as a long run in which no test ran."""
     conditions = {
         (path, ast.unparse(call.args[0]))
-        for path in MAP.minutes.keys() & SOURCES.keys()
+        for path in MAP.tests & SOURCES.keys()
         for statement in ast.parse(SOURCES[path]).body
         if isinstance(statement, ast.Assign) and ast.unparse(statement.targets) == "pytestmark"
         for call in ast.walk(statement)
@@ -84,10 +69,6 @@ def test_every_source_file_is_in_a_rule():
     assert unmapped == []
 
 
-def test_every_long_test_fits_into_ci_by_itself():
-    assert {test for test, minutes in MAP.minutes.items() if not 0 < minutes <= CI_MINUTES} == set()
-
-
 @pytest.mark.parametrize(
     ("changed", "test"),
     [
@@ -110,13 +91,7 @@ def test_changed_source_file_selects_the_long_test_mapped_to_it(changed, test):
     "changed", ["README.md", "docs/audit.md", "tests/unit/services/test_restart_order.py"]
 )
 def test_a_change_that_no_long_test_depends_on_selects_nothing(changed):
-    assert MAP.select([changed], SOURCES) == []
-
-
-def test_selection_is_sorted_by_duration_without_duplicates():
-    rules = (selection.Rule(("a/*",), ("slow", "quick")), selection.Rule(("b",), ("slow", "mid")))
-    small = selection.LongTestMap({"slow": 9, "mid": 3, "quick": 1, "other": 2}, rules)
-    assert small.select(["a/x/y.py", "b"], {}) == ["quick", "mid", "slow"]
+    assert MAP.select([changed], SOURCES) == set()
 
 
 def test_test_helpers_select_their_users_also_indirectly():
@@ -136,8 +111,3 @@ def test_test_helpers_select_their_users_also_indirectly():
     in_lab = {path for path in sources if path.startswith("tests/lab/")}
     conftest = "tests/lab/conftest.py"
     assert selection.find_dependents([conftest], sources) == {conftest, *in_lab}
-
-
-def test_round_robin_selection_reaches_every_long_test():
-    turns = [MAP.next_in_rotation(1000 + step) for step in range(len(MAP.minutes))]
-    assert sorted(turns) == sorted(MAP.minutes)
