@@ -186,3 +186,8 @@ def test_new_quorum_is_not_bootstrapped_beside_existing_brokers_or_omitted_contr
         reason(select_controllers_to_start_last(empty, False, size=5))
         is QuorumRefusalReason.LEFT_OUT
     )
+
+
+def test_one_omitted_controller_is_enough_to_prevent_a_new_quorum():
+    refused = select_controllers_to_start_last(states("new", "new"), False, size=3)
+    assert reason(refused) is QuorumRefusalReason.LEFT_OUT

@@ -1,12 +1,15 @@
 """Reporting and disabling the keys that topics use, against librdkafka's mock broker."""
 
 import sys
+from types import SimpleNamespace
+from uuid import uuid4
 
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
+from strongbox_messages import SettingsError, topic_scan
 
-from strongbox.cli import messages_key_usage
+from strongbox.cli import messages_disable_key, messages_key_usage
 from strongbox.cli.common import CliError
 from strongbox.roles.messages import key_disabling
 from strongbox.roles.messages.key_disabling import KeyDisableError
@@ -153,3 +156,62 @@ def test_key_is_disabled_through_a_local_vault_agent(bao, tmp_path):
             settings, "vault:transit/agent", 0, str(token)
         ).disable()
     assert bao.call("transit/keys/agent", "GET")["data"]["min_decryption_version"] == 2
+
+
+@pytest.fixture
+def key(bao, tmp_path):
+    """A Vault key with three versions."""
+    name, token = uuid4().hex, tmp_path / "token"
+    path = f"transit/keys/{name}"
+    bao.call(path, type="aes256-gcm96")
+    for _ in range(2):
+        bao.call(f"{path}/rotate")
+    token.write_text(ROOT)
+    token.chmod(0o600)
+    return SimpleNamespace(
+        name=f"vault:transit/{name}",
+        settings=MessagesSettings(vault_address=bao.address, vault_ca_file=str(bao.ca)),
+        token=str(token),
+        oldest_enabled=lambda: bao.call(path, "GET")["data"]["min_decryption_version"],
+    )
+
+
+def test_versions_that_are_searched_for_in_topics_are_those_that_vault_disables(key):
+    disabler = key_disabling.make_message_key_disabler(key.settings, key.name, 2, key.token)
+    assert [version for version in "123" if disabler.disables_version(version)] == ["1", "2"]
+    disabler.disable()
+    assert key.oldest_enabled() == 3
+
+
+def test_disabling_an_earlier_version_does_not_enable_later_ones_again(key):
+    for version in (2, 1):
+        key_disabling.make_message_key_disabler(
+            key.settings, key.name, version, key.token
+        ).disable()
+        assert key.oldest_enabled() == 3
+
+
+@pytest.fixture
+def disable(key, broker, monkeypatch):
+    """Disables version 1 of the key. The mock broker has no ACLs; tests/machine covers those."""
+    monkeypatch.setattr(messages_disable_key, "_can_describe_all_topics", lambda _: True)
+    return lambda dry: list(
+        messages_disable_key.disable_message_key(
+            key.settings, CLIENT, key.name, 1, key.token, erase=False, dry=dry
+        )
+    )
+
+
+def test_dry_run_disables_no_key(key, disable):
+    assert disable(dry=True) == [f"{key.name} would be disabled: no record needs it"]
+    assert key.oldest_enabled() == 1
+
+
+def test_key_is_not_disabled_if_a_topic_cannot_be_read(key, disable, monkeypatch):
+    def fail(topic, _settings):
+        raise SettingsError(f"topic {topic}: no leader")
+
+    monkeypatch.setattr(topic_scan, "scan", fail)
+    with pytest.raises(CliError, match="topic orders: no leader\nnothing was disabled"):
+        disable(dry=False)
+    assert key.oldest_enabled() == 1

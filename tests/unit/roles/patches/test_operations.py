@@ -5,11 +5,15 @@ from unittest.mock import Mock
 import pytest
 from pyinfra import state
 from pyinfra.api.command import FunctionCommand, StringCommand
+from pyinfra.api.exceptions import OperationError
 from pyinfra.connectors.util import CommandOutput, OutputLine
 
 from strongbox.roles.patches import operations
 from strongbox.roles.patches.facts import PendingUpdates
 from strongbox.roles.patches.operations import PatchTarget, check_patching_is_safe, install_updates
+from strongbox.services.restart_batch_executor import BatchSchedule
+from strongbox.services.restart_batches import ReplicaPlacement
+from strongbox.services.restart_order import TurnCandidate
 from tests.answers import answer
 from tests.unit.roles.kafka.operations_support import NAMES, Run
 
@@ -74,6 +78,22 @@ def test_service_is_stopped_only_for_updates_that_affect_it(monkeypatch, found, 
 
 def test_requested_reboot_also_applies_to_an_up_to_date_host(monkeypatch):
     assert done(monkeypatch, CURRENT, reboot=True) == ["prove keys", "gate", STOP, "reboot"]
+
+
+def test_host_that_could_stop_alone_is_not_rebooted_if_its_batch_cannot(monkeypatch):
+    monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
+    monkeypatch.setattr(operations, "query_uncached", lambda *_: PendingUpdates(**CURRENT))
+    node = PatchTarget("kafka", "/usr/bin/java", True, gate=Mock(), check=Mock(), opens=list)
+    placement = ReplicaPlacement({name: set() for name in NAMES})
+    schedule = BatchSchedule(
+        map(TurnCandidate, NAMES), len(NAMES), placement, lambda: placement, lambda _: "ISR too low"
+    )
+    with (
+        Run({NAMES[0]: {}}, executing=True) as run,
+        run.on(NAMES[0]),
+        pytest.raises(OperationError, match="ISR too low"),
+    ):
+        next(operations.install_updates_in_batch._inner(node, schedule, 0, resume=list))
 
 
 def test_planning_only_checks_restart_safety_and_changes_nothing(monkeypatch):

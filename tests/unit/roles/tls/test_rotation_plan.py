@@ -216,6 +216,33 @@ def test_rotation_waits_until_all_clients_are_renewed():
     assert world.succession().clients_blocking_rotation() == []
 
 
+def test_old_ca_is_not_retired_while_a_client_that_trusts_both_has_its_certificate():
+    world = new_world("orders")
+    world.stages[2] = RotationStage.ANNOUNCED
+    world.hand_over("orders")
+    assert world.identities["orders"] == RotationParticipant(1, frozenset({1, 2}))
+    world.run()
+    assert world.stages == {1: RotationStage.ISSUING, 2: RotationStage.ISSUING}
+    assert world.succession().clients_blocking_rotation() == ["orders"]
+    world.hand_over("orders")
+    world.run()
+    assert world.stages == {1: RotationStage.RETIRED, 2: RotationStage.ISSUING}
+
+
+@pytest.mark.parametrize(
+    ("stage", "following"),
+    [
+        (RotationStage.ANNOUNCED, RotationStage.OFFERED),
+        (RotationStage.OFFERED, RotationStage.ISSUING),
+    ],
+)
+def test_new_ca_advances_only_when_every_host_trusts_it(stage, following):
+    stores = dict.fromkeys(PLACES, RotationParticipant(1, frozenset({1, 2})))
+    ready = CaRotationState({1: RotationStage.ISSUING, 2: stage}, stores, {})
+    assert ready.next_stage_change() == (2, following)
+    assert replace(ready, stores=stores | {PLACES[1]: FIRST}).next_stage_change() is None
+
+
 def test_host_that_was_down_during_a_rotation_catches_up():
     world = new_world()
     world.goes(PLACES[2])

@@ -137,6 +137,36 @@ def test_known_keyslot_is_kept_even_if_named_for_removal(volume: SimulatedVolume
     assert volume.slots == before
 
 
+def test_copy_of_a_current_token_is_removed_without_its_keyslot(volume):
+    run(volume)
+    before = dict(volume.slots)
+    volume.tokens[9] = dict(volume.tokens[0])
+    _, seen = volume.life().fetch_header_and_keys()
+    step = plan.plan_next_key_step(seen, plan.compute_target_key_epochs(seen))
+    assert step.change is plan.KeyChange.REMOVE_TOKEN
+    run(volume)
+    assert volume.slots == before
+    assert_complete(volume)
+
+
+def test_header_is_backed_up_before_the_old_keyslot_is_removed(volume):
+    run(volume)
+    steps = run(volume, MACHINE)
+    removal = steps.index("remove keyslot 0, after testing the machine key")
+    assert steps[removal - 1] == "back up the LUKS header"
+
+
+@pytest.mark.parametrize("slot", [0, 1], ids=["machine key", "recovery key"])
+def test_header_with_a_corrupt_keyslot_does_not_replace_the_backup(volume, slot):
+    run(volume)
+    intact, context = volume.image(), volume.keys.make_encryption_context("header")
+    volume.slots[slot] = b"corrupt"
+    with pytest.raises(OperatorError, match=f"keyslot {slot}, so the header is not backed up"):
+        run(volume)
+    (backup,) = volume.records.list_header_backups(context)
+    assert volume.records.decrypt_header(context, backup.path) == intact
+
+
 def test_key_rotation_keeps_a_keyslot_of_another_program(volume: SimulatedVolume) -> None:
     volume.slots[3] = b"y" * 64
     volume.tokens[5] = {"type": "systemd-recovery", "keyslots": ["3"]}

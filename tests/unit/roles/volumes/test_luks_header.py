@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from strongbox.engine.host.probe_dispatcher import to_json_value
 from strongbox.engine.host_calls import HostCallError
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.volumes.header_digest_check import HeaderMismatchError, Pin, check_header
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
 from strongbox.roles.volumes.keys.header_restore import HeaderRemedy
 from strongbox.roles.volumes.keys.step_executor import (
@@ -22,9 +23,10 @@ from strongbox.roles.volumes.keys.step_executor import (
     fetch_luks_header,
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup, parse_header_copy
+from strongbox.roles.volumes.token import Purpose
 from tests.answers import answer, call_locally
 from tests.examples import examples
-from tests.unit.roles.volumes.keys_executor_support import in_memory
+from tests.unit.roles.volumes.keys_executor_support import in_memory, run
 from tests.unit.simulated_volume import SimulatedVolume
 
 
@@ -164,6 +166,37 @@ def test_intact_header_is_not_restored(volume: SimulatedVolume) -> None:
     assert not {"repair_header", "restore_header"} & {*volume.scripts}
 
 
+@pytest.mark.parametrize("purpose", Purpose)
+def test_header_from_before_a_rotation_is_refused_once_the_new_key_has_its_token(
+    volume, header, purpose
+):
+    goal = plan.compute_target_key_epochs(header.keyslots_and_tokens, frozenset({purpose}))
+    for step in volume.life().run_key_steps_until_done(goal):
+        if step.change is plan.KeyChange.BIND:
+            break
+    pin = Pin.from_json(volume.pins[volume.keys.uuid])
+    assert pin.find_entry(purpose, 1), "the old key is still pinned, so only its epoch is wrong"
+    with pytest.raises(HeaderMismatchError, match="from before a key rotation"):
+        check_header(header.metadata, pin)
+
+
+@pytest.mark.parametrize(
+    ("confirmed", "message"),
+    [
+        (False, "is not the header backup that the host has pinned"),
+        (True, "from before a key rotation"),
+    ],
+)
+def test_backup_with_a_retired_key_is_not_restored(volume, confirmed, message):
+    outdated, context = volume.image(), volume.keys.make_encryption_context("header")
+    run(volume, frozenset({Purpose.VOLUME}))
+    volume.records.save_header_backup(context, volume.keys.uuid, 99, outdated)
+    volume.keys = replace(volume.keys, confirmed=confirmed)
+    with pytest.raises(OperatorError, match=message):
+        header_restore.recover_luks_header(volume.life())
+    assert "restore_header" not in volume.scripts
+
+
 def test_erase_target_must_match_exactly_one_disk_by_serial_or_uuid(
     volume: SimulatedVolume, header: LuksHeader
 ) -> None:
@@ -204,6 +237,34 @@ def test_open_or_foreign_disk_is_not_erased(volume: SimulatedVolume, header: Luk
             crypto_erase.check_safe_to_erase(volume.keys, bad)
     crypto_erase.check_safe_to_erase(volume.keys, header)
     assert not crypto_erase.is_volume_erased(volume.keys, header, volume.records)
+
+
+def test_disk_is_not_erased_if_it_no_longer_has_the_confirmed_serial(volume):
+    with pytest.raises(OperatorError, match="nothing was erased"):
+        crypto_erase.crypto_erase_volume(volume.life(), "another-serial")
+    assert "erase_luks_header" not in volume.scripts
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_erase_keeps_the_backups_and_pin_only_if_another_disk_has_replaced_this_one(
+    volume, is_replaced
+):
+    uuid, context = volume.keys.uuid, volume.keys.make_encryption_context("header")
+    if is_replaced:
+        volume.pins[uuid] = replace(Pin.from_json(volume.pins[uuid]), volume_key="new").to_json()
+    requests = []
+    volume._erase_luks_header = lambda serial, unpin="": requests.append((serial, unpin))
+    crypto_erase.crypto_erase_volume(volume.life(), "sim")
+    assert requests == [("sim", "" if is_replaced else uuid)]
+    assert bool(volume.records.list_header_backups(context)) is is_replaced
+    assert bool(volume.records.list_recovery_keys(context)) is is_replaced
+
+
+def test_volume_counts_as_erased_only_once_its_key_backups_are_deleted(volume):
+    erased = LuksHeader(there=True, pins={volume.keys.uuid: Pin().to_json()})
+    assert not crypto_erase.is_volume_erased(volume.keys, erased, volume.records)
+    volume.records.delete_volume_backups(volume.keys.make_encryption_context("header"))
+    assert crypto_erase.is_volume_erased(volume.keys, erased, volume.records)
 
 
 def test_closed_volume_is_not_reencrypted(volume: SimulatedVolume, header: LuksHeader) -> None:

@@ -485,6 +485,13 @@ def test_volume_whose_first_mount_was_interrupted_is_mounted_without_requiring_u
         assert not needs_unlocking(found)
 
 
+def test_unfinished_ebs_file_system_is_created_again_only_on_an_unused_disk() -> None:
+    mounted = replace(EBS_READY, unfinished_filesystem=UUID)
+    assert refusal(mounted, volume=EBS_VOLUME).reason is VolumeRefusalReason.MOUNTED
+    idle = replace(mounted, mounted=(), exclusive=True, mount_point=MountPoint("empty"))
+    assert actions(idle, volume=EBS_VOLUME) == [VolumeAction.MAKE_FILESYSTEM, VolumeAction.MOUNT]
+
+
 def test_unverified_ebs_volume_is_refused() -> None:
     found = plan_volume(EBS_VOLUME, EBS_READY, OURS)
     assert isinstance(found, VolumeRefusal) and found.reason is VolumeRefusalReason.EBS_UNVERIFIED

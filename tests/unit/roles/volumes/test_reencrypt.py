@@ -1,0 +1,102 @@
+"""The order of a LUKS re-encryption's steps, and which header backups it makes unusable."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.volumes.header_digest_check import ANY_KEY, Pin, check_header
+from strongbox.roles.volumes.keys import reencrypt
+from strongbox.roles.volumes.keys.header_restore import recover_luks_header
+from tests.unit.roles.volumes.keys_executor_support import in_memory, run
+from tests.unit.simulated_volume import Killed, SimulatedVolume
+
+
+class _ReencryptableVolume(SimulatedVolume):
+    """Has two volume keys during a re-encryption, which keeps only the keyslot that it is given."""
+
+    volume_keys = ("old",)
+
+    def metadata(self):
+        metadata = super().metadata()
+        segment, digest = metadata["segments"]["0"], metadata["digests"]["0"]
+        for number, key in enumerate(self.volume_keys):
+            metadata["digests"][str(number)] = digest | {"segments": [str(number)], "digest": key}
+        if len(self.volume_keys) == 2:
+            metadata["segments"]["1"] = segment | {"flags": ["backup-final"]}
+            metadata["config"]["requirements"] = {"mandatory": ["online-reencrypt-v2"]}
+        return metadata
+
+    def _verify_key(self, slot, key):
+        if slot is not None or key not in self.slots.values():
+            super()._verify_key(slot, key)
+
+    def _begin_reencryption(self, slot, uuid, key):
+        self._verify_key(slot, key)
+        self.volume_keys = ("old", "new")
+        pin = replace(Pin.from_json(self.pins[uuid]), next_volume_key=ANY_KEY)
+        self._store_header_pin(uuid, check_header(self.metadata(), pin))
+
+    def _resume_reencryption(self, key):
+        self.volume_keys = ("new",)
+        (kept,) = [slot for slot in self.slots if self.slots[slot] == key]
+        for slot in self.slots.keys() - {kept}:
+            self._remove_key(slot, kept, key)
+
+    def _restore_header(self, _uuid, _sha256, _packed, key, must_decrypt):
+        self.restore_request = (key, must_decrypt)
+        raise Killed
+
+
+@pytest.fixture
+def volume():
+    with in_memory() as folder:
+        made = _ReencryptableVolume.formatted(Path(folder))
+        run(made)
+        yield made
+
+
+def _steps(volume):
+    return reencrypt.Reencryption(volume.life(), offline=True).run_to_completion()
+
+
+def test_reencryption_ends_with_both_keys_and_a_current_backup(volume):
+    keys = set(volume.slots.values())
+    list(_steps(volume))
+    assert volume.volume_keys == ("new",)
+    assert set(volume.slots.values()) == keys
+    assert run(volume) == []
+
+
+def test_header_that_is_lost_while_data_is_reencrypted_is_not_restored(volume):
+    def kill(when):
+        if when == "before resume_reencryption":
+            raise Killed
+
+    volume.at = kill
+    with pytest.raises(Killed):
+        list(_steps(volume))
+    lost = replace(volume.header(), first=None, second=None, claimed=frozenset(), signature="")
+    volume.header = lambda: lost
+    with pytest.raises(OperatorError, match="lost in the middle of a re-encryption"):
+        recover_luks_header(volume.life())
+
+
+def test_removed_recovery_keyslot_does_not_count_as_a_finished_reencryption(volume):
+    volume._remove_key(1, 0, volume.slots[0])
+    list(_steps(volume))
+    assert volume.volume_keys == ("new",)
+
+
+def test_confirmed_backup_must_decrypt_the_data_to_replace_a_pinned_volume_key(volume):
+    steps = _steps(volume)
+    assert next(steps) == reencrypt.BEGIN
+    pins = dict(volume.pins)
+    list(steps)
+    # The root disk is reverted to the start of the re-encryption, and the data disk to before it.
+    volume.pins, volume.volume_keys = pins, ("old",)
+    volume.keys = replace(volume.keys, confirmed=True)
+    with pytest.raises(Killed):
+        recover_luks_header(volume.life())
+    assert volume.restore_request == (volume.slots[0], True)
