@@ -35,6 +35,8 @@ _FURTHER_SERVICE_MIB = 512
 # Folders of `.lab` that all labs share.
 IMAGES, ARCHIVES, BOXES = "image", "dist", "box"
 
+#: The test runner numbers the jobs that run at the same time in this variable, from 0.
+LANE = "STRONGBOX_LAB_LANE"
 VAGRANT = "vagrant"  # the lab that lab.vagrant keeps
 
 

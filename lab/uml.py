@@ -12,7 +12,7 @@ from pathlib import Path
 from lab import disk_image, fetch, kernel, preflight, processes, rootfs
 from lab.driver import HostDriver
 from lab.network import BRIDGE, inside, run
-from lab.state import UML, USER, USER_ID, Disk, Host, LabError
+from lab.state import LANE, UML, USER, USER_ID, Disk, Host, LabError
 
 LAUNCH = Path(__file__).with_name("uml_launch.py")
 _SHUTDOWN_S = 300.0
@@ -105,11 +105,11 @@ class Uml(HostDriver):
         """Return the CPU to pin the guest to, round-robin.
 
         Each system call in a guest switches between two processes, which takes ten times as long
-        across two busy CPUs.
+        across two busy CPUs. Labs in different lanes begin with different CPUs.
         """
         cpus = sorted(os.sched_getaffinity(0))
         names = [item.name for item in self.lab.hosts()]
-        return cpus[names.index(host.name) % len(cpus)]
+        return cpus[(int(os.environ.get(LANE, 0)) + names.index(host.name)) % len(cpus)]
 
     def start(self, host: Host, *, shuffle_disks: bool = False) -> None:
         if self.is_running(host):

@@ -19,6 +19,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+from lab.state import LANE
 from tests.long import changes
 
 LABS = Path(".lab")
@@ -109,8 +110,8 @@ def _remove_labs(job: Job) -> str:
 class _Run:
     """A running job. It writes to a file, as a leftover process could hold a pipe open."""
 
-    def __init__(self, job: Job) -> None:
-        self.job, self.commit = job, _current_commit()
+    def __init__(self, job: Job, lane: int) -> None:
+        self.job, self.lane, self.commit = job, lane, _current_commit()
         self.log, self.steps_file = job.file(_LOGS, ".log"), job.file(_LOGS, ".json").absolute()
         self.began, self.percent, self.lines_read = time.monotonic(), 0, 0
         self.steps_file.unlink(missing_ok=True)
@@ -118,7 +119,7 @@ class _Run:
         command = [*job.command, *[f"--steps-file={self.steps_file}"] * job.has_steps]
         variables = {"STRONGBOX_THOROUGH": "", "STRONGBOX_KEEP_LAB": "1" * job.keeps_lab}
         if job.lab:
-            variables["STRONGBOX_LAB"] = job.lab
+            variables |= {"STRONGBOX_LAB": job.lab, LANE: str(lane)}
         with self.log.open("w") as log:
             self.process = subprocess.Popen(
                 command, env={**os.environ, **variables, **job.variables}, process_group=0,
@@ -225,7 +226,8 @@ def run_jobs(jobs: Sequence[Job], lanes: int, minutes: float = math.inf) -> bool
                 if waiting and len(running) < width:
                     job = waiting.pop(0)
                     if spent + job.estimate * measure_slowdown(jobs) <= minutes:
-                        running.append(_Run(job))
+                        free = {*range(lanes)} - {run.lane for run in running}
+                        running.append(_Run(job, min(free)))
                     continue
                 if time.monotonic() - printed >= _PROGRESS_EVERY_S:
                     printed = time.monotonic()

@@ -36,6 +36,13 @@ def test_two_jobs_run_at_a_time_unless_one_runs_alone(monkeypatch, capsys, alone
     assert capsys.readouterr().out.splitlines()[1].endswith(f"min  {first} waiting")
 
 
+def test_job_takes_the_lane_of_the_one_that_ended(project):
+    scripts = {"a": "until [ -e c ]; do sleep 0.01; done", "b": "", "c": ""}
+    note = "echo $STRONGBOX_LAB_LANE >$STRONGBOX_LAB;"
+    assert run_jobs([shell(name, note + it, lab=name) for name, it in scripts.items()], 2)
+    assert [int((project / name).read_text()) for name in scripts] == [0, 1, 1]
+
+
 @pytest.mark.parametrize(("took", "outcome"), [(10, PASSED), (20, LEFT_OUT)])
 def test_job_starts_only_if_its_scaled_estimate_fits(took, outcome):
     earlier = shell("earlier", "exit 1", estimate=10, result=Result(PASSED, took))
