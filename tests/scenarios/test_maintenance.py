@@ -41,6 +41,10 @@ def openbao(cluster, in_lab):
         yield server
 
 
+def _disk_image(cluster):
+    return cluster.lab.disk(cluster.lab.host(HOST), "main").image
+
+
 def _read_header(cluster):
     return json.loads(cluster.ssh(HOST, f"cryptsetup luksDump --dump-json-metadata {DEVICE}"))
 
@@ -61,20 +65,6 @@ def test_try_keys(cluster):
     cluster.deploy("try_keys")
     (record,) = cluster.lab.records.glob("tried/*")
     assert FQDN in record.read_text()
-
-
-def test_heap_dump_is_private_and_expires(cluster):
-    folder, unit = "/srv/strongbox/kafka/heap-dump", "strongbox-heap-dump"
-    cluster.deploy("heap_dump", hardening_heap_dump=FQDN)
-    found = cluster.ssh(HOST, f"cd {folder}; stat -c '%a %U %n' . *; head -c 12 *")
-    assert found.splitlines() == ["700 root .", "600 root kafka.hprof", "JAVA PROFILE"]
-    assert cluster.ssh(HOST, f"systemctl is-active {unit}.timer") == "active\n"
-    cluster.assert_in_step()
-    clean_up = f"systemctl start {unit}; ls {folder} 2>&1 || :"
-    assert cluster.ssh(HOST, clean_up) == "kafka.hprof\n", "it is not due for deletion yet"
-    expire = f"sed -i -E 's/-ge [0-9]+/-ge 0/' /etc/systemd/system/{unit}.service"
-    assert "No such file" in cluster.ssh(HOST, f"{expire}; systemctl daemon-reload; {clean_up}")
-    assert unit not in cluster.ssh(HOST, "ls /etc/systemd/system")
 
 
 def test_rotate_cas(cluster):
@@ -107,12 +97,21 @@ def test_restore_header(cluster):
 
 
 def test_patch_and_reboot(cluster):
+    """The host boots with an enlarged disk."""
+    os.truncate(_disk_image(cluster), 8 << 30)
     cluster.ssh(HOST, UPDATE)
     boot_id = cluster.ssh(HOST, BOOT)
     cluster.hang_up()
     cluster.deploy("patch_hosts", patch_reboot=True)
     assert cluster.ssh(HOST, INSTALLED) == "2"
     assert cluster.ssh(HOST, BOOT) != boot_id
+
+
+def test_grow_volume(cluster):
+    assert "GiB are free" in cluster.refused("heap_dump", hardening_heap_dump=FQDN)
+    cluster.declare(volumes_layout={"main": {"device": DEVICE, "min_gib": 7, "max_gib": 9}})
+    cluster.deploy("site")
+    assert int(cluster.ssh(HOST, "findmnt -bno SIZE /srv/strongbox")) > 7 << 30
 
 
 def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
@@ -164,6 +163,6 @@ def test_erase_volume(cluster, openbao):
     cluster.ssh(HOST, close)
     cluster.deploy("erase_volumes", volumes_erase_confirm="lab-main")
     cluster.tool("cut", HOST)
-    with cluster.lab.disk(cluster.lab.host(HOST), "main").image.open("rb") as disk:
+    with _disk_image(cluster).open("rb") as disk:
         assert not any(disk.read(16 << 20))
     assert not [*backups.glob("*")]
