@@ -14,7 +14,7 @@ import logging
 import sys
 from collections.abc import Callable
 from functools import cache
-from inspect import Traceback
+from inspect import Traceback, unwrap
 from traceback import walk_stack
 from types import FrameType
 from typing import Any
@@ -45,6 +45,9 @@ def replace_inventory_readers(
     cli_util.open = inventory.open = open_file
     inventory.exec_file = exec_file
     inventory._get_groups_from_filename = read_groups
+    # It would parse a group_data file again for each of its variables. Each call starts a new
+    # cache, as the files may have changed.
+    inventory._get_imported_names = cache(unwrap(inventory._get_imported_names))
 
 
 def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
