@@ -67,6 +67,7 @@ class ClusterFolder:
                 sys.path.remove(str(folder))
                 for name in [*sys.modules]:
                     top = name.partition(".")[0]
-                    is_local = (folder / f"{top}.py").is_file() or (folder / top).is_dir()
-                    if is_local and top not in before:
+                    if top in before:
+                        continue
+                    if (folder / f"{top}.py").is_file() or (folder / top).is_dir():
                         del sys.modules[name]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from dataclasses import asdict
+from functools import cache
 from typing import Any, get_type_hints
 
 from pydantic import TypeAdapter, ValidationError
@@ -24,6 +25,7 @@ from strongbox.roles.evidence.host.port_scan_types import (
 )
 
 _HELLOS = ("old", "weak", "group")
+_PORT_SCAN = TypeAdapter(PortScan)
 
 
 def encode_base64(frames: list[bytes]) -> list[str]:
@@ -56,10 +58,15 @@ def host_state_to_mapping(state: HostState) -> dict[str, Any]:
     return found
 
 
+@cache
+def _get_part_adapters() -> dict[str, TypeAdapter[Any]]:
+    return {name: TypeAdapter(kind) for name, kind in get_type_hints(HostState).items()}
+
+
 def parse_host_state(said: Mapping[str, Any]) -> HostState:
     """Return a host's state, in which each missing or invalid part is unreadable."""
     parts = {}
-    for name, kind in get_type_hints(HostState).items():
+    for name, adapter in _get_part_adapters().items():
         value = said.get(name)
         if isinstance(value, Mapping) and "error" not in value:
             if name == "started_with":
@@ -69,7 +76,7 @@ def parse_host_state(said: Mapping[str, Any]) -> HostState:
         elif name == "kafka" and isinstance(value, list):
             value = [*map(base64.b64decode, value)]
         try:
-            parts[name] = TypeAdapter(kind).validate_python(value)
+            parts[name] = adapter.validate_python(value)
         except ValidationError:
             parts[name] = Unreadable(f"the host's response has no valid {name}")
     return HostState(**parts)
@@ -115,9 +122,7 @@ def parse_scan(said: Mapping[str, Any]) -> PortScan | UnreachablePort:
         return UnreachablePort(said["absent"])
     try:
         met = {**said["met"], "certificate": base64.b64decode(said["met"].get("certificate", ""))}
-        return TypeAdapter(PortScan).validate_python(
-            {**said, "met": met, "sent_hellos": "old" in said}
-        )
+        return _PORT_SCAN.validate_python({**said, "met": met, "sent_hellos": "old" in said})
     except (ValueError, LookupError, TypeError, AttributeError):
         return PortScan(Handshake(None, "the probe result is invalid"))
 

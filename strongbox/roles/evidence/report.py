@@ -516,22 +516,24 @@ class VerificationReport:
         return "all hosts" if len(hosts) == len(self.hosts) > 1 else " ".join(hosts)
 
 
+_TEMPLATES = Environment(
+    loader=FileSystemLoader(Path(__file__).parent / "templates"),
+    undefined=StrictUndefined,
+    autoescape=True,
+    trim_blocks=True,
+    lstrip_blocks=True,
+)
+
+
 def render_html_page(template: str, **values: object) -> str:
     """Render a template from ``templates/``, with HTML escaping of all values."""
-    templates = Environment(
-        loader=FileSystemLoader(Path(__file__).parent / "templates"),
-        undefined=StrictUndefined,
-        autoescape=True,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
     shared = {
         "outcome": CheckOutcome,
         "worst": worst_outcome,
         "counted": count_with_noun,
         "words": _OUTCOME_LABELS,
     }
-    return templates.get_template(template).render(**shared, **values)
+    return _TEMPLATES.get_template(template).render(**shared, **values)
 
 
 def print_report(report: VerificationReport, console: Console, every: bool = False) -> None:
