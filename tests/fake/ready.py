@@ -4,11 +4,13 @@ It reads one JSON request per line from stdin, runs it in a fork, and prints the
 """
 
 import gc
+import inspect
 import json
 import os
 import sys
 from contextlib import suppress
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 
 import pyinfra_cli.main
@@ -18,13 +20,12 @@ from pyinfra.api import arguments, connectors
 
 import strongbox.cli
 import strongbox.runtime.preflight
+from strongbox import version
 from strongbox.deploys import site  # noqa: F401 - preloads what most deploys import
 from strongbox.engine import bundler
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.loader import read_cluster
 from strongbox.roles.ebs import aws_client
-from strongbox.roles.kafka import files as kafka
-from strongbox.roles.zookeeper import files as zookeeper
 from strongbox.runtime.process_secrets import exit_forked_process
 from strongbox.services import lifecycle
 from strongbox.wiring import shared_role_inputs
@@ -32,6 +33,16 @@ from tests.unit.tls_support import FastAge
 
 ROLES = Path(strongbox.roles.__file__).parent
 COMMANDS = {"pyinfra": pyinfra_cli.main.main, "strongbox": strongbox.cli.main}
+# Modules that many runs import, besides those of `site`.
+_PRELOADED = (
+    "cli.ca_commands", "cli.certs_command", "cli.new_project", "cli.principal_revocation",
+    "entry_points", "roles.evidence.deploy", "runtime.cli_host_queries", "wiring.role_checks",
+    "wiring.verification_inputs",
+)  # fmt: skip
+_WITH_TEMPLATES = (
+    "audit.files", "connect.files", "controller.files", "evidence.report", "kafka.files",
+    "zookeeper.files",
+)  # fmt: skip
 
 
 def serve():
@@ -49,6 +60,8 @@ def serve():
             # Recorded hosts never change their answer, but a lab's replicas need time to catch up.
             if "STRONGBOX_LAB" not in run["variables"]:
                 lifecycle.SETTLES_S = 0.0
+            else:  # hosts record the version, so it must match that of runs that are not forked
+                version.get_running_version.cache_clear()
             words = run["words"]
             return words
         print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
@@ -89,7 +102,10 @@ def main():
 if __name__ == "__main__":
     aws_client.time = Clock()
     pyrage.passphrase = FastAge
-    for templates in (kafka._TEMPLATES, zookeeper._TEMPLATES):
+    for module in _PRELOADED:
+        import_module(f"strongbox.{module}")
+    for module in _WITH_TEMPLATES:
+        templates = import_module(f"strongbox.roles.{module}")._TEMPLATES
         for name in templates.list_templates(extensions=["j2"]):
             templates.get_template(name)
     # Do once the slow work that each run would repeat: pyinfra's lookups, loading an inventory and
@@ -102,6 +118,8 @@ if __name__ == "__main__":
     shared_role_inputs._load_redaction_rules(None)
     for name in ("kafka/host/partition_state", "access/host/reconcile"):
         bundler.bundle_program(ROLES / f"{name}.py")
+    version.get_running_version()  # runs git twice
+    inspect.stack()  # indexes the files of all modules, which pyinfra needs to locate an error
     gc.freeze()  # so that each fork's garbage collector skips the inherited objects
     sys.argv = serve()
     main()
