@@ -17,11 +17,22 @@ from moto.core.parse import PROTOCOL_PARSERS
 from moto.core.serialize import get_serializer_class
 from moto.core.utils import get_service_model
 from moto.ec2.models import ec2_backends
+from moto.kms import models as kms_models
 from moto.kms.models import kms_backends
+from moto.kms.utils import generate_private_key
 from werkzeug.datastructures import MultiDict
 
 # Shared, because EC2's service model takes long to load.
 _loader = cache(botocore.session.create_loader)
+_shared_private_key = cache(generate_private_key)
+
+
+def _generate_private_key(spec):
+    """moto generates an RSA key even for a symmetric KMS key. That is slow, so these share one."""
+    return (_shared_private_key if spec == "SYMMETRIC_DEFAULT" else generate_private_key)(spec)
+
+
+kms_models.generate_private_key = _generate_private_key
 
 
 class ApiError(Exception):

@@ -1,11 +1,18 @@
 """Fixtures for the unit tests, which need no cluster."""
 
 import os
+from functools import cache
 
+import botocore.session
 import pytest
+from pyinfra.api import connectors
 
 # Prefer the system's Python, as hosts do. A pyenv shim takes longer than the code that it runs.
 os.environ["PATH"] = f"{os.defpath}:{os.environ['PATH']}"
+# Each pyinfra inventory would search all packages for connectors, and each boto3 session would
+# parse AWS's service models.
+connectors.entry_points = cache(connectors.entry_points)
+botocore.session.create_loader = cache(botocore.session.create_loader)
 
 
 # The fixtures import their mock servers lazily, because those imports are slow.
