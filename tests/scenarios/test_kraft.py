@@ -1,0 +1,186 @@
+"""A KRaft cluster on containers gets applications and Kafka Connect, and is maintained under load.
+
+The identity provider runs during one step only, so later steps restart the brokers without it.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+
+from lab import encrypted_message
+from lab.state import READER, WRITER
+from tests.lab.conftest import KRAFT, hosts_of
+from tests.lab.restarts_support import restarted_since
+from tests.lab.verify_support import answers, reports
+from tests.machine.workers import NUMBERS
+from tests.scenarios import kraft_support as support
+from tests.speed import until
+
+_ORDERS = 25  # records from each application
+_PARTITIONS = 12  # of the topic that is reassigned
+
+
+def test_install(cluster):
+    cluster.up(*hosts_of(KRAFT))
+    cluster.install()
+    assert {*map(cluster.active, cluster.hosts)} == {"active"}
+
+
+def test_short_tests(cluster):
+    cluster.run_short_tests(KRAFT)
+
+
+def test_declare_topics_and_acls(cluster):
+    uses_orders = {"produces": ["orders"], "consumes": ["orders"], "groups": ["orders"]}
+    support.declare_more(
+        cluster,
+        access_topics={name: {"partitions": 1} for name in ("orders", encrypted_message.TOPIC)},
+        access_acls=dict.fromkeys((WRITER, "partner", "shop"), uses_orders),
+    )
+    cluster.deploy("access")
+    support.issue(cluster, WRITER)
+    assert support.topics(cluster, WRITER).keys() == {"orders", encrypted_message.TOPIC}
+    assert "orders" not in support.topics(cluster, "demo")
+    support.exchange(cluster, WRITER, "orders", _ORDERS)
+
+
+def test_add_listeners_and_a_worker_in_one_run(cluster):
+    """The same rolling restart restores the heap sizes, which the short tests have changed."""
+    before = cluster.pids([*cluster.controllers, *cluster.brokers])
+    cluster.resize(*hosts_of(KRAFT), "--workers", "1")
+    connector = {
+        "plugin": "numbers",
+        "class": NUMBERS,
+        "produces": ["numbers"],
+        "secrets": {"password": {"file": support.new_secret(cluster, "numbers")}},
+        "settings": {
+            "topic": "numbers",
+            "value.converter": "org.apache.kafka.connect.storage.StringConverter",
+            "exactly.once.support": "required",
+            # A transaction for each record would keep the brokers busy.
+            "transaction.boundary": "interval",
+            "transaction.boundary.interval.ms": 2000,
+            "producer.override.linger.ms": 2000,
+        },
+    }
+    cluster.declare(
+        "connect",
+        connect_plugins={"numbers": {"archive": support.build_plugin(cluster)}},
+        connectors={"numbers": connector},
+    )
+    with support.identity_provider(cluster) as provider:
+        oidc = {
+            "provider": provider.declared() | {"application_proof": {"sub": "service-{azp}"}},
+            "applications": {"shop": "shop-prod"},
+        }
+        cluster.declare(
+            "brokers",
+            kafka_listeners={
+                "PARTNERS": {"port": support.SCRAM_PORT, "auth": "scram"},
+                "STAFF": {"port": support.OIDC_PORT, "auth": "oidc", **oidc},
+            },
+            kafka_users={"partner": {"sha512_file": support.new_secret(cluster, "partner")}},
+        )
+        with cluster.loses_nothing():
+            cluster.deploy("site")
+        assert restarted_since(cluster, before, *before) >= {*cluster.brokers}
+        support.issue(cluster, "shop", "--listener", "STAFF")
+        support.set_client_secret(cluster, "shop", provider.secret("shop-prod"))
+        support.exchange(cluster, "shop", "orders", _ORDERS)
+    assert support.rest_status(cluster, "admin") == "200"
+    assert support.rest_status(cluster, "demo") == "000"
+
+
+def test_use_the_scram_listener(cluster):
+    """The consumer group commits its offset and then falls behind, for the metrics to show."""
+    support.issue(cluster, "partner", "--listener", "PARTNERS")
+    read = ("-e", "-X", "auto.offset.reset=earliest", "-G", "orders", "orders")
+    # Not as partner: the librdkafka of Debian 12's kcat is too old for SCRAM with Kafka 4.
+    consumed = support.client(cluster, WRITER).kcat(*read).split()
+    assert consumed == support.records(cluster, "orders")
+    support.exchange(cluster, "partner", "orders", _ORDERS)
+
+
+def test_deploy_a_connector(cluster):
+    support.declare_more(cluster, access_topics={"numbers": {"partitions": 1}})
+    cluster.deploy("access")
+    cluster.deploy("connectors")
+    listed = json.loads(cluster.strongbox("connectors", "--json"))
+    assert {item["name"]: item["state"] for item in listed} == {"numbers": "RUNNING"}
+    support.assert_connector_continues(cluster)
+
+
+def test_send_an_encrypted_message(cluster):
+    """The program fails if the broker stores the plaintext, or the reader cannot decrypt it."""
+    support.issue(cluster, READER)
+    result = cluster.within(sys.executable, "-m", "lab.encrypted_message")
+    assert result.returncode == 0, result.stderr
+    assert int(result.stdout) > len(encrypted_message.PLAINTEXT)
+
+
+def test_rotate_leaf_certificates(cluster):
+    serials, processes = support.served_serials(cluster), support.processes(cluster)
+    with cluster.loses_nothing():
+        cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
+    assert support.served_serials(cluster).items() & serials.items() == set()
+    assert support.processes(cluster) == processes
+    support.assert_connector_continues(cluster)
+
+
+def test_replicate_a_topic_that_is_on_one_broker(cluster):
+    support.create_on_first_broker(cluster, "archive", _PARTITIONS)
+    support.exchange(cluster, "admin", "archive", 1200, _PARTITIONS)
+    assert support.in_sync_replicas(cluster, "archive") == [{1}] * _PARTITIONS
+    records, processes = sorted(support.records(cluster, "archive")), support.processes(cluster)
+    support.declare_more(cluster, access_topics={"archive": {"replicas": 3}})
+    with cluster.loses_nothing():
+        cluster.deploy("move_partitions")
+    copied = "find /srv/strongbox/kafka/data/archive-* -name '*.log' -size +0 | wc -l"
+    assert {*cluster.everywhere(copied, cluster.brokers).values()} == {f"{_PARTITIONS}\n"}
+    complete = [{1, 2, 3}] * _PARTITIONS
+    until(lambda: support.in_sync_replicas(cluster, "archive") == complete, "full ISRs", 1)
+    until(lambda: not support.throttles(cluster, "archive"), "the throttles' removal", 1)
+    assert sorted(support.records(cluster, "archive")) == records
+    assert support.processes(cluster) == processes
+
+
+def test_find_the_applications_in_the_audit_log_and_metrics(cluster):
+    used = {(name, it) for name in (WRITER, "partner", "shop") for it in ("Produce", "Fetch")}
+    until(lambda: used <= support.audited(cluster, "orders"), "the applications' audit events", 2)
+    assert ("numbers", "Produce") in support.audited(cluster, "numbers")
+    cluster.strongbox("metrics")
+    lag = ("kafka_consumergroup_lag", 'consumergroup="orders"')
+    until(lambda: support.samples(cluster, *lag) == {_ORDERS}, "the group's lag", 3)
+    running = ("kafka_connect_connector_status", 'connector="numbers"', 'status="running"')
+    until(lambda: support.samples(cluster, *running) == {1}, "the connector's state", 3)
+
+
+def test_reboot_a_broker(cluster):
+    """It rejoins without a deploy, with the added listeners and the rotated certificates."""
+    serials, before = support.served_serials(cluster), cluster.pids()
+    with cluster.loses_nothing():
+        cluster.tool("reboot", "kafka1")
+        support.wait_until_healthy(cluster)
+    assert restarted_since(cluster, before) == {"kafka1"}
+    assert support.served_serials(cluster) == serials
+    support.assert_connector_continues(cluster)
+    cluster.assert_in_step()
+
+
+def test_prove(cluster):
+    """Each broker runs out of memory and crashes, and a verification follows."""
+    before = cluster.pids()
+    cluster.strongbox("prove", "--confirm", "lab")
+    report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    passed = answers(report, "holds").keys()
+    for hosts, checks in (
+        (cluster.hosts, ("proof.network", "proof.files", "audit.chain")),
+        (cluster.brokers, ("proof.dumps", "proof.trace", "wire.password", "oidc.applications")),
+        (["kafka1"], ("access.declared", "messages.encrypted")),
+        (["connect1"], ("connect.declared", "connect.rest", "connect.secrets")),
+    ):
+        assert {(check, host) for check in checks for host in hosts} - passed == set()
+    assert restarted_since(cluster, before) == {*cluster.brokers}
+    support.assert_connector_continues(cluster)
