@@ -62,6 +62,7 @@ $(STAMP): requirements.lock pyproject.toml libraries/python/pyproject.toml | pyt
 	  { $(UV) --require-hashes -r requirements.lock && $(UV) --no-deps $(OURS); } || \
 	  { echo '--> the same with pip, which takes a minute'; \
 	    $(PIP) --require-hashes -r requirements.lock && $(PIP) --no-deps $(OURS); }
+	@$(BIN)/python -m compileall -q -x /project/ strongbox  # pyinfra writes no bytecode
 	@touch $@
 
 tools: $(STAMP)
