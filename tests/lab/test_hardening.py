@@ -15,8 +15,6 @@ from tests.lab.hardening_support import ATTACH
 
 BROKER = "kafka3"
 DUMP = "deploys/heap_dump.py"
-HEAP = "/srv/strongbox/kafka/heap-dump"
-REMOVER = "/etc/systemd/system/strongbox-heap-dump.service"
 # Lists heap dumps and core dumps, which are recognized by their first bytes.
 LEFT = r"""find / -xdev -type f -size +100k ! -path '/opt/*' ! -path '/usr/*' 2>/dev/null |
 while read -r f; do case $(head -c 12 "$f" | tr -d '\0' | tr -c '[:print:]' .) in
@@ -141,24 +139,6 @@ def test_world_readable_files_are_drift_and_are_fixed_without_following_symlinks
     assert modes.splitlines() == ["600 kafka:kafka", "600 kafka:kafka", "700 kafka:kafka"]
     assert cluster.ssh(BROKER, "stat -c '%a %U %G' /etc/shadow") == before
     cluster.assert_in_step()
-
-
-@takes_long
-def test_heap_dump_is_readable_only_by_root_and_is_deleted_automatically(cluster: Cluster) -> None:
-    options = ("-y", "--data", f"hardening_heap_dump={BROKER}.lab.test")
-    result = cluster.pyinfra(*options, deploy=DUMP)
-    assert result.returncode == 0, (result.stdout + result.stderr)[-2000:]
-    there = cluster.ssh(BROKER, f"stat -c '%a %U %n' {HEAP} {HEAP}/*; head -c 12 {HEAP}/*")
-    assert there.splitlines() == [
-        f"700 root {HEAP}", f"600 root {HEAP}/kafka.hprof", "JAVA PROFILE",
-    ]  # fmt: skip
-    assert cluster.ssh(BROKER, "systemctl is-active strongbox-heap-dump.timer").strip() == "active"
-    cluster.assert_in_step()
-    look = f"systemctl start strongbox-heap-dump; ls {HEAP} 2>&1 || :"
-    assert cluster.ssh(BROKER, look) == "kafka.hprof\n", "it is not due for deletion yet"
-    cluster.ssh(BROKER, f"sed -i -E 's/-ge [0-9]+/-ge 0/' {REMOVER}; systemctl daemon-reload")
-    assert "No such file" in cluster.ssh(BROKER, look)
-    assert cluster.ssh(BROKER, "ls /etc/systemd/system | grep -c heap || :").strip() == "0"
 
 
 def test_heap_dump_without_a_target_host_is_refused(cluster: Cluster) -> None:

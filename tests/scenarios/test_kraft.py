@@ -156,6 +156,20 @@ def test_find_the_applications_in_the_audit_log_and_metrics(cluster):
     until(lambda: support.samples(cluster, *running) == {1}, "the connector's state", 3)
 
 
+def test_heap_dump_is_private_and_expires(cluster):
+    host, folder, unit = "kafka3", "/srv/strongbox/kafka/heap-dump", "strongbox-heap-dump"
+    cluster.deploy("heap_dump", hardening_heap_dump=f"{host}.lab.test")
+    found = cluster.ssh(host, f"cd {folder}; stat -c '%a %U %n' . *; head -c 12 *")
+    assert found.splitlines() == ["700 root .", "600 root kafka.hprof", "JAVA PROFILE"]
+    assert cluster.ssh(host, f"systemctl is-active {unit}.timer") == "active\n"
+    cluster.assert_in_step()
+    clean_up = f"systemctl start {unit}; ls {folder} 2>&1 || :"
+    assert cluster.ssh(host, clean_up) == "kafka.hprof\n", "it is not due for deletion yet"
+    expire = f"sed -i -E 's/-ge [0-9]+/-ge 0/' /etc/systemd/system/{unit}.service"
+    assert "No such file" in cluster.ssh(host, f"{expire}; systemctl daemon-reload; {clean_up}")
+    assert unit not in cluster.ssh(host, "ls /etc/systemd/system")
+
+
 def test_reboot_a_broker(cluster):
     """It rejoins without a deploy, with the added listeners and the rotated certificates."""
     serials, before = support.served_serials(cluster), cluster.pids()
