@@ -1,0 +1,192 @@
+"""The last release installs Kafka 3.9 with ZooKeeper. This one takes it to KRaft and Kafka 4.
+
+The steps follow docs/upgrade-strongbox.md, docs/kraft-migration.md and docs/upgrade-kafka.md.
+"""
+
+import secrets
+
+from lab import fetch
+from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
+from tests.lab.conftest import INVENTORY, ZOOKEEPER, hosts_of
+from tests.lab.kraft_support import followers
+from tests.lab.restarts_support import restarted_since
+from tests.lab.verify_support import answers
+from tests.scenarios.scenario_support import ACCESS, LEDGER
+from tests.scenarios.zookeeper_support import (
+    list_clients_of_port,
+    observe_clients,
+    read_heap,
+    read_kafka_versions,
+    read_metadata_version,
+    read_strongbox_version,
+    read_znode,
+    up_with_release,
+)
+from tests.speed import until
+
+_LAST_RELEASE = "f72c95e8"
+_BROKER, _CONTROLLER = "kafka1", "controller1"
+_KRAFT_HOSTS = ("--controllers", "1", "--brokers", "1")
+_ZOOKEEPER_PORT = 2182
+
+
+def _deploy(cluster, name, **data):
+    """Run a deploy, check that clients see the same as before, and return the restarted hosts."""
+    before = cluster.pids()
+    print(cluster.deploy(name, **data))
+    assert observe_clients(cluster) == cluster.state["clients"]
+    return restarted_since(cluster, before)
+
+
+def test_last_release_installs_the_cluster(cluster):
+    release = up_with_release(cluster, _LAST_RELEASE, *hosts_of(ZOOKEEPER))
+    release.install()
+    release.assert_verified()  # later verifications continue from this report's checkpoints
+    assert f"+g{_LAST_RELEASE[:7]}" in read_strongbox_version(cluster)
+    cluster.check_ledger("consumed")
+    seen = cluster.state["clients"] = observe_clients(cluster, commit=True)
+    assert seen["offsets"] == [1, 1, 1]
+    assert f"User:demo ALLOW WRITE TOPIC LITERAL {LEDGER} from *" in seen["acls"]
+
+
+def test_upgrade_strongbox(cluster):
+    ignored = cluster.folder / ".gitignore"
+    assert "*.hprof" not in ignored.read_text()
+    cluster.strongbox("new", ".")
+    assert "*.hprof" in ignored.read_text()
+    before = cluster.pids(), read_strongbox_version(cluster)
+    cluster.deploy("site", "--dry", "--diff")
+    assert (cluster.pids(), read_strongbox_version(cluster)) == before
+    assert _deploy(cluster, "site") == {*cluster.hosts}
+    assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()
+
+
+def test_short_tests(cluster):
+    """They include the verification with which an upgrade ends."""
+    cluster.run_short_tests(ZOOKEEPER)
+
+
+def test_add_a_scram_user_and_revoke_a_client(cluster):
+    """Every later run has the broker confirm both."""
+    password = cluster.folder / "secrets/billing"
+    password.parent.mkdir(0o700, exist_ok=True)
+    password.touch(0o600)
+    password.write_text(secrets.token_hex(24))
+    readers = {name: {"consumes": [LEDGER]} for name in ("billing", "leaked")}
+    cluster.declare(
+        kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
+        kafka_users={"billing": {"sha512_file": "secrets/billing"}},
+        access_acls=ACCESS["access_acls"] | readers,
+        zookeeper_heap=read_heap(cluster, "zk1"),  # as the short tests left it, to save restarts
+    )
+    cluster.deploy("site")
+    cluster.deploy("access")
+    for who in (("billing", "--listener", "PARTNERS"), ("leaked",)):
+        cluster.strongbox("clients", "issue", *who, "--out", str(cluster.lab.clients))
+    assert "leaked" in observe_clients(cluster)["authorized"]
+    cluster.strongbox("revoke", "leaked")
+    before, seen = cluster.state["clients"], observe_clients(cluster)
+    assert seen["authorized"] == ["admin", "billing", "demo"]
+    assert seen["offsets"] == before["offsets"]
+    assert {*seen["acls"]} > {*before["acls"]}
+    cluster.state["clients"] = seen
+
+
+def test_migration_starts_the_controller(cluster):
+    cluster.resize("--zookeepers", "3", *_KRAFT_HOSTS)
+    assert _deploy(cluster, "migrate_to_kraft") == {_CONTROLLER}
+    assert cluster.ssh(_CONTROLLER, "ss -Hltn sport = :9096")
+    assert read_znode(cluster, "/controller")["brokerid"] == 1
+
+
+def test_migration_copies_the_metadata(cluster):
+    assert _deploy(cluster, "migrate_to_kraft") == {_BROKER}
+    assert read_znode(cluster, "/controller")["brokerid"] == 1001
+    assert list_clients_of_port(cluster, _ZOOKEEPER_PORT) == {_BROKER, _CONTROLLER}
+
+
+def test_changes_during_the_migration_reach_zookeeper(cluster):
+    acls = cluster.state["declared"]["all"]["access_acls"]
+    cluster.declare(
+        access_topics=ACCESS["access_topics"] | {"orders": {"partitions": 2}},
+        access_acls=acls | {"billing": {"consumes": [LEDGER], "may": ["Read topic orders"]}},
+        access_quotas={"billing": {"consumer_byte_rate": 10_000_000}},
+    )
+    (cluster.folder / "secrets/billing").write_text(secrets.token_hex(24))
+    assert "set the password of billing" in cluster.deploy("site")
+    cluster.deploy("access")
+    bundle = ("billing", "--listener", "PARTNERS", "--out", str(cluster.lab.clients))
+    cluster.strongbox("clients", "renew", *bundle)
+    expected = cluster.state["clients"]
+    added = "User:billing ALLOW READ TOPIC LITERAL orders from *"
+    expected["acls"] = sorted({*expected["acls"], added})
+    assert observe_clients(cluster) == expected
+    until(lambda: read_znode(cluster, "/brokers/topics/orders"), "the topic in ZooKeeper")
+    cluster.assert_verified()
+
+
+def test_migration_restarts_the_broker_in_kraft_mode(cluster):
+    assert _deploy(cluster, "migrate_to_kraft") == {_BROKER}
+    assert list_clients_of_port(cluster, _ZOOKEEPER_PORT) == {_CONTROLLER}
+    assert [*followers(cluster)] == [1001]
+
+
+def test_migration_is_finalised_only_with_the_cluster_name(cluster):
+    before = cluster.pids()
+    assert "migrate_finalise=lab" in cluster.refused("migrate_to_kraft")
+    assert cluster.pids() == before
+    assert _deploy(cluster, "migrate_to_kraft", migrate_finalise="lab") == {_CONTROLLER}
+    assert list_clients_of_port(cluster, _ZOOKEEPER_PORT) == set()
+    refusal = cluster.refused("migrate_to_kraft", migrate_rollback=True)
+    assert "rollback is no longer possible" in refusal
+
+
+def test_remove_zookeeper_and_retire_its_ca(cluster):
+    def list_keystores():
+        return "".join(cluster.everywhere("ls /srv/strongbox/*/tls").values())
+
+    def is_ca_retired():
+        return bool(load_cluster_cas(cluster.lab.authority_dir, "lab").discontinued)
+
+    # Without ZooKeeper, the lab's settings name Kafka 4 and have no zookeeper.* in kafka_config.
+    cluster.declare(kafka_archive=str(cluster.lab.archives / KAFKA_3.archive))
+    cluster.hang_up()
+    cluster.resize("--zookeepers", "0", *_KRAFT_HOSTS, **{fetch.WITH_KAFKA_4: "0"})
+    assert "zookeeper" in list_keystores()
+    _deploy(cluster, "site")
+    assert "zookeeper" not in list_keystores()
+    assert not is_ca_retired()
+    assert _deploy(cluster, "rotate_certs") == set()
+    assert is_ca_retired()
+    assert read_kafka_versions(cluster) == {KAFKA_3.version}
+
+
+def test_upgrade_kafka(cluster):
+    cluster.declare(kafka_archive=str(fetch.kafka(cluster.lab.archives, print, KAFKA_4)))
+    cluster.deploy("site", "--dry", "--diff")
+    assert read_kafka_versions(cluster) == {KAFKA_3.version}
+    assert _deploy(cluster, "site") == {_BROKER, _CONTROLLER}
+    assert read_kafka_versions(cluster) == {KAFKA_4.version}
+    assert read_metadata_version(cluster) == "3.9"
+    cluster.kafka("features", "upgrade", "--release-version", "4.4")
+    until(lambda: read_metadata_version(cluster) == "4.4", "the new metadata.version")
+
+
+def test_reboot(cluster):
+    before = cluster.pids()
+    cluster.tool("stop", _BROKER)  # first, as its controlled shutdown needs the controller
+    cluster.tool("reboot", _CONTROLLER)
+    cluster.tool("start", _BROKER)
+    assert observe_clients(cluster) == cluster.state["clients"]
+    assert restarted_since(cluster, before) == {_BROKER, _CONTROLLER}
+
+
+def test_verify(cluster):
+    report = cluster.assert_verified()
+    assert [*report["versions"]["kafka"]] == [KAFKA_4.version]
+    for host in cluster.hosts:
+        evidence = " ".join(answers(report, "holds")["audit.chain", host])
+        assert "contain the checkpoint of an earlier report" in evidence
+    cluster.strongbox("drift", INVENTORY, "deploys/access.py")
+    cluster.assert_in_step()
