@@ -46,6 +46,11 @@ def name(of: Kernel, release: Release | None = None) -> str:
     return f"{image.key()}-{recipe.hexdigest()[:12]}-{of.release}.ext4"
 
 
+def list_current(archives: Path) -> list[str]:
+    """Return the names of the disks that new hosts get. Another lab may be about to use one."""
+    return [name(kernel.present(archives), release) for release in software.RELEASES]
+
+
 def kernel_of(disk: str, archives: Path) -> Kernel:
     """Return the kernel whose modules the disk has.
 
@@ -71,8 +76,7 @@ def build(
         return disk
     with ThreadPoolExecutor(1) as pool:
         fetched = pool.submit(kernel.fetch, archives, say)
-        others = (name(kernel.present(archives), it) for it in software.RELEASES)
-        root = software.build(images, archives, say, release, *others)
+        root = software.build(images, archives, say, release, *list_current(archives))
     chosen = fetched.result()
     disk = images / name(chosen, release)
     with lock_folder(images, say):

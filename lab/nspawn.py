@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from lab import fetch, processes, rootfs, software
+from lab import disk_image, fetch, processes, rootfs, software
 from lab.driver import HostDriver
 from lab.network import BRIDGE, inside, run
 from lab.state import NSPAWN, Host, LabError
@@ -33,7 +33,8 @@ class Nspawn(HostDriver):
 
     def prepare(self, say: Callable[[str], None], has_zookeeper: bool = True) -> None:
         release = fetch.preinstalled_release(has_zookeeper)
-        software.build(self.lab.images, self.lab.archives, say, release)
+        disks = disk_image.list_current(self.lab.archives)
+        software.build(self.lab.images, self.lab.archives, say, release, *disks)
 
     def _newest(self) -> str:
         return software.name(fetch.preinstalled_release(self.lab.has_zookeeper))
