@@ -4,9 +4,11 @@ The steps follow docs/upgrade-strongbox.md, docs/kraft-migration.md and docs/upg
 """
 
 import secrets
+import shutil
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from lab.state import PROJECT
 from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
 from tests.lab.conftest import INVENTORY, ZOOKEEPER, hosts_of
 from tests.lab.kraft_support import followers
@@ -60,6 +62,8 @@ def test_upgrade_strongbox(cluster):
     assert (cluster.pids(), read_strongbox_version(cluster)) == before
     assert _deploy(cluster, "site") == {*cluster.hosts}
     assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()
+    # The folder has kept the release's files. Later steps must run the ones that count as tested.
+    shutil.copytree(PROJECT / "deploys", cluster.folder / "deploys", dirs_exist_ok=True)
 
 
 def test_short_tests(cluster):
