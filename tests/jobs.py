@@ -71,8 +71,10 @@ class Job:
 
 def _current_commit() -> str:
     """Return the commit that is being tested; empty if a result would not hold for any."""
-    # Options such as -k leave tests out.
-    return "" if os.environ.get("PYTEST_ADDOPTS") else changes.find_clean_commit(Path())
+    # Options such as -k leave tests out, and the lab's variables select other hosts.
+    variables = (name for name, value in os.environ.items() if value and name != LANE)
+    is_varied = any(name.startswith(("PYTEST_ADDOPTS", "STRONGBOX_LAB_")) for name in variables)
+    return "" if is_varied else changes.find_clean_commit(Path())
 
 
 def _result_file(job: Job, commit: str) -> Path:
@@ -82,7 +84,10 @@ def _result_file(job: Job, commit: str) -> Path:
 def reuse_results(jobs: Sequence[Job]) -> None:
     """Give each job that has passed on this commit its result, so that it does not run again."""
     if not (commit := _current_commit()):
-        print("--> nothing is resumed: that needs a clean work tree, and no PYTEST_ADDOPTS")
+        print(
+            "--> nothing is resumed: that needs a clean work tree, without PYTEST_ADDOPTS or "
+            "STRONGBOX_LAB_*"
+        )
         return
     for job in jobs:
         with suppress(FileNotFoundError, ValueError):  # a killed run may leave half a file

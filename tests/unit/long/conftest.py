@@ -1,3 +1,5 @@
+import os
+
 import pytest
 
 from tests import jobs, suite
@@ -13,8 +15,9 @@ def project(tmp_path, monkeypatch):
     commit(tmp_path, "NOTICE")
     (tmp_path / ".lab").mkdir()
     monkeypatch.chdir(tmp_path)
-    for name in ("PYTEST_ADDOPTS", "MAKEFLAGS"):
-        monkeypatch.delenv(name, raising=False)
+    for name in [*os.environ]:
+        if name.startswith(("PYTEST_ADDOPTS", "MAKEFLAGS", "STRONGBOX_LAB_")):
+            monkeypatch.delenv(name)
     monkeypatch.setattr(jobs, "_POLL_S", 0.01)
     monkeypatch.setattr(suite, "PYTEST", ("sh", "pytest.sh"))
     monkeypatch.setattr(suite, "MINUTES", {"one_host": 5, "aws": 10, "machine": 20})

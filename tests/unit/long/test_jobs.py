@@ -96,10 +96,11 @@ def test_result_is_not_reused_if_files_changed_during_the_job(project):
     assert not is_reused()
 
 
-def test_result_is_not_reused_if_pytest_had_further_options(monkeypatch):
-    monkeypatch.setenv("PYTEST_ADDOPTS", "-k one")
+@pytest.mark.parametrize("variable", ["PYTEST_ADDOPTS", "STRONGBOX_LAB_DEBIAN"])
+def test_result_is_not_reused_if_pytest_or_the_lab_had_further_options(monkeypatch, variable):
+    monkeypatch.setenv(variable, "13")
     assert run_jobs([shell("a")], 1)
-    monkeypatch.delenv("PYTEST_ADDOPTS")
+    monkeypatch.delenv(variable)
     assert not is_reused()
 
 
