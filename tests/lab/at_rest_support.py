@@ -66,6 +66,13 @@ def assert_no_plaintext_on_disks(cluster: Cluster, folder: Path) -> None:
         assert raw.found(image, words) == dict.fromkeys(words, 0), image
 
 
+def assert_no_key_was_recorded(cluster: Cluster) -> None:
+    """No current TLS or LUKS key is in sudo's recordings."""
+    keys = leaks.tls_secrets(cluster) | leaks.volume_secrets(cluster)
+    for host in cluster.hosts:
+        assert leaks.in_recordings(cluster, host, keys) == set(), host
+
+
 def assert_service_folders_are_on_luks(cluster: Cluster) -> None:
     """The mount options are safe too, and other users have no permission on any file."""
     # Kafka writes files that are gone a moment later.

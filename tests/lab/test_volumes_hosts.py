@@ -11,7 +11,7 @@ import pytest
 
 from tests.examples import takes_long
 from tests.lab import at_rest_support as at_rest
-from tests.lab import leaks, outage
+from tests.lab import outage
 from tests.lab.conftest import Cluster, changed, lab_beside, nothing_lost, provisioned
 from tests.lab.prometheus import programs as programs
 from tests.lab.prometheus import watching
@@ -42,9 +42,7 @@ def test_a_second_run_changes_nothing(encrypted: Cluster) -> None:
 def test_no_plaintext_or_key_is_outside_the_volumes(encrypted: Cluster, tmp_path: Path) -> None:
     at_rest.assert_no_plaintext_on_disks(encrypted, tmp_path)
     at_rest.assert_service_folders_are_on_luks(encrypted)
-    keys = leaks.tls_secrets(encrypted) | leaks.volume_secrets(encrypted)
-    for host in encrypted.hosts:
-        assert leaks.in_recordings(encrypted, host, keys) == set()
+    at_rest.assert_no_key_was_recorded(encrypted)
 
 
 def test_volume_keys_are_rotated_under_load(encrypted: Cluster, tmp_path: Path) -> None:

@@ -1,16 +1,19 @@
-"""The later life of a host with LUKS: audits, repairs, patches, a move to Vault, and its end."""
+"""The later life of two hosts with LUKS: audits, repairs, patches, a move to Vault, and erasure."""
 
 import json
 import os
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 
 from lab import network
+from lab.state import READER, WRITER
 from tests import vault
 from tests.key_platforms import VAULT
 from tests.lab import at_rest_support as at_rest
+from tests.lab.clients import forget
 from tests.lab.deviations import UPDATE, on_own_kernels
 from tests.lab.patches_support import BOOT, INSTALLED
 from tests.lab.verify_support import answers, check
@@ -50,21 +53,27 @@ def _read_header(cluster):
 
 
 def test_install(cluster):
-    cluster.up("--driver", "uml", "--hosts", "1")
+    cluster.up("--driver", "uml", "--corporate", "--controllers", "1", "--brokers", "1")
     cluster.declare(custody_try_days=30)
     cluster.install()
     at_rest.assert_service_folders_are_on_luks(cluster)
 
 
+def test_no_plaintext_or_key_is_outside_the_volumes(cluster, tmp_path):
+    at_rest.assert_no_plaintext_on_disks(cluster, tmp_path)
+    at_rest.assert_no_key_was_recorded(cluster)
+    forget(cluster, WRITER, READER)
+
+
 def test_deviations_and_untested_keys_are_reported(cluster):
-    check(cluster, on_own_kernels(HOST), everywhere="volumes.tried")
+    check(cluster, on_own_kernels("controller1"), everywhere="volumes.tried")
     cluster.deploy("site")  # backs up the header, which one deviation has rewritten
 
 
 def test_try_keys(cluster):
     cluster.deploy("try_keys")
     (record,) = cluster.lab.records.glob("tried/*")
-    assert FQDN in record.read_text()
+    assert json.loads(record.read_text())["volumes"].keys() == {VOLUME, "controller1.lab.test/main"}
 
 
 def test_rotate_cas(cluster):
@@ -97,26 +106,26 @@ def test_restore_header(cluster):
 
 
 def test_patch_and_reboot(cluster):
-    """The host boots with an enlarged disk."""
+    """The broker boots with an enlarged disk."""
     os.truncate(_disk_image(cluster), 8 << 30)
-    cluster.ssh(HOST, UPDATE)
-    boot_id = cluster.ssh(HOST, BOOT)
+    cluster.everywhere(UPDATE)
+    boot_ids = cluster.everywhere(BOOT)
     cluster.hang_up()
     cluster.deploy("patch_hosts", patch_reboot=True)
-    assert cluster.ssh(HOST, INSTALLED) == "2"
-    assert cluster.ssh(HOST, BOOT) != boot_id
+    assert {*cluster.everywhere(INSTALLED).values()} == {"2"}
+    assert not cluster.everywhere(BOOT).items() & boot_ids.items()
 
 
 def test_grow_volume(cluster):
     assert "GiB are free" in cluster.refused("heap_dump", hardening_heap_dump=FQDN)
-    cluster.declare(volumes_layout={"main": {"device": DEVICE, "min_gib": 7, "max_gib": 9}})
+    cluster.declare(HOST, volumes_layout={"main": {"device": DEVICE, "min_gib": 7, "max_gib": 9}})
     cluster.deploy("site")
     assert int(cluster.ssh(HOST, "findmnt -bno SIZE /srv/strongbox")) > 7 << 30
 
 
 def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
     """One run of site.py enables unlocking at boot, and changes the keystores and the heap."""
-    cluster.ssh(HOST, forward(VAULT))
+    cluster.everywhere(forward(VAULT))
     defaults = cluster.folder / "group_data/all.py"
     defaults.write_text(defaults.read_text().replace("volumes_unlock_pcrs = [7]", ""))  # no TPM
     cluster.declare(
@@ -135,13 +144,13 @@ def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
     cluster.strongbox("custody", "rewrap")
     cluster.deploy("rotate_volume_keys")
     cluster.deploy("site")
-    (tmp_path / "secrets" / FQDN).unlink()
+    shutil.rmtree(tmp_path / "secrets")
     assert "-Xmx400m" in cluster.ssh(HOST, "cat /proc/$(systemctl show -P MainPID kafka)/cmdline")
     assert "=PKCS12" in cluster.ssh(HOST, "cat /etc/strongbox/kafka/server.properties")
 
     cluster.tool("reboot", HOST)
     until(lambda: cluster.ssh(HOST, "ss -Hltn sport = 9094"), "the broker", every_s=2)
-    until(lambda: cluster.python("-m", "strongbox", "status").returncode == 0, "a healthy status")
+    until(lambda: cluster.python("-m", "strongbox", "status").returncode == 0, "the status", 3)
     assert "strongbox-main: key delivered" in cluster.ssh(HOST, "journalctl -b -t strongbox-key")
 
 
@@ -154,15 +163,17 @@ def test_verify(cluster, openbao):
 @pytest.mark.no_ledger
 def test_erase_volume(cluster, openbao):
     backups = cluster.lab.records / VOLUME
-    assert "is open" in cluster.refused("erase_volumes", volumes_erase_confirm="lab-main")
+    uuid = cluster.ssh(HOST, f"cryptsetup luksUUID {DEVICE}").strip()
+    assert "is open" in cluster.refused("erase_volumes", volumes_erase_confirm=uuid)
     assert [*backups.glob("*")]
     close = """set -e
-        systemctl stop kafka; systemctl stop kafka-controller
+        systemctl stop kafka
         systemctl stop 'host-audit*' 'host-metrics*'
         umount /srv/strongbox; cryptsetup close strongbox-main"""
     cluster.ssh(HOST, close)
-    cluster.deploy("erase_volumes", volumes_erase_confirm="lab-main")
+    cluster.deploy("erase_volumes", volumes_erase_confirm=uuid)
     cluster.tool("cut", HOST)
     with _disk_image(cluster).open("rb") as disk:
         assert not any(disk.read(16 << 20))
     assert not [*backups.glob("*")]
+    assert [*cluster.lab.records.glob("controller1.lab.test/main/*")]

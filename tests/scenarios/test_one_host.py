@@ -4,23 +4,17 @@ cut. `make test` runs it."""
 import json
 
 from tests.lab import at_rest_support as at_rest
-from tests.lab import leaks
 from tests.lab.conftest import changed, nothing_lost
 
 HOST = "kafka1"
 _UNITS = "systemctl is-active kafka-controller kafka || :"
 
 
-def _assert_no_key_was_recorded(cluster):
-    keys = leaks.tls_secrets(cluster) | leaks.volume_secrets(cluster)
-    assert leaks.in_recordings(cluster, HOST, keys) == set()
-
-
 def test_install(cluster):
     cluster.up("--driver", "uml", "--corporate", "--hosts", "1")
     cluster.install()
     at_rest.assert_service_folders_are_on_luks(cluster)
-    _assert_no_key_was_recorded(cluster)
+    at_rest.assert_no_key_was_recorded(cluster)
 
 
 def test_second_run_changes_nothing(cluster):
@@ -80,7 +74,7 @@ def test_unlock_after_a_power_cut(cluster):
 
     cluster.deploy("unlock")
     assert cluster.ssh(HOST, _UNITS).split() == ["active"] * 2
-    _assert_no_key_was_recorded(cluster)
+    at_rest.assert_no_key_was_recorded(cluster)
 
 
 def test_verify(cluster):
