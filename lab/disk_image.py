@@ -10,7 +10,7 @@ from pathlib import Path
 from lab import fetch, image, kernel, software
 from lab.dist.__main__ import Release
 from lab.kernel import Kernel
-from lab.state import lock_folder
+from lab.state import LabError, lock_folder
 
 GUEST = Path(__file__).with_name("guest")
 SIZE = "6G"  # sparse, and hosts keep only what they change
@@ -48,7 +48,11 @@ def name(of: Kernel, release: Release | None = None) -> str:
 
 def list_current(archives: Path) -> list[str]:
     """Return the names of the disks that new hosts get. Another lab may be about to use one."""
-    return [name(kernel.present(archives), release) for release in software.RELEASES]
+    try:
+        chosen = kernel.present(archives)
+    except LabError:  # containers need no kernel
+        return []
+    return [name(chosen, release) for release in software.RELEASES]
 
 
 def kernel_of(disk: str, archives: Path) -> Kernel:
