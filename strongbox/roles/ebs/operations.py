@@ -57,6 +57,8 @@ T = TypeVar("T")
 Hosts = Mapping[str, EbsHost]
 # Timeout for the host's kernel to see a disk that AWS reports as attached.
 _APPEAR_S = 60
+# Timeout for the kernel to release a disk that was unmounted.
+_RELEASE_S = 5
 _GIB = 1 << 30
 
 
@@ -470,6 +472,10 @@ def _reencryption_step_commands(
             yield ebs_script_command("rename.sh", ROOT, mount.target, new, old_serial)
             yield from service.come_up()
         case _:
+            if step is ReencryptionStep.DETACH and now.old:
+                # Not part of unmounting, which a resumed run skips.
+                old = nvme_serial(now.old.id)
+                yield ebs_script_command("unused.sh", ROOT, old, str(_RELEASE_S))
             yield _as_function_command(
                 lambda: reconcile.apply_reencryption_step(aws, node, now, step)
             )

@@ -14,9 +14,10 @@ link=nvme-Amazon_Elastic_Block_Store_
 id() { echo "vol-${1#vol}"; }
 for file in "$root/etc/strongbox/volumes" "$root/etc/fstab" "$root"/etc/systemd/system/*.mount; do
   [ -f "$file" ] && grep -qE "$link$old|^ebs $target $(id "$old")\$" "$file" || continue
+  cp -p "$file" "$file.strongbox-new"  # for its owner and mode
   sed "s|$link$old|$link$serial|g; s|^ebs $target $(id "$old")\$|ebs $target $(id "$serial")|" \
     "$file" >"$file.strongbox-new"
-  chmod 644 "$file.strongbox-new"; sync "$file.strongbox-new"
+  sync "$file.strongbox-new"
   mv -fT "$file.strongbox-new" "$file"
 done
 systemctl daemon-reload

@@ -10,6 +10,8 @@ name=${source#/dev/}
 [ -e "$root/sys/block/$name/device/serial" ] || fail "$source is not an NVMe disk"
 has=$(tr -d '[:space:]' <"$root/sys/block/$name/device/serial")
 [ "$has" = "$serial" ] || fail "$source has the serial $has, expected $serial"
+# These use the volumes too, and start with the broker. Stopping it does not wait for them.
+systemctl stop 'host-audit*' 'host-metrics*'
 sync -f "$target"
 umount "$target"
 # Elsewhere too, such as a bind mount or a second mount by hand, writing must have ended.

@@ -26,7 +26,7 @@ PROGRAMS = """
 systemctl() {
   case $1 in
     is-active) [ -e "$ROOT/running" ] && echo active ;;
-    stop) rm "$ROOT/running" ;;
+    stop) rm -f "$ROOT/running" ;;
     start) touch "$ROOT/running" ;;
   esac
 }
@@ -34,7 +34,8 @@ findmnt() { [ "$2" = SOURCE ] && cat "$ROOT/mounted" 2>/dev/null; }
 mount() { echo "$5" >"$ROOT/mounted"; }
 umount() { rm "$ROOT/mounted"; }
 blkid() { echo xfs; }
-sync() { :; }; flock() { :; }; blockdev() { :; }; udevadm() { :; }
+python3() { [ ! -e "$ROOT/mounted" ] && [ ! -e "$ROOT/held" ]; }  # the exclusive open
+sync() { :; }; flock() { :; }; blockdev() { :; }; udevadm() { :; }; sleep() { :; }
 sh() { script=$2; shift 3; eval "$script"; }
 """
 

@@ -15,7 +15,7 @@ from tests.simulated_aws.ec2 import tags_of
 from tests.unit.roles.ebs.simulated_host import SimulatedHost
 
 # The events of a run once the key exists, after each of which it can be killed.
-TRIED, DETACHED, SNAPSHOT, CREATED, LAST = 3, 6, 7, 8, 16
+TRIED, DETACHED, SNAPSHOT, CREATED, LAST = 3, 7, 8, 9, 17
 
 
 def begin(broker, **more):
@@ -68,6 +68,18 @@ def test_printed_iam_permissions_suffice_for_reencryption(cloud, broker, is_encr
     broker.delete_old(old)
     assert ([*broker.truth()], broker.truth("Snapshot")) == ([new], {})
     assert cloud.denied == []
+
+
+def test_volume_that_is_still_in_use_is_not_detached_by_a_repeated_run(cloud, broker):
+    key, old = begin(broker)
+    (broker.root / "held").touch()
+    for _ in range(2):
+        with pytest.raises(AssertionError, match=f"{broker.device_of(old)} .* is still in use"):
+            broker.reencrypt()
+    assert "DetachVolume" not in cloud.changes
+    (broker.root / "held").unlink()
+    broker.reencrypt()
+    assert_moved(broker, key, old)
 
 
 @pytest.mark.parametrize(

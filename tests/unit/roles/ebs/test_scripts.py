@@ -143,6 +143,13 @@ def test_unmount_script_unmounts_only_a_mounted_volume(host):
     assert host.calls[-3:] == ["umount", "findmnt", "blockdev"]
 
 
+def test_audit_and_metrics_units_have_stopped_before_the_volume_is_unmounted(host):
+    host.answers["MOUNTED"] = "/dev/nvme1n1"
+    assert unmount(host).returncode == 0
+    done = (host.root / "calls").read_text().splitlines()
+    assert done.index("systemctl stop host-audit* host-metrics*") < done.index(f"umount {TARGET}")
+
+
 @pytest.mark.parametrize(
     ("answers", "said"),
     [
@@ -186,6 +193,8 @@ def test_new_volume_id_replaces_the_old_in_fstab_and_the_volume_list(host):
     fstab.write_text(f"/dev/root / ext4\n{LINK}{OLD} {TARGET} xfs\n")
     declared = host.root / "etc/strongbox/volumes"
     declared.write_text(f"# KIND\nebs {TARGET} vol-0000000a\nebs {TARGET}-data1 vol-0000000a\n")
+    fstab.chmod(0o644)
+    declared.chmod(0o600)
     other = host.root / "etc/systemd/system/other.mount"
     other.write_text("What=/dev/root\n")
     for _ in range(2):
@@ -198,6 +207,7 @@ def test_new_volume_id_replaces_the_old_in_fstab_and_the_volume_list(host):
         )
         assert other.read_text() == "What=/dev/root\n"
     assert host.calls == ["systemctl"]
+    assert [file.stat().st_mode & 0o777 for file in (fstab, declared)] == [0o644, 0o600]
 
 
 @pytest.mark.parametrize("tag", ["", "vol", f"{OLD}\n", "x|y|;e touch ROOT/ran #", "vol.*"])
