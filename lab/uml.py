@@ -136,6 +136,7 @@ class Uml(HostDriver):
             f"umid={host.name}", f"uml_dir={runtime}", f"mem={memory}M",
             f"ubda={self._folder(host)}/root.cow,{self.lab.images / image}", "root=/dev/ubda", "rw",
             *(f"ubd{letters[disk.name]}={disk.image}" for disk in disks),
+            *(f"{device}={image}" for device, image in self.kept_images(host).items()),
             f"vec0:transport=tap,ifname={tap},depth=64,gro=1,mac={mac}",
             f"hostfs={self._root(host)}", "init=/usr/lib/lab/init", f"strongbox.disks={names}",
             f"systemd.hostname={host.name}", "systemd.show_status=yes", "selinux=0", "quiet",
@@ -186,13 +187,30 @@ class Uml(HostDriver):
         if not self._send_to_console(host, "config", device):
             self._send_to_console(host, "config", f"{device}={disk.image}")
 
-    def plug_image(self, host: Host, device: str, image: Path, serial: str) -> None:
-        """Attach any image file to a running host, until it reboots.
+    def plug_image(
+        self, host: Host, device: str, image: Path, serial: str, *, keep: bool = False
+    ) -> None:
+        """Attach any image file to a running host.
 
         :param device: a free name, ``ubdb`` to ``ubdp``.
+        :param keep: also attach it whenever the lab starts the host.
         """
         # Colons, because uml_mconsole takes whatever follows a comma as a path.
         self._send_to_console(host, "config", f"{device}={image}::{serial}")
+        if keep:
+            (self._folder(host) / f"{device}.kept").write_text(f"{image}::{serial}")
+
+    def kept_images(self, host: Host) -> dict[str, str]:
+        """Return ``IMAGE::SERIAL`` by device, for the images that `plug_image` was told to keep."""
+        return {file.stem: file.read_text() for file in self._folder(host).glob("ubd?.kept")}
+
+    def unplug_image(self, host: Host, device: str) -> None:
+        """Detach an image from a running host.
+
+        :raises LabError: if the disk is in use or the host is not running.
+        """
+        self._send_to_console(host, "remove", device)
+        (self._folder(host) / f"{device}.kept").unlink(missing_ok=True)
 
     def unplug(self, host: Host, disk: Disk) -> None:
         device = self._device(host, disk)

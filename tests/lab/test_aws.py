@@ -140,8 +140,11 @@ class Operator:
 
 
 @pytest.fixture(scope="module")
-def instances():
-    with instances_in(Cluster(lab_beside("w"))) as made:
+def instances(request):
+    cluster = Cluster(lab_beside("w"))
+    cluster.tool("down")
+    request.addfinalizer(cluster.down)
+    with instances_in(cluster) as made:
         yield made
 
 

@@ -8,6 +8,7 @@ moto lacks:
 - Calls are throttled, and lists come in short, unordered pages (`limits`).
 - CreateVolume honours its client token. A KMS key that EC2 may not use fails later (`ec2`).
 - ModifyVolume has states and a rate limit, and the instance sees the size late (`ec2`).
+- A volume stays attached, as `busy`, until its instance releases it (`ec2`).
 - Unwritten blocks are random, and NVMe names come in any order (`disks`).
 
 In this process, where waiting takes no time and a seed repeats a run::

@@ -1,6 +1,7 @@
 """Receives each request, from boto3 in this process or over HTTP, and passes it to its service."""
 
 import os
+import pickle
 import re
 import threading
 import traceback
@@ -72,6 +73,7 @@ class SimulatedAws:
         self.timeline = Timeline(self.clock, self.random, lag_s)
         self.throttle, self.pages = Throttle(self.clock, seed, busy), Pages(self.random, page_size)
         self.disks = Disks(self.random)
+        self._moto_calls = []
         self.kms = Kms(self)
         self.ec2 = Ec2(self)
         self.calls, self.denied, self.roles, self.url = [], [], {}, ""
@@ -202,11 +204,31 @@ class SimulatedAws:
             "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
         }
 
+    def save(self, file):
+        """Finish all changes, and write the account's resources to a file."""
+        self.settle()
+        file.write_bytes(pickle.dumps((self._moto_calls, self.timeline.current, self.disks.state)))
+
+    def restore(self, file):
+        """Give this empty account the resources that `save` wrote."""
+        calls, resources, disks = pickle.loads(file.read_bytes())
+        for random_state, arguments, parameters in calls:
+            mock_random.setstate(random_state)  # so that moto chooses the same IDs
+            self.call_moto(*arguments, **parameters)
+        with self._lock, self._immediately(True):
+            for kind, by_name in resources.items():
+                for name, resource in by_name.items():
+                    self.timeline.publish(kind, name, resource)
+        for own, saved in zip(self.disks.state, disks, strict=True):
+            own.update(saved)
+
     # Requests
 
     def call_moto(self, service, operation, account=None, /, **parameters):
-        account = account or self.account
-        return wire.call_moto(service, account, self.region, operation, **parameters)
+        account, random_state = account or self.account, mock_random.getstate()
+        result = wire.call_moto(service, account, self.region, operation, **parameters)
+        self._moto_calls.append((random_state, (service, operation, account), parameters))
+        return result
 
     def respond(self, headers, body):
         """Return the status, headers and body of the response to a request."""

@@ -2,6 +2,7 @@
 
 import hashlib
 import shutil
+import subprocess
 from collections import defaultdict
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -9,6 +10,10 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 MIB = 1 << 20
 MODEL = "Amazon Elastic Block Store"
 _INSTANCE_STORE = ("AWS22A1B2C3D4E5F6A7B", "Amazon EC2 NVMe Instance Storage")
+
+
+class DiskInUseError(Exception):
+    """Raised by `on_detach` if the instance does not release the disk."""
 
 
 class Disks:
@@ -44,7 +49,17 @@ class Disks:
         if source:
             self._origins[name] = self._origins.get(source, source)
             if self.folder and (self.folder / f"{source}.img").exists():
-                shutil.copyfile(self.folder / f"{source}.img", self.folder / f"{name}.img")
+                command = ["cp", "--sparse=always", f"{source}.img", f"{name}.img"]
+                subprocess.run(command, cwd=self.folder, check=True)
+
+    def delete(self, name):
+        if self.folder:
+            (self.folder / f"{name}.img").unlink(missing_ok=True)
+
+    @property
+    def state(self):
+        """The dictionaries that `SimulatedAws.save` stores."""
+        return self._origins, self._numbers, self.size_gib
 
     def add_instance(self, instance, root_volumes):
         for identity in (_INSTANCE_STORE, *map(_identity, root_volumes)):
@@ -55,8 +70,8 @@ class Disks:
         self.on_attach(volume, instance)
 
     def detach(self, volume, instance):
-        self._numbers[instance].pop(_identity(volume), None)
         self.on_detach(volume, instance)
+        self._numbers[instance].pop(_identity(volume), None)
 
     def _enumerate(self, instance, identity):
         taken = self._numbers[instance]

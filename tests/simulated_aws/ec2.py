@@ -4,6 +4,7 @@ from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 
+from tests.simulated_aws.disks import DiskInUseError
 from tests.simulated_aws.kms import AWS_MANAGED_ALIAS
 from tests.simulated_aws.wire import ApiError
 
@@ -187,6 +188,10 @@ class Ec2:
     # Volumes
 
     def describe_volumes(self, role, VolumeIds=(), Filters=()):
+        for name, volume in [*self._timeline.current["volume"].items()]:
+            for attachment in volume["Attachments"]:
+                if attachment["State"] == "busy":
+                    self._finish_detaching(name, attachment["InstanceId"])
         return {"Volumes": self._describe("volume", VolumeIds, Filters)}
 
     def create_volume(self, role, ClientToken=None, **parameters):
@@ -271,10 +276,16 @@ class Ec2:
     def _finish_detaching(self, volume, instance):
         mappings = self._timeline.current["instance"][instance]["BlockDeviceMappings"]
         others = [item for item in mappings if item["Ebs"]["VolumeId"] != volume]
-        if others != mappings:
+        if others == mappings:
+            return
+        try:
+            self._cloud.disks.detach(volume, instance)
+        except DiskInUseError:
+            (attachment,) = self._timeline.current["volume"][volume]["Attachments"]
+            self._update(volume, Attachments=[attachment | {"State": "busy"}])
+        else:
             self._update(instance, BlockDeviceMappings=others)
             self._update(volume, State="available", Attachments=[])
-            self._cloud.disks.detach(volume, instance)
 
     def describe_volumes_modifications(self, role, VolumeIds=(), Filters=()):
         view = self._timeline.view("modification")
@@ -332,6 +343,7 @@ class Ec2:
         if volume["State"] == "creating":
             raise ApiError("IncorrectState", f"The volume '{VolumeId}' is 'creating'.")
         self._update(VolumeId, State="deleting")
+        self._cloud.disks.delete(VolumeId)
         self._timeline.later(
             self.change_s, lambda: self._timeline.publish("volume", VolumeId, None)
         )
@@ -391,6 +403,7 @@ class Ec2:
     def delete_snapshot(self, role, SnapshotId):
         self._get(SnapshotId)
         self._timeline.publish("snapshot", SnapshotId, None)
+        self._cloud.disks.delete(SnapshotId)
 
     # Tags and settings
 

@@ -13,6 +13,7 @@ class Kms:
         self._cloud, self._timeline = cloud, cloud.timeline
 
     def _create(self, account, policy, tags, **parameters):
+        parameters.setdefault("KeyUsage", "ENCRYPT_DECRYPT")  # as in KMS; moto has no default
         metadata = self._cloud.call_moto("kms", "CreateKey", account, **parameters)["KeyMetadata"]
         key = {"KeyMetadata": metadata, "Policy": policy, "Tags": tags, "RotationDays": None}
         return self._publish(key)

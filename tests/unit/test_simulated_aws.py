@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 from botocore.config import Config
@@ -12,6 +13,7 @@ from botocore.exceptions import ClientError
 from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.kms_key_policy import build_ebs_key_policy
 from tests.simulated_aws import ACCOUNT, REGION, SimulatedAws, allow, deny, printed_policy
+from tests.simulated_aws.disks import DiskInUseError
 from tests.speed import HANGS_S
 
 NEW = {"AvailabilityZone": f"{REGION}a", "Size": 1}
@@ -198,6 +200,29 @@ def test_nvme_names_change_and_volumes_outlive_their_instance(aws):
     ]
     elsewhere = {"InstanceId": aws.launch(zone="b")["InstanceId"], "Device": "/dev/sdf"}
     assert error_of(ec2.attach_volume, VolumeId=volume, **elsewhere) == "InvalidVolume.ZoneMismatch"
+
+
+def test_volume_stays_attached_until_its_instance_releases_it(aws):
+    ec2, instance = aws.admin("ec2"), aws.launch()["InstanceId"]
+    volume = ec2.create_volume(**NEW)["VolumeId"]
+    ec2.attach_volume(VolumeId=volume, InstanceId=instance, Device="/dev/sdf")
+    aws.disks.on_detach = Mock(side_effect=DiskInUseError)
+    ec2.detach_volume(VolumeId=volume)
+    (busy,) = ec2.describe_volumes(VolumeIds=[volume])["Volumes"]
+    assert (busy["State"], busy["Attachments"][0]["State"]) == ("in-use", "busy")
+    aws.disks.on_detach = Mock()
+    assert ec2.describe_volumes(VolumeIds=[volume])["Volumes"][0]["State"] == "available"
+
+
+def test_restored_account_continues_with_the_saved_resources(aws, tmp_path):
+    instance, key = aws.launch()["InstanceId"], create_key(aws)
+    volume = aws.admin("ec2").create_volume(**NEW, Encrypted=True, KmsKeyId=key)["VolumeId"]
+    aws.save(tmp_path / "account")
+    restored = SimulatedAws()
+    restored.restore(tmp_path / "account")
+    assert restored.disks.nvme(instance) == aws.disks.nvme(instance)
+    assert restored.admin("ec2").create_snapshot(VolumeId=volume)["KmsKeyId"] == key
+    assert restored.admin("ec2").create_volume(**NEW)["VolumeId"] != volume
 
 
 def test_same_seed_gives_the_same_simulation(monkeypatch):
