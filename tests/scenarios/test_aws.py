@@ -1,0 +1,147 @@
+"""One EC2 instance gets EBS volumes, and later moves them to another KMS key: docs/aws.md.
+
+AWS is simulated, with the manual's IAM permissions. Its volumes are real disks of the guest. There
+is one replica, so the ledger's records can come only from the copied volumes.
+"""
+
+import pytest
+
+from tests.fake.conftest import ended
+from tests.lab.verify_support import answers
+from tests.scenarios.aws_support import (
+    HOST,
+    MOUNTS,
+    declare_volumes,
+    list_resources,
+    mounted_volumes,
+    plugged_volumes,
+    serve_account,
+    volumes_under,
+)
+from tests.speed import until
+
+pytestmark = [pytest.mark.own_kernel, pytest.mark.usefixtures("instances")]
+_ALIAS = "alias/strongbox-lab-ebs"
+_SIZES, _LARGER = {"main": 2, "data1": 1}, {"main": 2, "data1": 2}
+_UNITS = "kafka kafka-controller host-audit host-metrics host-audit-keep.timer"
+
+
+@pytest.fixture(scope="module")
+def instances(cluster):
+    with serve_account(cluster) as made:
+        yield made
+
+
+@pytest.fixture
+def aws(instances):
+    """The account, which has recorded only the current step's calls."""
+    instances.aws.calls.clear()
+    return instances.aws
+
+
+def _plan(cluster, name):
+    return ended(cluster.pyinfra("--dry", deploy=f"deploys/{name}.py"), 0)
+
+
+@pytest.mark.no_ledger
+def test_ebs_creates_the_key_and_attaches_volumes(cluster, instances, aws):
+    cluster.up("--driver", "uml", "--hosts", "1")
+    instance = cluster.state["instance"] = instances.register(cluster.lab.host(HOST))
+    cluster.declare(
+        ebs_instance=instance, ebs_region=aws.region, ebs_key_users=[aws.provisioner.arn]
+    )
+    declare_volumes(cluster, _SIZES, {name: f"vol-{n:017}" for n, name in enumerate(_SIZES)})
+    assert "create the volume" in _plan(cluster, "ebs")
+    assert aws.changes == []
+
+    cluster.deploy("ebs")
+    key = aws.admin("kms").describe_key(KeyId=_ALIAS)["KeyMetadata"]["Arn"]
+    volumes = volumes_under(aws, key, "in-use")
+    assert volumes.keys() == _SIZES.keys()
+    assert plugged_volumes(cluster) == {*volumes.values()}
+    cluster.state |= {"old": volumes, "old_key": key}
+
+
+def test_site_installs_on_the_volumes(cluster, aws):
+    declare_volumes(cluster, _SIZES, cluster.state["old"])
+    cluster.declare(ebs_kms_key=cluster.state["old_key"])
+    cluster.install()
+    assert mounted_volumes(cluster) == cluster.state["old"]
+    cluster.deploy("ebs")
+    assert aws.changes == []
+
+
+def test_another_key_needs_a_reencryption(cluster, aws):
+    kms, before = aws.admin("kms"), cluster.pids()
+    key = cluster.state["new_key"] = kms.create_key()["KeyMetadata"]["Arn"]
+    kms.enable_key_rotation(KeyId=key)
+    kms.update_alias(AliasName=_ALIAS, TargetKeyId=key)
+    cluster.declare(ebs_kms_key=key)
+    declare_volumes(cluster, _LARGER, cluster.state["old"])
+
+    assert "deploys/ebs_reencrypt.py" in cluster.refused("ebs")
+    plan = _plan(cluster, "ebs_reencrypt")
+    for part in ("volume 'main'", "volume 'data1'", "detach the old volume"):
+        assert part in plan
+    assert aws.changes == []
+    assert cluster.pids() == before
+
+
+@pytest.mark.no_ledger
+def test_volume_that_is_in_use_is_not_detached(cluster, aws):
+    # Like a backup agent in a container, this keeps the volumes mounted where findmnt cannot see.
+    cluster.ssh(HOST, "systemd-run --unit agent unshare --mount sleep infinity")
+    try:
+        assert "is still in use (Device or resource busy" in cluster.refused("ebs_reencrypt")
+    finally:
+        cluster.ssh(HOST, "systemctl stop agent")
+    assert "DetachVolume" not in aws.changes
+    assert plugged_volumes(cluster) == {*cluster.state["old"].values()}
+
+
+def test_reencryption_resumes_and_swaps_both_volumes(cluster, aws):
+    cluster.deploy("ebs_reencrypt")
+    new = cluster.state["new"] = volumes_under(aws, cluster.state["new_key"], "in-use")
+    assert mounted_volumes(cluster) == new
+    assert plugged_volumes(cluster) == {*new.values()}
+    assert volumes_under(aws, cluster.state["old_key"], "available") == cluster.state["old"]
+    assert {*cluster.ssh(HOST, f"systemctl is-active {_UNITS}").split()} == {"active"}
+    assert cluster.ssh(HOST, "stat -c %a /etc/strongbox/volumes").strip() == "600"
+
+
+def test_reboot_starts_kafka_on_the_copies(cluster, instances):
+    """No deploy has run since the swap, and none is needed: EBS volumes are not locked."""
+    instances.reboot(cluster.state["instance"])
+    cluster.ssh(HOST, "timeout 600 systemctl is-system-running --wait", check=False)
+    assert mounted_volumes(cluster) == cluster.state["new"]
+    assert {*cluster.ssh(HOST, f"systemctl is-active {_UNITS}").split()} == {"active"}
+    until(lambda: cluster.ssh(HOST, "ss -Hltn sport = :9093"), "the broker's listeners", 2)
+
+
+def test_site_grows_the_larger_copy_without_a_restart(cluster):
+    before = cluster.pids()
+    declare_volumes(cluster, _LARGER, cluster.state["new"])
+    cluster.deploy("site")
+    assert int(cluster.ssh(HOST, f"df -m --output=size {MOUNTS['data1']}").split()[1]) > 1900
+    assert cluster.pids() == before
+
+
+def test_separate_runs_delete_the_old_volumes(cluster, aws):
+    new = cluster.state["new"]
+    assert "was not replaced" in cluster.refused("ebs_reencrypt", ebs_delete_old=new["main"])
+    assert len(list_resources(aws, "Snapshot")) == 2 * len(new)
+    for volume in cluster.state["old"].values():
+        assert volume in list_resources(aws, "Volume")
+        cluster.deploy("ebs_reencrypt", ebs_delete_old=volume)
+    assert list_resources(aws, "Volume").keys() == {*new.values()}
+    assert list_resources(aws, "Snapshot") == {}
+
+
+def test_nothing_drifts_and_verification_passes(cluster, aws):
+    cluster.deploy("ebs")
+    cluster.deploy("ebs_reencrypt")
+    assert aws.changes == []
+    cluster.assert_in_step()
+    passed = answers(cluster.assert_verified(), "holds")
+    assert ("volumes.encrypted", HOST) in passed
+    assert cluster.state["new_key"] in " ".join(passed["volumes.ebs", HOST])
