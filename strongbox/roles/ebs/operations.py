@@ -58,7 +58,7 @@ Hosts = Mapping[str, EbsHost]
 # Timeout for the host's kernel to see a disk that AWS reports as attached.
 _APPEAR_S = 60
 # Timeout for the kernel to release a disk that was unmounted.
-_RELEASE_S = 5
+_RELEASE_S = 20
 _GIB = 1 << 30
 
 
