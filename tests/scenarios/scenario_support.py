@@ -107,7 +107,9 @@ class Scenario(Cluster):
     def _run_deploy(self, name: str, options: tuple[str, ...], data: dict[str, Any]) -> Result:
         for key, value in data.items():
             options += ("--data", f"{key}={value if isinstance(value, str) else json.dumps(value)}")
-        return self.pyinfra("-y", *options, deploy=f"deploys/{name}.py")
+        if "--dry" not in options:  # with -y, pyinfra would make no plan
+            options += ("-y",)
+        return self.pyinfra(*options, deploy=f"deploys/{name}.py")
 
     def install(self) -> None:
         """Install the cluster on hosts that are `up`, with its topics and two client bundles."""

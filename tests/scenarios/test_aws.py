@@ -6,7 +6,6 @@ is one replica, so the ledger's records can come only from the copied volumes.
 
 import pytest
 
-from tests.fake.conftest import ended
 from tests.lab.verify_support import answers
 from tests.scenarios.aws_support import (
     HOST,
@@ -39,10 +38,6 @@ def aws(instances):
     return instances.aws
 
 
-def _plan(cluster, name):
-    return ended(cluster.pyinfra("--dry", deploy=f"deploys/{name}.py"), 0)
-
-
 @pytest.mark.no_ledger
 def test_ebs_creates_the_key_and_attaches_volumes(cluster, instances, aws):
     cluster.up("--driver", "uml", "--hosts", "1")
@@ -51,7 +46,7 @@ def test_ebs_creates_the_key_and_attaches_volumes(cluster, instances, aws):
         ebs_instance=instance, ebs_region=aws.region, ebs_key_users=[aws.provisioner.arn]
     )
     declare_volumes(cluster, _SIZES, {name: f"vol-{n:017}" for n, name in enumerate(_SIZES)})
-    assert "create the volume" in _plan(cluster, "ebs")
+    assert "create the volume" in cluster.deploy("ebs", "--dry")
     assert aws.changes == []
 
     cluster.deploy("ebs")
@@ -80,7 +75,7 @@ def test_another_key_needs_a_reencryption(cluster, aws):
     declare_volumes(cluster, _LARGER, cluster.state["old"])
 
     assert "deploys/ebs_reencrypt.py" in cluster.refused("ebs")
-    plan = _plan(cluster, "ebs_reencrypt")
+    plan = cluster.deploy("ebs_reencrypt", "--dry")
     for part in ("volume 'main'", "volume 'data1'", "detach the old volume"):
         assert part in plan
     assert aws.changes == []
