@@ -220,6 +220,8 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
         name, question = next(iter(build_broker_connections(cluster).items()))
         try:
             ask = make_kafka_request_relay(name, question)
+            if phase is Phase.SHARED:  # old brokers lose the quorum when the old voters leave it
+                ask = replace(ask, forwarders=new_broker_ids)
             observed = retry_broker_request(
                 partial(_observe_partitions, ask, back), FAILURE_DETECTION_S
             )

@@ -74,11 +74,14 @@ class BrokerRelay:
     :param run: the host or, as in earlier releases, a function that exchanges JSON with it.
     :param servers: ``host:port`` of every broker, including those that are down.
     :param old: some brokers may be older than Kafka 3.3, in an adopted cluster.
+    :param forwarders: with KRaft, the IDs of brokers to prefer for admin requests. Kafka names a
+        random broker for these, even one that cannot forward them to a controller.
     """
 
     run: RelayHost | Callable[[str], str]
     servers: Sequence[str]
     old: bool = False
+    forwarders: Sequence[int] = ()
 
     def send_requests(self, frames: Mapping[str, Sequence[bytes]]) -> dict[str, list[bytes] | str]:
         """Send the request frames, and return each server's responses or an error message.
@@ -203,16 +206,19 @@ def fetch_assignment(relay: BrokerRelay) -> ObservedAssignment:
 
     :raises ProtocolError: if the brokers could not report them.
     """
-    responses = relay.send_requests(
-        {server: [metadata_request([])] for server in relay.servers}
-    ).values()
+    by_server = relay.send_requests({server: [metadata_request([])] for server in relay.servers})
+    responses = by_server.values()
     answers = [parse_metadata(item[0]) for item in responses if not isinstance(item, str)]
     if not answers:
         raise _make_no_response_error(responses)
     # One that has just started may know less than the others.
     best_metadata = max(answers, key=lambda item: len(item.brokers))
     addresses = best_metadata.brokers
-    controller = addresses.get(best_metadata.controller)
+    preferred = (addresses[id_] for id_ in relay.forwarders if id_ in addresses)
+    controller = next(
+        (server for server in preferred if isinstance(by_server.get(server), list)),
+        addresses.get(best_metadata.controller),
+    )
     if controller is None:
         raise ProtocolError(
             "there is no active controller: check that the KRaft controllers or ZooKeeper are "

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -111,6 +112,23 @@ def test_reassignment_that_completes_during_the_query_shows_no_extra_replica(
     kafka = Kafka(monkeypatch)
     kafka.replicas, kafka.looks = [2, 1], 1
     assert admin_client.fetch_assignment(kafka.relay).partitions[ORDERS].replicas == (2,)
+
+
+def test_admin_requests_avoid_a_named_broker_that_cannot_forward_them(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """As an old broker in a takeover, which must still be reported as running."""
+    kafka = Kafka(monkeypatch)
+
+    def run(frames: dict[str, list[bytes]]) -> list[Any]:
+        kafka.fails = {REASSIGNMENTS} if "kafka1:9093" in frames else set()
+        return kafka.run(frames)
+
+    relay = replace(kafka.relay, run=RelayHost(run))
+    with pytest.raises(ProtocolError, match="kafka1:9093"):
+        admin_client.fetch_assignment(relay)
+    seen = admin_client.fetch_assignment(replace(relay, forwarders=[3, 2]))
+    assert (seen.controller, [*seen.addresses]) == ("kafka2:9093", [1, 2])
 
 
 def test_deleted_partition_is_not_reported_as_moving(monkeypatch: pytest.MonkeyPatch) -> None:
