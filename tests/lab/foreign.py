@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -9,6 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from lab.dist.__main__ import KAFKA_2, KAFKA_3, KAFKA_4, Release, unpack
+from lab.processes import ended, record
+from tests.speed import HANGS_S
 
 _ENSEMBLE = """\
 dataDir={folder}/zookeeper
@@ -42,6 +45,21 @@ controller.quorum.voters={voters}
 listeners=CONTROLLER://:{port}
 controller.listener.names=CONTROLLER
 log.dirs={folder}/controller
+"""
+_COMBINED = """\
+process.roles=broker,controller
+node.id=1
+controller.quorum.voters=1@{host}:9190
+controller.listener.names=CONTROLLER
+listeners=PLAINTEXT://:9192,CONTROLLER://{host}:9190
+advertised.listeners=PLAINTEXT://{host}:9192
+offsets.topic.replication.factor=1
+offsets.topic.num.partitions=2
+group.initial.rebalance.delay.ms=0
+num.partitions=3
+log.retention.hours=48
+log.cleaner.dedupe.buffer.size=8388608
+log.dirs={folder}/kafka-logs
 """
 _CLUSTER = "b3RoZXItY2x1c3Rlci0wMQ"
 _JAVA = ("java", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
@@ -102,6 +120,12 @@ class Foreign:
             self.processes[name] = subprocess.Popen(
                 self._java(main, str(file)), stdout=said, stderr=said
             )
+        record(self.folder / f"{name}.pid", self.processes[name].pid)
+
+    def start_combined(self) -> None:
+        """Start a KRaft cluster of one process, `combined`, which is broker and controller 1."""
+        unpack(self.folder, self.kind.release)
+        self._start("combined", "kafka.Kafka", _COMBINED.format(host=self.host, folder=self.folder))
 
     def start(self, brokers: int) -> None:
         unpack(self.folder, self.kind.release)
@@ -122,8 +146,10 @@ class Foreign:
             self._start(f"broker{id_}", "kafka.Kafka", settings)
 
     def end(self, name: str) -> None:
-        self.processes[name].kill()
-        self.processes[name].wait()
+        """Kill a server, also one that an earlier test run left in a kept lab."""
+        assert ended(self.folder / f"{name}.pid", HANGS_S, signal.SIGKILL)
+        if name in self.processes:
+            self.processes[name].wait()
 
 
 @contextmanager
