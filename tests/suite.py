@@ -17,12 +17,12 @@ from tests.long import changes
 #: Each job's minutes on an idle machine with two cores: one_host in `make test`, the others beside
 #: one other job.
 MINUTES = {
-    "one_host": 7,
-    "maintenance": 8,
-    "kraft": 16,
-    "zookeeper": 13,
+    "one_host": 11,
+    "maintenance": 14,
+    "kraft": 20,
+    "zookeeper": 12,
     "adopt": 6,
-    "aws": 6,
+    "aws": 7,
     "machine": 8,
 }
 LANES = 2
