@@ -35,8 +35,7 @@ def test_compression_works_on_noexec_volumes(cluster):
 
 
 def test_rotate_certificates(cluster):
-    listeners = cluster.info["listeners"]
-    ports = [listeners[name].partition(":")[2] for name in ("CLIENT", "INTERNAL", "CONTROLLER")]
+    ports = (9093, 9094, 9096)  # INTERNAL, CLIENT and CONTROLLER
     pids, old = cluster.pids(), {port: cluster.served_certificate(HOST, port) for port in ports}
     with cluster.loses_nothing():
         at_once = ("--rotate-again-after-minutes", "0")
