@@ -146,6 +146,7 @@ test: python
 
 # .ci/run sets RESUME and MINUTES. With FROM, the lab has its memory already.
 test-scenarios: $(STAMP)
+	$(if $(filter-out 0,$(LIST)),$(error LIST is for long tests: list the steps with $(BIN)/pytest -q --co tests/scenarios))
 	@$(if $(FROM),,python3 -m lab.preflight $(if $(SCENARIO),test,test-scenarios))
 	@$(BIN)/python -m tests.suite scenarios --scenario='$(SCENARIO)' --keep='$(KEEP)' \
 	  --from='$(FROM)' --resume='$(RESUME)' --minutes='$(MINUTES)'

@@ -78,7 +78,8 @@ def _current_commit() -> str:
 
 
 def _result_file(job: Job, commit: str) -> Path:
-    return job.file(LABS / "test.results" / (commit or "uncommitted"), ".json")
+    suffix = ".continued.json" if job.is_continued else ".json"
+    return job.file(LABS / "test.results" / (commit or "uncommitted"), suffix)
 
 
 def reuse_results(jobs: Sequence[Job]) -> None:

@@ -88,7 +88,7 @@ def main(changed: bool, base: str, part: str, resume: bool, minutes: float, list
     waiting = [job.name for job in jobs if job.result.outcome != PASSED]
     has_passed = True
     if lists:
-        print(*waiting, sep="\n")
+        print(*waiting or ["no job is left to run"], sep="\n")
     elif jobs:
         if "make vagrant" in waiting and (LABS / VAGRANT).exists():
             raise click.ClickException(

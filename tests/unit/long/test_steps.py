@@ -56,11 +56,11 @@ def test_incomplete_ledger_ends_a_scenario_which_continues_on_its_kept_lab(proje
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     file = project / ".lab/test.results" / commit(project, ONE_HOST, STEPS) / "one_host.json"
 
-    def run(option, status):
+    def run(option, status, suffix=".json"):
         result, _ = invoke(main, "scenarios", "--scenario=one_host", option)
         assert result.exit_code == status, result.output
         assert result.output.endswith("make lab-down STRONGBOX_LAB=sonehost\n")
-        recorded = json.loads(file.read_text())
+        recorded = json.loads(file.with_suffix(suffix).read_text())
         steps = [(it["name"], it["outcome"], *it["deploys"]) for it in recorded["steps"]]
         return [recorded["outcome"], *steps]
 
@@ -69,9 +69,10 @@ def test_incomplete_ledger_ends_a_scenario_which_continues_on_its_kept_lab(proje
     ]  # fmt: skip
     assert_refused(main, "scenarios --scenario=one_host --from=r", "FROM=r: name one step")
     (project / ".lab/repaired").touch()
-    assert run("--from=boot", 0) == [
+    assert run("--from=boot", 0, ".continued.json") == [
         "continued", ("reboot", "passed", "unlock"), ("erase", "passed"),
     ]  # fmt: skip
+    assert json.loads(file.read_text())["outcome"] == "FAILED"
 
 
 @pytest.mark.parametrize(
