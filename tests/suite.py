@@ -17,13 +17,13 @@ from tests.long import changes
 #: Each job's minutes on an idle machine with two cores: one_host in `make test`, the others beside
 #: one other job.
 MINUTES = {
-    "one_host": 11,
-    "maintenance": 14,
+    "one_host": 8,
+    "maintenance": 16,
     "kraft": 20,
-    "zookeeper": 12,
-    "adopt": 6,
+    "zookeeper": 14,
+    "adopt": 5,
     "aws": 7,
-    "machine": 8,
+    "machine": 11,
 }
 LANES = 2
 MAKE = ("make", "--no-print-directory")
