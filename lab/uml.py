@@ -201,7 +201,7 @@ class Uml(HostDriver):
             (self._folder(host) / f"{device}.kept").write_text(f"{image}::{serial}")
 
     def kept_images(self, host: Host) -> dict[str, str]:
-        """Return ``IMAGE::SERIAL`` by device, for the images that `plug_image` was told to keep."""
+        """Return ``IMAGE::SERIAL`` by device, for the images that stay attached after a reboot."""
         return {file.stem: file.read_text() for file in self._folder(host).glob("ubd?.kept")}
 
     def unplug_image(self, host: Host, device: str) -> None:
