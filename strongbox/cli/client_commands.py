@@ -32,7 +32,10 @@ from strongbox.roles.access import revocation_list
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.tls.crypto_assets import find_record_problem
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, load_cluster_cas
-from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, load_issued_cert_records
+from strongbox.roles.tls.pki.issued_client_certs import (
+    load_issued_cert_records,
+    load_superseded_certificates,
+)
 
 
 @click.group()
@@ -86,11 +89,13 @@ def issue(inventory: str, name: str, **options: Any) -> None:
 
 @clients.command(name="list")
 @inventory_option
+@click.option("--superseded", "with_superseded", is_flag=True,
+              help="Add the unexpired certificates that were replaced or forgotten.")  # fmt: skip
 @json_option
-def list_clients(inventory: str, as_json: bool) -> None:
+def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
     """List the bundles that were issued, and when they expire.
 
-    A client without a certificate from the cluster has no expiry date.
+    A client without a certificate from the cluster has no serial number and no expiry date.
 
     \b
     Example:
@@ -99,7 +104,13 @@ def list_clients(inventory: str, as_json: bool) -> None:
     cluster = load_cluster_for_cli(inventory)
     now, revoked = datetime.datetime.now(datetime.UTC), _list_revoked(cluster)
     described = []
-    for item in _list_bundles(cluster):
+    bundles = [(it, False) for it in load_issued_cert_records(cluster.ca_folder)]
+    if with_superseded:
+        bundles += [(it, True) for it in load_superseded_certificates(cluster.ca_folder, now)]
+        bundles.sort(key=lambda it: (it[0].operator, it[0].name, it[0].listener))
+    for item, is_superseded in bundles:
+        if item.is_prometheus:
+            continue
         ends = item.certificate.not_valid_after_utc if item.has_certificate else None
         described.append(
             {
@@ -107,6 +118,10 @@ def list_clients(inventory: str, as_json: bool) -> None:
                 "operator": item.operator,
                 "principal": f"User:{item.principal}",
                 "listener": "INTERNAL" if item.operator else item.listener or "CLIENT",
+                "serial": ends and item.serial,
+                "issuer": ends and item.certificate.issuer.rfc4514_string(),
+                "superseded": is_superseded,
+                "not_before": ends and item.certificate.not_valid_before_utc.isoformat(),
                 "not_after": ends and ends.isoformat(),
                 "days_left": ends and (ends - now).days,
                 "revoked": item.principal in revoked,
@@ -121,16 +136,16 @@ def list_clients(inventory: str, as_json: bool) -> None:
             f"no bundle is recorded in {cluster.ca_folder}: see `strongbox clients issue --help`"
         )
     else:
-        keys = ("principal", "listener", "days_left", "out")
+        keys = ("principal", "listener", "days_left", "out", "serial")
         rows = [
             [
                 *("" if it[key] is None else str(it[key]) for key in keys),
-                "revoked" if it["revoked"] else "",
+                ", ".join(state for state in ("superseded", "revoked") if it[state]),
             ]
             for it in described
         ]
-        Console(highlight=False, markup=False, emoji=False, width=160).print(
-            build_table(("principal", "listener", "days left", "folder", ""), rows)
+        Console(highlight=False, markup=False, emoji=False, width=240).print(
+            build_table(("principal", "listener", "days left", "folder", "serial", ""), rows)
         )
 
 
@@ -183,10 +198,6 @@ def forget(inventory: str, name: str, operator: bool, listener: str) -> None:
     """
     refuse_operator_with_listener(operator, listener)
     forget_client(load_cluster_for_cli(inventory), name, operator, listener)
-
-
-def _list_bundles(cluster: Cluster) -> list[ClientIdentity]:
-    return [it for it in load_issued_cert_records(cluster.ca_folder) if not it.is_prometheus]
 
 
 def _list_revoked(cluster: Cluster) -> frozenset[str]:

@@ -8,6 +8,9 @@ A client that uses a password or an external CA's certificate has no certificate
 so its record has the CA's own certificate in that position. Lines ahead of the certificates give
 the options with which the bundle was created. An absolute output folder is kept in
 ``issued/.local/`` instead, which Git ignores.
+
+A certificate stays valid when its record is replaced or removed, so it is kept until it expires, as
+``issued/superseded/<serial>-<the record's file name>``. With a file each, Git merges them.
 """
 
 from __future__ import annotations
@@ -16,7 +19,8 @@ import datetime
 import difflib
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -35,6 +39,7 @@ FOLDER = "issued"
 # The pseudo listener name of the certificate that Prometheus presents to hosts.
 METRICS = "METRICS"
 _FILE = re.compile(rf"(client|operator)-({CLIENT_NAME.pattern})(?:@([A-Z0-9]+))?\.pem")
+_SUPERSEDED = "superseded"
 _CODEC = re.compile(r"[a-z0-9]*")
 _OPTION_LINE = re.compile(r"^(out|location|days|compression|mechanism): *(.+?) *$", re.MULTILINE)
 
@@ -76,6 +81,12 @@ class ClientIdentity:
 
     def is_expired(self, now: datetime.datetime) -> bool:
         return now > self.certificate.not_valid_after_utc
+
+    @property
+    def serial(self) -> str:
+        """The certificate's serial number, as ``openssl x509 -serial`` prints it."""
+        digits = f"{self.certificate.serial_number:X}"
+        return digits.zfill(len(digits) + len(digits) % 2)
 
     @property
     def has_certificate(self) -> bool:
@@ -129,7 +140,7 @@ def _issued_cert_record_path(folder: Path, name: str, operator: bool, listener: 
 
 
 def save_issued_cert_record(folder: Path, identity: ClientIdentity) -> None:
-    """Write the record of a client's newest certificate, replacing the previous one."""
+    """Write the record of a client's newest certificate. The previous one is kept as superseded."""
     path = _issued_cert_record_path(folder, identity.name, identity.operator, identity.listener)
     path.parent.mkdir(mode=0o755, exist_ok=True)
     told, local = identity.told, _local_out_path(path)
@@ -142,7 +153,60 @@ def save_issued_cert_record(folder: Path, identity: ClientIdentity) -> None:
         local.unlink(missing_ok=True)
     options = "".join(f"{name}: {value}\n" for name, value in vars(told).items() if value)
     certificates = keystores.encode_pem_certificates((identity.certificate, *identity.trusts))
+    _supersede_record(folder, path, identity.certificate)
     atomic_write.write_atomically(path, options.encode() + certificates, 0o644)
+    _superseded_path(folder, identity).unlink(missing_ok=True)
+    _delete_expired_certificates(folder, path, identity.certificate.not_valid_before_utc)
+
+
+def _superseded_path(folder: Path, identity: ClientIdentity) -> Path:
+    record = _issued_cert_record_path(folder, identity.name, identity.operator, identity.listener)
+    return record.parent / _SUPERSEDED / f"{identity.serial}-{record.name}"
+
+
+def keep_as_superseded(folder: Path, identity: ClientIdentity) -> None:
+    """Keep a certificate that somebody may hold, although the client's record does not name it."""
+    if identity.has_certificate:
+        path = _superseded_path(folder, identity)
+        path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+        pem = keystores.encode_pem_certificates((identity.certificate,))
+        atomic_write.write_atomically(path, pem, 0o644)
+
+
+def _supersede_record(folder: Path, path: Path, successor: x509.Certificate | None = None) -> None:
+    if name := _FILE.fullmatch(path.name):
+        with suppress(IssuedRecordError):  # a missing or damaged record has nothing to keep
+            previous = _read_issued_cert_record(path, name)
+            if previous.certificate != successor:
+                keep_as_superseded(folder, previous)
+
+
+def _find_superseded_files(folder: Path) -> Iterator[tuple[Path, re.Match[str]]]:
+    for path in sorted((folder / FOLDER / _SUPERSEDED).glob("[!.]*.pem")):
+        if name := _FILE.fullmatch(path.name.partition("-")[2]):
+            yield path, name
+
+
+def _delete_expired_certificates(folder: Path, record: Path, now: datetime.datetime) -> None:
+    """Delete the expired, superseded certificates of one record, and of forgotten clients."""
+    for path, name in _find_superseded_files(folder):
+        if name[0] == record.name or not record.with_name(name[0]).exists():
+            with suppress(IssuedRecordError):
+                if _read_issued_cert_record(path, name).is_expired(now):
+                    path.unlink(missing_ok=True)
+
+
+def load_superseded_certificates(folder: Path, now: datetime.datetime) -> list[ClientIdentity]:
+    """Return the unexpired certificates that are in no client's record, the oldest first.
+
+    They include those of forgotten clients. Their `trusts` and `told` are empty.
+    """
+    current = {it.certificate for it in load_issued_cert_records(folder)}
+    kept = (_read_issued_cert_record(*found) for found in _find_superseded_files(folder))
+    return sorted(
+        (it for it in kept if it.certificate not in current and not it.is_expired(now)),
+        key=lambda it: it.certificate.not_valid_before_utc,
+    )
 
 
 def _local_out_path(record: Path) -> Path:
@@ -183,6 +247,7 @@ def delete_issued_cert_records(
     :param listener: None for all listeners.
     """
     for path in _find_issued_cert_files(folder, name, operator, listener):
+        _supersede_record(folder, path)
         path.unlink(missing_ok=True)
         _local_out_path(path).unlink(missing_ok=True)
 

@@ -78,3 +78,20 @@ def test_forget_and_renew_exclude_each_other():
     result = CliRunner().invoke(main, ["client", "-i", "x", "a", "--forget", "--renew"])
     assert result.exit_code == 1
     assert "exclude each other" in result.output
+
+
+def test_replaced_and_forgotten_certificates_are_kept_until_they_expire(tmp_path):
+    def kept(now=NOW):
+        return {it.serial for it in issued_client_certs.load_superseded_certificates(tmp_path, now)}
+
+    first, second, third = (give(tmp_path, "orders-eu") for _ in range(3))
+    issued_client_certs.save_issued_cert_record(tmp_path, third)
+    assert kept() == {first.serial, second.serial}
+    issued_client_certs.delete_issued_cert_records(tmp_path, "orders-eu", False)
+    assert kept() == {first.serial, second.serial, third.serial}
+    assert not kept(NOW + 2 * YEAR)
+    later = KEYRING.issue_certificate(client(CLUSTER, "till"), ISSUER, YEAR, NOW + 2 * YEAR)
+    issued_client_certs.save_issued_cert_record(
+        tmp_path, ClientIdentity("till", False, later.certificate, ())
+    )
+    assert not [*tmp_path.glob("issued/superseded/*")]
