@@ -1,4 +1,4 @@
-"""Finds the files on the operator's machine that hold unencrypted secrets, for Git to leave out."""
+"""Finds the operator's files that Git must leave out, as they hold secrets, or must keep."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any
 
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import git
+from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 
 _SETTINGS = (
     "audit_identity", "common_sudo_password_file", "custody_identity_file",
@@ -23,10 +24,17 @@ _BUNDLES = ("clients/*", "metrics", "mirror/*/*")
 _IN_BUNDLES = (
     "identity.pem", "keystore.p12", "keystore.pem", "own.p12", "own.pem", "password", "writer.pem",
 )  # fmt: skip
+_SHARED = (
+    ".gitattributes", ".github/workflows/kafka.yml", ".gitignore", ".gitlab-ci.yml", "ci/run",
+    "config.py", "deploys/*.py", "dist/*.sha512", "known_hosts", "report_signers",
+    "requirements.lock", "requirements.txt",
+)  # fmt: skip
 
 
 def keep_secrets_out_of_git(cluster: Cluster, hosts: Iterable[Any], only_warn: bool) -> None:
     """Make Git ignore the current folder's secrets, and report those that it tracks.
+
+    Also warns of the opposite: files that other clones need, and that Git ignores.
 
     :param hosts: pyinfra's hosts, whose data names the files.
     :param only_warn: for a command that only reads, or is needed in an emergency.
@@ -48,6 +56,19 @@ def keep_secrets_out_of_git(cluster: Cluster, hosts: Iterable[Any], only_warn: b
             paths += [Path(f"{it.unit}.hprof") for it in services]
     git.ignore_secrets(Path(), paths)
     git.refuse_tracked_secrets(Path(), paths, only_warn or not cluster.refuses_tracked_secrets)
+    shared = [cluster.ca_folder, locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)]
+    shared += {Path(node.custody.records_dir) for node in cluster.nodes.values()}
+    # Without CAs, this may be the temporary folder of `strongbox new`.
+    if cluster.any_host.unit and os.path.lexists(cluster.ca_folder):
+        shared += list_shared_paths(Path())
+    git.warn_of_ignored_files(Path(), shared)
+
+
+def list_shared_paths(folder: Path) -> list[Path]:
+    """Return what every clone of a cluster's folder needs, at the default places."""
+    own = (f"{it}/{folder.resolve().name}.py" for it in ("inventories", "group_data"))
+    fixed = [folder / it for it in ("ca", "ca-trust", "custody", "group_data/all.py", *own)]
+    return [*fixed, *(path for pattern in _SHARED for path in folder.glob(pattern))]
 
 
 def list_secret_paths(folder: Path) -> list[Path]:

@@ -1,4 +1,4 @@
-"""Asks Git about the operator's files, and keeps secrets out of its commits."""
+"""Asks Git about the operator's files, keeps secrets out of its commits, and state in them."""
 
 from __future__ import annotations
 
@@ -29,6 +29,8 @@ _ENCRYPTED = re.compile(
     rb"|\nb3BlbnNzaC1rZXktdjEAAAAA(?!BG5vbm)|Proc-Type: 4,ENCRYPTED|ENC\[AES256_GCM,"
 )
 _PUBLIC = re.compile(rb"-----BEGIN (CERTIFICATE|PUBLIC KEY)-----[^-]+-----END \1-----")
+# Names of leftovers and of keys, which a rule may well ignore in any folder.
+_NOT_STATE = re.compile(r"[.#].*|.*(~|\.(bak|jks|key|old|orig|p12|pfx|tmp))|Thumbs\.db")
 
 
 class GitError(OperatorError):
@@ -139,6 +141,80 @@ def ignore_secrets(folder: Path, paths: Iterable[Path]) -> None:
             if path in left
             else f"Git did not ignore {name}, and now does in this clone: for all clones, {fix}"
         )
+
+
+def warn_of_ignored_files(folder: Path, paths: Iterable[Path], is_new: bool = False) -> None:
+    """Warn if Git would leave out one of the files, or one below them, that other clones need.
+
+    :param is_new: also warn of a whole folder in a ``.gitignore``, which later counts as a choice.
+    """
+    root = find_work_tree(folder)
+    if not root or not (inside := _resolve_below(root, filter(os.path.exists, paths))):
+        return
+    with suppress(GitError, OSError):  # the check for tracked secrets reports that Git fails
+        if found := dict(_list_ignored_files(root, inside, is_new)):
+            names = [*map(os.path.relpath, found)]
+            command = ["git", "add", "-f", "--", *names]
+            if root != find_work_tree(Path()):
+                command = ["git", "-C", str(root), *command[1:4], *map(str, found)]
+            _warn(
+                f"Git ignores {abbreviate(names)}, which other clones need: change the rule at "
+                f"{abbreviate(sorted({*found.values()}))}, or run `{shlex.join(command)}`"
+            )
+
+
+def _list_ignored_files(
+    root: Path, paths: Sequence[Path], is_new: bool
+) -> Iterator[tuple[Path, str]]:
+    """Yield each untracked file that is ignored by accident, with the place of its rule."""
+    options = ("-z", "--others", "--ignored", "--exclude-standard")
+    listing = run_git(root, "--literal-pathspecs", "ls-files", *options, "--", *paths)
+    if not (files := [root / name for name in os.fsdecode(listing).split("\0")[:-1]]):
+        return
+    folders = {it: it if it.is_dir() else it.parent for it in paths}
+    rules = _find_ignore_rules(root, {*files, *folders.values()} - {root})
+    for path, folder in folders.items():
+        source = rules[folder][0] if folder in rules else Path()
+        if not is_new and source.name == IGNORE_FILE and source.is_relative_to(root):
+            continue
+        for file in (it for it in files if it.is_relative_to(path) and it in rules):
+            source, line = rules[file]
+            is_local = source.is_relative_to(path)  # strongbox's rule for this clone's own files
+            is_other = file != path and _NOT_STATE.fullmatch(file.name)
+            if not (is_local or is_other or _may_be_private_key(file)):
+                yield file, f"{source}:{line}"
+
+
+def _find_ignore_rules(root: Path, paths: Iterable[Path]) -> dict[Path, tuple[Path, str]]:
+    """Return the file and line number of the rule that ignores each path, if one does."""
+    asked = b"".join(bytes(path) + b"\0" for path in paths)
+    said = run_git(root, "check-ignore", "-v", "-z", "--stdin", stdin=asked, ok=(0, 1))
+    fields = os.fsdecode(said).split("\0")[:-1]
+    matches = (fields[start : start + 4] for start in range(0, len(fields), 4))
+    return {
+        Path(name): (root / source, line)
+        for source, line, rule, name in matches
+        if not rule.startswith("!")
+    }
+
+
+def _may_be_private_key(file: Path) -> bool:
+    with suppress(OSError), file.open("rb") as opened:
+        return bool(re.search(rb"PRIVATE KEY-----|AGE-SECRET-KEY-", opened.read(1 << 20)))
+    return True
+
+
+def add_attributes(folder: Path, rules: Sequence[str]) -> bool:
+    """Append the lines that a folder's ``.gitattributes`` lacks, or warn. Return if it changed."""
+    file = folder / ".gitattributes"
+    try:
+        lines = read_rules(file).splitlines()
+        if missing := [rule for rule in rules if os.fsencode(rule) not in lines]:
+            append_rules(file, missing)
+    except OperatorError as error:
+        _warn(f"Git may change line endings in {folder}: {error}")
+        return False
+    return bool(missing)
 
 
 def _resolve_below(root: Path, paths: Iterable[Path]) -> list[Path]:

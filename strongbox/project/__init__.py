@@ -98,7 +98,7 @@ def list_missing_ignore_rules(folder: Path) -> list[str]:
         return []
     if has_cluster(folder) or {*template} <= {*lines}:
         return [rule for rule in _SECRET_RULES if not git.has_rule(file, rule)]
-    return ["!/dist/", *template]  # Git would not look for the digests in an ignored dist/
+    return template
 
 
 def has_current_lock(folder: Path) -> bool:

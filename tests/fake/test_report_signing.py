@@ -162,6 +162,39 @@ def test_a_report_that_cannot_be_signed_is_not_stored(signing, tmp_path):
         assert not any((tmp_path / "evidence/payments").iterdir())
 
 
+@pytest.mark.parametrize(
+    ("option", "encoding", "said"),
+    [
+        ('namespaces="git"', "utf-8", 'line 2 is for other namespaces.*"strongbox-report"'),
+        ('valid-before="20200101"', "utf-8", "line 2 has a valid-before date"),
+        ('valid-after="20370101"', "utf-8", "line 2 has a valid-after date"),
+        ("Smith", "utf-8", "line 2 has invalid options"),
+        ("", "utf-16", "save it as UTF-8"),
+    ],
+)
+def test_listed_key_is_refused_with_its_reason(reports, signing, tmp_path, option, encoding, said):
+    listed = tmp_path / "report_signers"
+    listed.write_text(listed.read_text().replace(" ssh-", f" {option} ssh-"), encoding)
+    with pytest.raises(SigningError, match=said):
+        store(tmp_path / "evidence", 5, signing)
+    assert re.search(said, load_stored_reports(reports[0].parent, signing).unread[reports[3].name])
+
+
+def test_reports_verify_in_a_clone_that_converts_line_endings(signing, tmp_path):
+    def clone(name):
+        commit = "git add -A; git -c user.name=a -c user.email=a@example.com commit -qm Reports"
+        assert not shell(f"{commit}; git clone -qc core.autocrlf=true . ../{name}", archive)
+        return load_stored_reports(tmp_path / name / "payments", signing)
+
+    assert not shell("git init -q archive", tmp_path)
+    stored = store(archive := tmp_path / "archive", 0, signing)
+    assert not clone("intact").unread
+    signers = tmp_path / "report_signers"
+    assert not shell(VERIFY, tmp_path / "intact/payments" / stored.name, SIGNERS=str(signers))
+    (archive / ".gitattributes").unlink()
+    assert "converted to CRLF" in clone("converted").unread[stored.name]
+
+
 def test_verify_writes_chained_signed_reports_that_the_evidence_command_checks(
     inventory, pyinfra, ready, signing, tmp_path
 ):

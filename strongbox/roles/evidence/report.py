@@ -20,7 +20,7 @@ from rich.text import Text
 from strongbox import version
 from strongbox.compliance.check_types import AUDIT_RESET_PREFIX
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.operator_io import atomic_write
+from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.roles.evidence.cbom import render_cbom
 from strongbox.roles.evidence.compliance_controls import (
@@ -621,6 +621,8 @@ def store_report(
     # Write to a hidden folder first, so that a killed run leaves no partial report.
     staging_dir = report_dir.with_name(f".{report_dir.name}")
     staging_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if git.find_work_tree(report_dir):  # converted line endings would break the checksums
+        git.add_attributes(Path(folder), [f"/{report.cluster}/** -text"])
     data = report.as_json().encode()
     digest = hashlib.sha256(data).hexdigest()
     html = report.as_html(digest).encode()

@@ -18,6 +18,17 @@ SIGNATURE = f"{SUMS}.sig"
 NAMESPACE = "strongbox-report"
 _START = re.compile(r"^[ \t]*#[ \t]*signed since\b:?(.*)", re.IGNORECASE | re.MULTILINE)
 _TIMEOUT_S = 300  # it may ask for a passphrase, or a touch of a security key
+# By the words with which ssh-keygen refuses a line of the signers file.
+_LINE_PROBLEMS = {
+    "signature namespace": f'is for other namespaces; add "{NAMESPACE}" to sign reports',
+    "has expired": "has a valid-before date before the report; sign with a current key",
+    "not yet valid": "has a valid-after date after the report; check that date and the clock",
+    "bad options": "has invalid options; write one name without spaces, any options, and the key",
+}
+
+
+class _SignersFileError(ValueError):
+    """The signers file refuses a key for another reason than that it is not listed."""
 
 
 class SigningError(OperatorError):
@@ -79,6 +90,8 @@ class ReportSigning:
         atomic_write.write_atomically(folder / SIGNATURE, done.stdout)
         try:
             self.verify_folder(folder, time)
+        except _SignersFileError as error:
+            raise SigningError(f"the report was not stored, as {error}") from None
         except ValueError:
             raise SigningError(
                 f"the report was not stored, as {self.signers} does not accept {self.key}: add a "
@@ -95,12 +108,20 @@ class ReportSigning:
         # Local time, as OpenSSH before 9.1 takes no other.
         when = f"-Overify-time={time.astimezone():%Y%m%d%H%M%S}"
         common = ("-f", self._find_signers_file(), "-s", (folder / SIGNATURE).absolute(), when)
-        names = _run_ssh_keygen("-Yfind-principals", *common).stdout.decode(errors="replace")
+        found = _run_ssh_keygen("-Yfind-principals", *common)
+        names, errors = found.stdout.decode(errors="replace"), found.stderr
         sums = (folder / SUMS).read_bytes()
         for name in names.splitlines():
-            verify = ("-Yverify", *common, "-I", name)
-            if not _run_ssh_keygen(*verify, stdin=sums).returncode:
+            done = _run_ssh_keygen("-Yverify", *common, "-I", name, stdin=sums)
+            if not done.returncode:
                 return escape_unprintable(name)
+            errors += done.stderr
+        problem = self._describe_signers_problem(errors)
+        if names and problem:
+            check = ("-Ycheck-novalidate", "-s", (folder / SIGNATURE).absolute())
+            problem = "" if _run_ssh_keygen(*check, stdin=sums).returncode else problem
+        if problem:
+            raise _SignersFileError(f"its key is not valid in {self.signers}: {problem}")
         raise ValueError(
             f"it was modified: {SUMS} does not match its signature; restore the report's folder "
             "from your archive"
@@ -108,6 +129,16 @@ class ReportSigning:
             else f"{SIGNATURE} is damaged, or its key is not valid in {self.signers}: restore the "
             "report's folder from your archive, or list the key if it is one of yours"
         )
+
+    def _describe_signers_problem(self, errors: bytes) -> str:
+        """Return why a key that may be listed is refused, given ssh-keygen's errors; or nothing."""
+        content = self._find_signers_file().read_bytes()
+        if b"\0" in content:
+            return "OpenSSH does not read that file's encoding; save it as UTF-8"
+        for words, problem in _LINE_PROBLEMS.items():
+            if line := re.search(rf":(\d+): .*{words}", errors.decode(errors="replace")):
+                return f"line {line[1]} {problem}"
+        return ""
 
     def _find_signers_file(self) -> Path:
         if not (path := Path(self.signers).expanduser().absolute()).is_file():

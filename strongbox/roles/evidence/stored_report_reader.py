@@ -262,6 +262,12 @@ def _load_report(folder: Path) -> StoredReport:
     digest = hashlib.sha256(data).hexdigest()
     sums = (folder / SUMS).read_text().splitlines()
     if f"{digest}  report.json" not in sums:
+        with_lf = hashlib.sha256(data.replace(b"\r\n", b"\n")).hexdigest()
+        if f"{with_lf}  report.json" in sums:
+            raise ValueError(
+                "its line endings were converted to CRLF: copy it again unchanged, as with "
+                "`git clone --config core.autocrlf=false`"
+            )
         raise _modified_file_error("report.json", SUMS)
     try:
         report = _REPORT.validate_json(data)
