@@ -16,11 +16,12 @@ from strongbox import project
 from strongbox.cli.common import CliError
 from strongbox.cli.new_cluster import create_cluster
 from strongbox.cli.new_dialog import Dialog, parse_by_host, validate_application
-from strongbox.inventory.secret_files import list_secret_paths
+from strongbox.inventory.secret_files import list_secret_paths, list_shared_paths
 from strongbox.operator_io import git
 from strongbox.operator_io.errors import OperatorError
 from strongbox.project import declaration
-from strongbox.project.pipelines import PIPELINES, write_pipeline
+from strongbox.project.git_attributes import protect_line_endings
+from strongbox.project.pipelines import PIPELINES, describe_pipeline_problems, write_pipeline
 from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 
@@ -174,10 +175,17 @@ def new(
         )
     try:
         rules = _check_git(folder)
+        is_update = not hosts and not count and project.has_cluster(folder)
+        if has_added := is_update and protect_line_endings(folder):
+            click.echo("added to .gitattributes: rules that keep line endings")
         if hosts:
             _create_with_hosts(folder, hosts, count, options)
         else:
-            _create_with_examples(folder, name, place, count, adds_more=bool(ci or rules))
+            _create_with_examples(
+                folder, name, place, count, adds_more=bool(ci or rules or has_added)
+            )
+        if not is_update:
+            protect_line_endings(folder)
         if rules:
             git.append_rules(folder / git.IGNORE_FILE, rules)
             added = " ".join(rule for rule in rules if not rule.startswith("#"))
@@ -185,6 +193,9 @@ def new(
         if ci:
             click.echo("\n".join(write_pipeline(folder, ci)))
             click.echo("to set up its runner and secrets, see `strongbox help ci`")
+        for problem in describe_pipeline_problems(folder):
+            click.echo(f"warning: {problem}", err=True)
+        git.warn_of_ignored_files(folder, list_shared_paths(folder), is_new=True)
         if not project.names_a_package(folder):
             click.echo(
                 "note: requirements.txt names no package, so colleagues and pipelines cannot "

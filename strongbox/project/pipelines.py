@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from strongbox.operator_io import atomic_write
+from strongbox.operator_io import atomic_write, git
 
 #: Where each service looks for its pipeline.
 PIPELINES = {"github": ".github/workflows/kafka.yml", "gitlab": ".gitlab-ci.yml"}
 _TEMPLATES = Path(__file__).parent / "templates"
+# In each template. Raise it when existing folders must update their pipeline.
+_VERSION = b"# strongbox pipeline version 2"
 
 
 def write_pipeline(folder: Path, service: str) -> Iterator[str]:
@@ -24,3 +26,23 @@ def write_pipeline(folder: Path, service: str) -> Iterator[str]:
             yield f"{name} is up to date"
         else:
             yield f"{name} has other content, and is kept: compare it with {_TEMPLATES / template}"
+
+
+def describe_pipeline_problems(folder: Path) -> Iterator[str]:
+    """Yield a line for each reason why the folder's pipeline, if any, needs attention."""
+    paths = (folder / name for name in ("ci/run", *PIPELINES.values()))
+    texts = {str(it.relative_to(folder)): it.read_bytes() for it in paths if it.is_file()}
+    ours = {name: text for name, text in texts.items() if b"strongbox help ci" in text}
+    if outdated := [name for name, text in ours.items() if _VERSION not in text]:
+        services = "|".join([it for it, name in PIPELINES.items() if name in ours] or PIPELINES)
+        yield (
+            "the pipeline is of an earlier release, which can lose key backups and bypass "
+            f"approvals: delete {' and '.join(outdated)}, run `strongbox new . --ci {services}`, "
+            'and follow "Update a pipeline" in `strongbox help ci`'
+        )
+    root = git.find_work_tree(folder)
+    if ours.keys() - {"ci/run"} and root and root != folder.resolve():
+        yield (
+            f"CI services look for a pipeline only in the repository's root, {root}: give "
+            f"{folder.name} a repository of its own"
+        )

@@ -20,7 +20,7 @@ from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.unit.ca_directory import directory_of
 
-STEPS = {"validate", "plan", "deploy", "renew", "drift", "verify"}
+STEPS = {"validate", "plan", "deploy", "renew", "drift", "verify", "audit-reset"}
 SECRET = "CANARY-of-the-pipeline"
 
 
@@ -50,7 +50,34 @@ def test_a_pipeline_has_each_step_and_validates_without_secrets(service, tmp_pat
 @pytest.mark.skipif(not shutil.which("actionlint"), reason="actionlint is not in PATH")
 def test_actionlint_accepts_the_workflow(tmp_path):
     create(tmp_path / "payments", "github")
-    subprocess.run(["actionlint", tmp_path / "payments" / PIPELINES["github"]], check=True)
+    (config := tmp_path / "actionlint.yml").write_text("self-hosted-runner: {labels: [kafka]}")
+    workflow = tmp_path / "payments" / PIPELINES["github"]
+    subprocess.run(["actionlint", "-config-file", config, workflow], check=True)
+
+
+def test_github_deploys_only_by_hand_and_on_its_own_runner(tmp_path):
+    create(tmp_path / "payments", "github")
+    jobs = yaml.safe_load((tmp_path / "payments" / PIPELINES["github"]).read_text())["jobs"]
+    assert all(jobs[it]["if"] == f"inputs.step == '{it}'" for it in ("deploy", "audit-reset"))
+    assert all("kafka" in jobs[it]["runs-on"] for it in STEPS - {"validate"})
+
+
+@pytest.mark.parametrize("service", PIPELINES)
+def test_earlier_pipeline_is_reported_until_it_is_replaced(service, tmp_path):
+    create(folder := tmp_path / "payments", service)
+    files = [folder / "ci/run", folder / PIPELINES[service]]
+    for file in files:
+        file.write_text(re.sub("# strongbox pipeline version.*", "", file.read_text()))
+    said = CliRunner().invoke(new, [str(folder)]).output
+    assert f"delete ci/run and {PIPELINES[service]}, run `strongbox new . --ci {service}`" in said
+    for file in files:
+        file.unlink()
+    assert "warning" not in create(folder, service)
+
+
+def test_pipeline_below_the_root_of_a_repository_is_reported(tmp_path):
+    git(tmp_path, "init", "-q")
+    assert "only in the repository's root" in create(tmp_path / "payments", "gitlab")
 
 
 def test_an_existing_folder_keeps_its_own_pipeline(tmp_path):
@@ -99,6 +126,10 @@ class Pipeline:
         assert not [*temporary.iterdir()], "no secret is left on the runner"
         return result
 
+    def write_anchor(self):
+        directory = directory_of(self.folder / "ca/payments")
+        directory.write_anchor(list_required_entries(directory.cas, directory.now))
+
     def make_key(self):
         key = self.root / "key"
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
@@ -118,8 +149,7 @@ def test_validation_refuses_a_wrong_setting(pipeline):
 
 
 def test_validation_refuses_a_deleted_trust_anchor(pipeline):
-    directory = directory_of(pipeline.folder / "ca/payments")
-    directory.write_anchor(list_required_entries(directory.cas, directory.now))
+    pipeline.write_anchor()
     pipeline.push()
     ended(pipeline.run("validate"), 0, "the declaration is valid")
     git(pipeline.folder, "rm", "-rq", "ca-trust")
@@ -133,7 +163,20 @@ def test_pipeline_steps_get_as_far_as_the_hosts_with_their_secrets(pipeline):
     key = pipeline.make_key()[0]
     for step in ("plan", "drift"):
         ended(pipeline.run(step, SSH_KEY=key), 1, "could not be read")
+    git(pipeline.root / "origin", "branch", "strongbox-approved")
     ended(pipeline.run("renew", CA_PASSPHRASE=SECRET, PUSH_TOKEN=SECRET), 1, "rotate_certs.py")
+
+
+def test_deploy_refuses_to_create_the_trust_anchor(pipeline):
+    ended(pipeline.run("deploy"), 1, "no trust anchor: run `strongbox ca sign`")
+    assert git(pipeline.root / "origin", "branch") == "* main\n"
+
+
+@takes_long
+def test_audit_reset_reaches_the_verification(pipeline):
+    reset = {"AUDIT_RESET": "@fake/kafka1", "AUDIT_RESET_REASON": "-a, b=1"}
+    ended(pipeline.run("audit-reset", **reset), 1, "Report:")
+    ended(pipeline.run("audit-reset", **reset | {"AUDIT_RESET": "kafka9"}), 1, "kafka9")
 
 
 def test_pipeline_refuses_to_deploy_when_main_has_newer_commits(pipeline):
@@ -144,6 +187,7 @@ def test_pipeline_refuses_to_deploy_when_main_has_newer_commits(pipeline):
 
 @takes_long
 def test_a_failed_deploy_still_pushes_its_key_backups(pipeline, tmp_path):
+    pipeline.write_anchor()
     (pipeline.folder / "dist").mkdir()
     (pipeline.folder / "dist/kafka.tgz.sha512").write_text("0" * 128)
     # This deploy writes a key backup, pushes a commit from another clone, and then fails.

@@ -176,3 +176,59 @@ def test_existing_folder_is_upgraded_with_a_gitignore_that_git_does_not_read(fol
     ended(folder.new(), 0, "is a link")
     folder.write(BILLING)
     assert BILLING not in folder.add_all()
+
+
+@pytest.mark.parametrize(
+    ("rule", "name"),
+    [
+        ("*.crt", "ca/payments/cluster-1.crt"),
+        ("*.pem", "ca/payments/issued/application-orders.pem"),
+        ("*.txt", "ca-trust/payments/cas.txt"),
+        ("custody/", "custody/kafka1/main"),
+        ("*.lock", "requirements.lock"),
+    ],
+)
+def test_ignored_state_is_reported_until_the_printed_command_has_run(folder, rule, name):
+    folder.inventory.everywhere(common_cluster="payments", tls_authority_dir="ca")
+    folder.write("../../.git/info/exclude", f"{rule}\nroot.*\n.DS_Store\n".encode())
+    private = {"ca/payments/root.pem", "ca/payments/.DS_Store", "ca/payments/local/orders.pem"}
+    for file in (name, *private):
+        folder.write(file)
+    folder.write("ca/payments/root.pem", b"-----BEGIN PRIVATE KEY-----")
+    folder.write("ca/payments/local/.gitignore", b"*")
+    said = ended(folder.read(), 0, f"Git ignores {name}, which", "info/exclude:1")
+    subprocess.run(re.search("`(git add .*?)`", said)[1], shell=True, cwd=folder.path, check=True)
+    assert name in folder.add_all() and private.isdisjoint(folder.add_all())
+    assert "Git ignores" not in ended(folder.read(), 0)
+
+
+def test_only_new_reports_a_whole_folder_in_gitignore(folder):
+    folder.inventory.everywhere(custody_records_dir="custody")
+    folder.write(".gitignore", b"custody/\n")
+    folder.write("custody/kafka1/main")
+    assert "Git ignores" not in ended(folder.read(), 0)
+    ended(folder.new(), 0, "Git ignores custody/kafka1/main")
+
+
+def test_new_folder_keeps_digests_despite_an_outer_rule_for_dist(folder):
+    (folder.path / ".gitignore").unlink()
+    folder.write("../../.gitignore", b"dist/\n")
+    ended(folder.new(), 0)
+    folder.write("dist/a.tgz.sha512")
+    assert "dist/a.tgz.sha512" in folder.add_all()
+
+
+@pytest.mark.parametrize("is_existing", [False, True])
+def test_new_keeps_git_from_converting_keys_and_scripts(folder, is_existing):
+    if is_existing:
+        ended(folder.new(), 0)
+    folder.write(".gitattributes", b"* text eol=crlf")
+    assert "nothing to do" not in ended(folder.new(), 0)
+    files = {"ca/a.key.age": b"a\r\nb\n", "custody/a/b": b"a\r\nb\n", "ci/run": b"a\n"}
+    for name, content in files.items():
+        folder.write(name, content)
+    folder.add_all()
+    for name, content in files.items():
+        (folder.path / name).unlink()
+        folder.git("checkout", "--", name)
+        assert (folder.path / name).read_bytes() == content

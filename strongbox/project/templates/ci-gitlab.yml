@@ -1,4 +1,5 @@
 # Created by `strongbox new --ci gitlab`. `strongbox help ci` lists the settings and secrets.
+# strongbox pipeline version 2
 stages: [validate, plan, change, check]
 
 default:
@@ -10,13 +11,15 @@ validate:
   script: [bash ci/run validate]
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
-    - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+    - if: $CI_PIPELINE_SOURCE =~ /^(push|web)$/ && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
 
 .on-hosts:
   tags: [kafka]
   variables:
     BRANCH: $CI_DEFAULT_BRANCH
-  # The job's own token, which is in the runner's URL, cannot push.
+  # The state in another job's artifact must not replace the committed one.
+  dependencies: []
+  # PUSH_TOKEN needs HTTPS, and a runner may clone over SSH.
   before_script:
     - git remote set-url origin "$CI_PROJECT_URL.git"
   environment:
@@ -26,6 +29,11 @@ validate:
 .changes-state:
   stage: change
   resource_group: kafka
+  # At the job's own timeout, GitLab skips after_script and artifacts. So the script ends earlier.
+  timeout: 24h
+  variables:
+    RUNNER_SCRIPT_TIMEOUT: 23h
+  after_script: [bash ci/run save]
   artifacts:
     when: on_failure
     paths: [ca, ca-trust, custody]
@@ -45,7 +53,9 @@ plan:
   stage: plan
   script: [bash ci/run plan]
   rules:
-    - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+    - if: $AUDIT_RESET
+      when: never
+    - if: $CI_PIPELINE_SOURCE =~ /^(push|web)$/ && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
 
 deploy:
   extends: [.on-hosts, .changes-state]
@@ -54,7 +64,9 @@ deploy:
     name: kafka-deploy
     action: start
   rules:
-    - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+    - if: $AUDIT_RESET
+      when: never
+    - if: $CI_PIPELINE_SOURCE =~ /^(push|web)$/ && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
       when: manual
 
 renew:
@@ -71,3 +83,16 @@ drift:
 verify:
   extends: [.on-hosts, .checks]
   script: [bash ci/run verify]
+  resource_group: kafka-reports
+
+audit-reset:
+  extends: .on-hosts
+  stage: check
+  script: [bash ci/run audit-reset]
+  resource_group: kafka-reports
+  environment:
+    name: kafka-deploy
+    action: start
+  rules:
+    - if: $AUDIT_RESET && $CI_PIPELINE_SOURCE == "web" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+      when: manual
