@@ -14,8 +14,8 @@ import click
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.clients import client_bundle
-from strongbox.roles.clients.client_bundle import BundleClient, ClientCertIssuer, ScramLogin
+from strongbox.roles.clients import client_bundle, delivery
+from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer, ScramLogin
 from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from strongbox.roles.kafka.scram_user_settings import MECHANISMS, read_scram_password
 from strongbox.roles.tls.keystore_diff import summarize_certificate
@@ -24,9 +24,12 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.tls.pki.issued_client_certs import (
     ClientIdentity,
+    DeliveryState,
     IssuedRecordError,
     RecordedBundleOptions,
 )
+from strongbox.roles.tls.settings import ClientDelivery
+from strongbox.runtime.process_secrets import remove_passphrase_from_env
 from strongbox.wiring import (
     build_oauth_client_config,
     choose_bundle_compression,
@@ -132,12 +135,21 @@ def write_bundle(
     mechanism: str | None,
     days: int | None,
     keyring: CaKeyring | None = None,
+    new_signing_key: bool = False,
 ) -> None:
-    """Issue or renew a client's bundle, and print what it holds.
+    """Issue or renew a client's bundle, deliver it if that is declared, and print what it holds.
 
     :param keyring: shared by several calls, so that each CA key is opened once.
     """
     folder = cluster.ca_folder
+    principal = issued_client_certs.format_client_principal(name, operator)
+    bundle_name = issued_client_certs.format_bundle_name(principal, listener)
+    declared = cluster.any_host.tls.client_delivery.get(bundle_name)
+    if declared and (out or location):
+        raise CliError(
+            f"tls_client_delivery says where the bundle of {bundle_name} goes: leave out --out "
+            "and --location, or remove that entry"
+        )
     previous = _find_client_to_renew(folder, name, operator, listener) if renew else None
     saved_options = previous.told if previous else RecordedBundleOptions()
     is_out_given, out = bool(out), out or Path(saved_options.out or "clients")
@@ -151,6 +163,11 @@ def write_bundle(
     own_key = not login and _uses_external_certificate(cluster, name, listener)
     if not (operator or login or own_key) and (problem := principal_clash_problem(cluster, name)):
         raise CliError(problem)
+    if declared and (own_key or isinstance(login, OAuthClientConfig)):
+        raise CliError(
+            f"the owner of {bundle_name} adds a key or client secret to its bundle, which a "
+            "delivery would overwrite: remove it from tls_client_delivery"
+        )
     issuer = ClientCertIssuer.from_settings(
         cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
     )
@@ -158,31 +175,42 @@ def write_bundle(
     if previous and not is_out_given:
         issuer.require_signed_output_folder(previous)
     proven = partial(issuer.authenticate, CaName.CLIENTS)
-    application = ApplicationEncryption(
-        cluster, issued_client_certs.format_client_principal(name, operator), proven=proven
-    )
+    application = ApplicationEncryption(cluster, principal, proven=proven)
+    if new_signing_key and not application.writes:
+        raise CliError(
+            f"{principal} is no writer in messages_topics, so it has no signing key: leave out "
+            "--new-signing-key"
+        )
     signing_keys = application.list_public_signing_keys()
-    bundle = client_bundle.create_bundle(
-        out,
-        BundleClient(
-            name,
-            operator,
-            listener,
-            login,
-            own_key,
-            choose_bundle_compression(cluster, application.name),
-        ),
-        issuer,
+    compression = choose_bundle_compression(cluster, principal)
+    create = partial(
+        client_bundle.create_bundle,
+        client=BundleClient(name, operator, listener, login, own_key, compression),
+        issuer=issuer,
         bootstrap=listener_addresses(cluster, "INTERNAL" if operator else listener or "CLIENT"),
-        location=location,
         days=days,
         renew=renew,
-        more=partial(application.build_bundle_files, issuer),
     )
+    if declared:
+        remove_passphrase_from_env(cluster)
+        recorded = issued_client_certs.find_issued_cert_record(folder, name, operator, listener)
+        # A writer's first bundle has no key to keep, nor has that of a forgotten one.
+        is_first = bool(application.writes) and not recorded
+        bundle = _create_and_deliver(
+            create, declared, issuer, application, recorded, new_signing_key or is_first
+        )
+    else:
+        more = partial(application.build_bundle_files, issuer, new_key=new_signing_key)
+        bundle = create(out, location=location, more=more)
     if application.reads or not operator:
         warn_of_unsigned_roots_and_keys(proven())
     notes = list_signing_key_setup_steps(application, inventory, signing_keys)
-    click.echo(f"{bundle.folder}: {bundle.principal}")
+    if new_signing_key and signing_keys:
+        notes.append(
+            "readers accept the previous signing key until you remove it: see "
+            "`strongbox help messages`"
+        )
+    click.echo(f"{'delivered' if declared else bundle.folder}: {bundle.principal}")
     if bundle.place != str(bundle.folder):
         click.echo(f"  for use in {bundle.place}")
         if bundle.in_doubt:
@@ -201,6 +229,50 @@ def write_bundle(
             click.echo(f"  {line}")
     for line in notes:
         click.echo(f"  {line}")
+
+
+def _create_and_deliver(
+    create: Callable[..., Bundle],
+    declared: ClientDelivery,
+    issuer: ClientCertIssuer,
+    application: ApplicationEncryption,
+    previous: ClientIdentity | None,
+    new_key: bool,
+) -> Bundle:
+    """Create a bundle in a temporary folder, and deliver it.
+
+    A writer gets a new signing key only with *new_key*, as its readers must be updated first.
+    """
+    ca_folder, local = issuer.authorities.folder, delivery.find_local_output_folder(previous)
+    former = Path(local, previous.name) if previous and local else None
+    if previous and application.writes and not new_key:
+        replace_key = f"run `{previous.command} --new-signing-key`, and update its readers"
+        if (
+            previous.told.delivery == DeliveryState.PENDING_KEY
+            or not application.list_public_signing_keys()
+        ):
+            raise delivery.DeliveryError(
+                f"{application.name} still needs a new signing key: {replace_key}"
+            )
+        is_key_local = former and (former / client_bundle.SIGNING_KEY).exists()
+        if not (is_key_local or declared.signing_key_command):
+            raise delivery.DeliveryError(
+                f"the signing key of {application.name} is not on this machine: set its "
+                f"signing_key_command in tls_client_delivery, or {replace_key}"
+            )
+    with delivery.open_staging_folder(ca_folder) as staging:
+        return create(
+            staging,
+            location=declared.location,
+            former=former,
+            more=partial(
+                application.build_bundle_files,
+                issuer,
+                new_key=new_key,
+                key_command=declared.signing_key_command,
+            ),
+            deliver=partial(delivery.deliver_and_record, declared, ca_folder, new_key),
+        )
 
 
 def _resolve_sasl_credentials(

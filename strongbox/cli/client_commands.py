@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import datetime
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import click
@@ -29,10 +31,14 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.access import revocation_list
+from strongbox.roles.clients.client_bundle import ClientCertIssuer, resolve_bundle_install_path
+from strongbox.roles.clients.delivery import DeliveryError, find_renewal_reason
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.tls.crypto_assets import find_record_problem
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, load_cluster_cas
 from strongbox.roles.tls.pki.issued_client_certs import (
+    ClientIdentity,
+    DeliveryState,
     load_issued_cert_records,
     load_superseded_certificates,
 )
@@ -75,7 +81,8 @@ def issue(inventory: str, name: str, **options: Any) -> None:
     can be made without it, with a warning.
 
     The bundle contains secrets (folder mode 0700, files 0600) and has no other copy. Hand it over
-    securely, then delete it. Its check.py diagnoses connection problems.
+    securely, then delete it; for a client in tls_client_delivery, this command does both. Its
+    check.py diagnoses connection problems.
 
     \b
     Examples:
@@ -125,6 +132,8 @@ def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
                 "not_after": ends and ends.isoformat(),
                 "days_left": ends and (ends - now).days,
                 "revoked": item.principal in revoked,
+                "delivered": item.told.delivery == DeliveryState.DONE,
+                "undelivered": item.told.undelivered,
                 "out": item.told.out or None,
                 "location": item.told.location or None,
             }
@@ -137,10 +146,11 @@ def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
         )
     else:
         keys = ("principal", "listener", "days_left", "out", "serial")
+        states = ("delivered", "undelivered", "superseded", "revoked")
         rows = [
             [
                 *("" if it[key] is None else str(it[key]) for key in keys),
-                ", ".join(state for state in ("superseded", "revoked") if it[state]),
+                ", ".join(state for state in states if it[state]),
             ]
             for it in described
         ]
@@ -154,28 +164,42 @@ def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
 @click.argument("name", required=False)
 @click.option("--all", "is_all", is_flag=True,
               help="Renew every listed bundle that is not revoked.")  # fmt: skip
+@click.option("--due", "is_due", is_flag=True,
+              help="Renew and deliver the due bundles of tls_client_delivery.")  # fmt: skip
+@click.option("--new-signing-key", is_flag=True,
+              help="Also replace writer.pem, the key that signs encrypted messages.")  # fmt: skip
 @bundle_options
-def renew(inventory: str, name: str | None, is_all: bool, **options: Any) -> None:
-    """Replace a client's bundle, or all bundles.
+def renew(inventory: str, name: str | None, is_all: bool, is_due: bool, **options: Any) -> None:
+    """Replace a client's bundle, the due ones, or all.
 
     The new bundle has a new key and trusts the current CAs. --out, --location, --days and
     --mechanism keep their previous values unless they are given. The previous certificate stays
-    valid until it expires.
+    valid until it expires: if its key has leaked, run `strongbox revoke NAME --superseded`.
 
-    With --all, a bundle that fails does not stop the others, and the exit code is 1.
+    A bundle in tls_client_delivery goes to its delivery command. --due, for a timer or a pipeline,
+    renews those that expire soon, need a new CA, or were not delivered. It only names other due
+    bundles. Commit the CA directory afterwards, also after a failure.
+
+    With --all or --due, a bundle that fails does not stop the others, and the exit code is 1.
 
     \b
     Examples:
       strongbox clients renew billing
+      strongbox clients renew --due
       strongbox clients renew --all
     """
-    if is_all == (name is not None):
-        raise click.UsageError("give either a client's NAME or --all")
-    if is_all and (given := [key for key, value in options.items() if value and key != "days"]):
-        raise click.UsageError(f"--{given[0]} is for one client: leave it out with --all")
+    if [name is not None, is_all, is_due].count(True) != 1:
+        raise click.UsageError("give either a client's NAME, --due or --all")
+    given = [key.replace("_", "-") for key, value in options.items() if value and key != "days"]
+    if name is None and given:
+        raise click.UsageError(
+            f"--{given[0]} is for one client: leave it out with {'--all' if is_all else '--due'}"
+        )
     refuse_operator_with_listener(options["operator"], options["listener"])
     cluster = load_cluster_for_cli(inventory)
-    if name is None:
+    if is_due:
+        _renew_due(cluster, inventory, options)
+    elif name is None:
         _renew_all(cluster, inventory, options)
     else:
         write_bundle(cluster, inventory, name, renew=True, **options)
@@ -206,7 +230,7 @@ def _list_revoked(cluster: Cluster) -> frozenset[str]:
 
 def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
     keyring, revoked = CaKeyring.from_settings(cluster.any_host.tls), _list_revoked(cluster)
-    renewed, failures = 0, []
+    selected, failures = [], []
     cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
     for item in load_issued_cert_records(cluster.ca_folder):
         if item.is_prometheus:
@@ -220,12 +244,57 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
                 f"{item.principal}: its record {problem}: if you did issue it, run `{item.command}`"
             )
         else:
-            own = options | {"operator": item.operator, "listener": item.listener}
-            try:
-                write_bundle(cluster, inventory, item.name, renew=True, keyring=keyring, **own)
-                renewed += 1
-            except (CliError, OperatorError, CustodyError) as error:
-                failures.append(f"{item.principal}: {error}; then run `{item.command}`")
+            selected.append(item)
+    _renew_each(cluster, inventory, selected, options | {"keyring": keyring}, failures)
+
+
+def _renew_due(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
+    settings, revoked = cluster.any_host.tls, _list_revoked(cluster)
+    issuer = ClientCertIssuer.from_settings(settings, cluster.name)
+    records = {it.bundle_name: it for it in load_issued_cert_records(cluster.ca_folder)}
+    failures = [
+        f"{name}: is in tls_client_delivery, but not in `strongbox clients list`: create its first "
+        "bundle with `strongbox clients issue`, or correct or remove the entry"
+        for name in settings.client_delivery
+        if name not in records and name.partition("/")[0] not in revoked
+    ]
+    selected = []
+    for name, item in records.items():
+        declared = settings.client_delivery.get(name)
+        location = resolve_bundle_install_path(Path(), declared.location) if declared else None
+        if item.principal in revoked:
+            click.echo(f"{name}: is revoked, so it is not renewed")
+        elif reason := find_renewal_reason(item, issuer, settings.renew_fraction, location):
+            if declared:
+                click.echo(f"{name}: {reason}")
+                selected.append(item)
+            else:
+                # Renewing it would end the warnings, although nobody has installed the bundle.
+                command = replace_inventory_placeholder(item.command)
+                click.echo(
+                    f"{name}: {reason}, but it is not in tls_client_delivery: run `{command}`"
+                )
+    _renew_each(cluster, inventory, selected, options | {"keyring": issuer.keyring}, failures)
+
+
+def _renew_each(
+    cluster: Cluster,
+    inventory: str,
+    selected: Sequence[ClientIdentity],
+    options: dict[str, Any],
+    refusals: Sequence[str],
+) -> None:
+    """Renew as many of the bundles as possible, then raise for the others and for *refusals*."""
+    renewed, failures = 0, [*refusals]
+    for item in selected:
+        own = options | {"operator": item.operator, "listener": item.listener}
+        try:
+            write_bundle(cluster, inventory, item.name, renew=True, **own)
+            renewed += 1
+        except DeliveryError as error:
+            failures.append(f"{item.bundle_name}: {error}")
+        except (CliError, OperatorError, CustodyError) as error:
+            failures.append(f"{item.principal}: {error}; then run `{item.command}`")
     click.echo(f"{count_with_noun(renewed, 'bundle')} renewed")
     if failures:
         raise CliError("\n".join(failures))

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from strongbox.compliance import cryptoperiods
 from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.secret_source import run_secret_command
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import (
@@ -62,13 +63,23 @@ class ApplicationEncryption:
         )
 
     def build_bundle_files(
-        self, issuer: ClientCertIssuer, former: Path, place: str, bundle: Mapping[str, bytes]
+        self,
+        issuer: ClientCertIssuer,
+        former: Path,
+        place: str,
+        bundle: Mapping[str, bytes],
+        *,
+        new_key: bool = False,
+        key_command: tuple[str, ...] = (),
     ) -> dict[str, bytes]:
         """Return the message encryption files for the application's bundle; see
         `client_bundle.ExtraBundleFiles`.
 
         A writer keeps the signing key of its former bundle, if that exists, or gets a new one. The
         key is recorded for its readers.
+
+        :param new_key: replace the signing key in any case.
+        :param key_command: prints the signing key, if the former bundle is not on this machine.
         """
         if not (self.writes or self.reads):
             return {}
@@ -84,19 +95,21 @@ class ApplicationEncryption:
         }
         if self.writes:
             key = former / SIGNING_KEY
-            is_new = not key.exists()
-            private = (
-                signing_keys.generate_signing_key()
-                if is_new
-                else self._read_current_key(issuer, key)
-            )
+            is_new = new_key or not (key.exists() or key_command)
+            if is_new:
+                private = signing_keys.generate_signing_key()
+            elif key.exists():
+                private = self._require_current_key(issuer, key.read_bytes(), str(key))
+            else:
+                printed = run_secret_command(key_command, "signing key")
+                private = self._require_current_key(issuer, printed, "signing_key_command")
             register_writer_signing_key(issuer, self.name, private, is_new=is_new)
             extra_files[SIGNING_KEY] = private
         return extra_files | {MESSAGES: self.render_properties(place)}
 
-    def _read_current_key(self, issuer: ClientCertIssuer, path: Path) -> bytes:
-        """Return the signing key in *path*; raise unless it is one of this writer's keys."""
-        private, anchor = path.read_bytes(), issuer.directory.read_anchor()
+    def _require_current_key(self, issuer: ClientCertIssuer, private: bytes, source: str) -> bytes:
+        """Return the signing key; raise unless it is one of this writer's keys."""
+        anchor = issuer.directory.read_anchor()
         # The anchor permits deleting the writer's file in ``issued/``.
         accepted = self.list_public_signing_keys() or (
             anchor.list_writer_keys(self.name) if anchor else []
@@ -104,10 +117,10 @@ class ApplicationEncryption:
         public = signing_keys.derive_public_signing_key(self.name, private)
         if (accepted or anchor) and public not in accepted:
             raise SigningKeyError(
-                f"{path}: readers do not accept this signing key, so it may have been replaced "
-                f"after a leak: put the current {SIGNING_KEY} there, or delete it to get a new "
-                "key. If it was removed by mistake, restore the CA directory and the trust anchor "
-                "from Git"
+                f"{source}: readers do not accept this signing key, so it may have been replaced "
+                f"after a leak: put the current {SIGNING_KEY} there, or renew with "
+                "--new-signing-key. If it was removed by mistake, restore the CA directory and the "
+                "trust anchor from Git"
             )
         return private
 

@@ -2,7 +2,9 @@
 cut. `make test` runs it."""
 
 import json
+import sys
 
+from tests import delivery_support
 from tests.lab import at_rest_support as at_rest
 from tests.lab.conftest import changed, nothing_lost
 
@@ -43,6 +45,26 @@ def test_rotate_certificates(cluster):
     for port in ports:
         assert cluster.served_certificate(HOST, port).public_key() != old[port].public_key()
     assert cluster.pids() == pids
+
+
+def test_renewed_bundle_from_vault_connects(cluster, tmp_path):
+    installed = tmp_path / "installed"
+    cluster.declare(tls_client_delivery=delivery_support.declare_as_printed(installed))
+    with delivery_support.vault_as_printed(tmp_path, cluster.folder) as variables:
+
+        def clients(*words, **changed):
+            return cluster.python("-m", "strongbox", "clients", *words, **variables | changed)
+
+        failed = clients("issue", "billing", VAULT_TOKEN="expired")
+        assert failed.returncode == 1 and "permission denied" in failed.stderr, failed.stderr
+        for expected in ("1 bundle renewed", "0 bundles renewed"):
+            result = clients("renew", "--due")
+            assert result.returncode == 0 and expected in result.stdout, result.stderr
+        delivery_support.read_back_as_printed(installed, variables)
+    checked = cluster.within(sys.executable, str(installed / "check.py"))
+    assert checked.returncode == 0, checked.stdout
+    listed = cluster.within("kcat", "-F", str(installed / "librdkafka.properties"), "-L", "-m600")
+    assert "1 brokers" in listed.stdout, listed.stderr
 
 
 def test_rotate_volume_keys(cluster):

@@ -313,6 +313,8 @@ def create_bundle(
     days: int | None = None,
     renew: bool = False,
     more: ExtraBundleFiles = lambda *_: {},
+    former: Path | None = None,
+    deliver: Callable[[ClientIdentity, Path], None] | None = None,
 ) -> Bundle:
     """Issue a client's credentials and write its bundle to ``<parent>/<name>/``, atomically.
 
@@ -320,6 +322,8 @@ def create_bundle(
     + days: the certificate's lifetime, if not the issuer's default
     + renew: replace an existing bundle; keeps location and days unless given, and the owner's edits
     + more: returns extra files for the bundle
+    + former: the previous bundle, if it is in another folder
+    + deliver: takes the written bundle, and records the client in place of this function
     """
     validate_client_name(client.name)
     for server in bootstrap:
@@ -351,7 +355,7 @@ def create_bundle(
                     location, options, target / LIBRDKAFKA, _PLACE
                 )
                 used_at, days = resolve_bundle_install_path(target, location), days or options.days
-                client = _keep_edits_from_old_bundle(client, target, options)
+                client = _keep_edits_from_old_bundle(client, former or target, options)
             if days and days > LONGEST_LEAF:
                 raise BundleError(
                     f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
@@ -364,7 +368,7 @@ def create_bundle(
             leaf = issuer.issue(spec) if has_certificate else None
             certificate = leaf.certificate if leaf else certificate
             contents = render_bundle_files(client, leaf, trusted, used_at, bootstrap, owner)
-            contents |= more(target, used_at, contents)
+            contents |= more(former or target, used_at, contents)
             mechanism = client.login.mechanism if isinstance(client.login, ScramLogin) else ""
             options = RecordedBundleOptions(
                 str(parent), location and used_at, days, client.compression, mechanism
@@ -372,9 +376,13 @@ def create_bundle(
             identity = ClientIdentity(
                 client.name, client.operator, certificate, trusted, client.listener, options
             )
-            issuer.record_issuance_and_write_files(
-                identity, lambda: _replace_folder_atomically(target, contents)
-            )
+            if deliver:
+                _replace_folder_atomically(target, contents)
+                deliver(identity, target)
+            else:
+                issuer.record_issuance_and_write_files(
+                    identity, lambda: _replace_folder_atomically(target, contents)
+                )
     except OSError as error:
         raise BundleError(
             f"{error.filename or target}: {error.strerror}: the client bundle was not finished; "
@@ -612,7 +620,7 @@ def previous_bundle_install_path(
     :param file: a file of the old bundle, which the regex *place* searches for the folder. Earlier
         releases recorded it nowhere else.
     """
-    if location or told.out:
+    if location or told.out or told.location:
         return location or told.location, False
     found = place.search(decode_text(file.read_bytes(), "replace") if file.exists() else "")
     if not found or found[1] == str(file.parent.absolute()):

@@ -10,7 +10,14 @@ from typing import Annotated, ClassVar, Literal, Self
 
 from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
 
-from strongbox.engine.settings import Hostname, RoleSettings, find_differing_settings
+from strongbox.engine.settings import (
+    CLIENT_NAME,
+    OPERATOR_SUFFIX,
+    Hostname,
+    RoleSettings,
+    Settings,
+    find_differing_settings,
+)
 from strongbox.operator_io.secret_source import SecretSource, parse_command_setting
 from strongbox.roles.custody.vault.connection import VaultConnection
 from strongbox.roles.tls.key_services.settings import KeyServiceSettings, reject_shared_credentials
@@ -113,6 +120,46 @@ class ExternalSigner(VaultConnection):
         return self
 
 
+def _validate_bundle_location(value: str) -> str:
+    if not (re.match(r"/|[A-Za-z]:[\\/]", value) and value.isprintable()):
+        raise ValueError(
+            f"{value[:80]!r} is not an absolute path: write the bundle's folder on the "
+            "application's machine, such as /etc/billing"
+        )
+    return value
+
+
+class ClientDelivery(Settings):
+    """How a client's bundle reaches its application."""
+
+    command: Annotated[tuple[str, ...], BeforeValidator(parse_command_setting)] = Field(
+        description="Command on the operator's machine that stores the files of the folder "
+        "$STRONGBOX_BUNDLE, and then exits with 0. It runs without a shell or a terminal.",
+    )
+    location: Annotated[str, AfterValidator(_validate_bundle_location)] = Field(
+        description="Path of the bundle on the client's machine, for the paths in its files."
+    )
+    timeout_s: int = Field(
+        default=300, ge=1, le=3600, description="Timeout in seconds for `command`."
+    )
+    signing_key_command: Annotated[tuple[str, ...], BeforeValidator(parse_command_setting)] = Field(
+        default=(),
+        description="For a writer of encrypted messages: command that prints the delivered "
+        "writer.pem, so that a renewal keeps that key.",
+    )
+
+
+def _validate_bundle_names(declared: dict[str, ClientDelivery]) -> dict[str, ClientDelivery]:
+    pattern = rf"{CLIENT_NAME.pattern}({OPERATOR_SUFFIX}|/(?!CLIENT$)[A-Z][A-Z0-9]*)?"
+    for name in declared:
+        if not re.fullmatch(pattern, name):
+            raise ValueError(
+                f"{name[:80]!r} names no bundle: write NAME for the CLIENT listener, NAME/LISTENER "
+                f"for another, or NAME{OPERATOR_SUFFIX}, with a NAME of up to 64 characters"
+            )
+    return declared
+
+
 class TlsSettings(RoleSettings):
     prefix: ClassVar[str] = "tls"
 
@@ -209,6 +256,14 @@ class TlsSettings(RoleSettings):
         'command or by Vault\'s PKI engine, such as `{"command": "/etc/kafka-strongbox/sign"}`. '
         "Without it, you exchange CSRs and certificates by hand. See `strongbox help external-ca`.",
     )
+    client_delivery: Annotated[
+        dict[str, ClientDelivery], AfterValidator(_validate_bundle_names)
+    ] = Field(
+        default={},
+        description="The client bundles that a command delivers, and that `strongbox clients renew "
+        "--due` renews, by NAME, NAME/LISTENER or NAME@operators. See `strongbox help "
+        "client-setup`.",
+    )
     extra_names: tuple[Hostname, ...] = Field(
         default=(),
         strict=False,
@@ -285,6 +340,7 @@ _CLUSTER_WIDE = (
     "ca_old_key_files",
     "client_issuer",
     "external_signer",
+    "client_delivery",
 )
 
 

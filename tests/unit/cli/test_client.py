@@ -91,6 +91,13 @@ def test_renewed_oidc_bundle_keeps_the_client_secret_added_by_its_owner(site):
     assert read_properties(c)["sasl.oauthbearer.client.secret"] == "YOUR-SECRET"
 
 
+def test_delivery_of_a_bundle_that_its_owner_completes_is_refused(site):
+    delivery = {"billing/STAFF": {"command": "true", "location": PLACE}}
+    site.write(kafka_listeners={"STAFF": staff()}, kafka_users={}, tls_client_delivery=delivery)
+    result = site.run("clients", "issue", *INVENTORY, "billing", "--listener", "STAFF")
+    assert result.exit_code == 1 and "a delivery would overwrite" in result.stderr
+
+
 def compressions(site, name):
     """Return the compression.type of each client properties file in a bundle, by file name."""
     paths = site.folder.glob(f"clients/{name}/*.properties")

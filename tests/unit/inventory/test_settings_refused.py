@@ -79,6 +79,8 @@ ROLES = {
         ("tls_key_type", 3, "should be 'ec-p256' or 'rsa-3072'"),
         ("tls_store_type", "JKS", "jks is refused"),
         ("tls_store_type", ["pem"], "should be 'pem' or 'pkcs12'"),
+        ("tls_client_delivery", {"a": {"command": "x", "location": "etc"}}, "not an absolute path"),
+        ("tls_client_delivery", {"a@EDGE": {"command": "x", "location": "/a"}}, "NAME/LISTENER"),
         ("tls_leaf_days", 0, "tls_leaf_days: Input should be greater than or equal to 1"),
         ("tls_leaf_days", 826, "tls_leaf_days: 826 days is refused, as Kafka checks no CRLs"),
         ("tls_leaf_days", "a year", "tls_leaf_days: must be a whole number"),

@@ -5,18 +5,19 @@
 
 from __future__ import annotations
 
-import os
 import re
-import signal
 import subprocess
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from functools import partial
 from tempfile import TemporaryFile
-from typing import IO
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.mask_secrets import mask_config_secrets
+from strongbox.operator_io.unattended_command import (
+    find_last_error_line,
+    read_command_output,
+    run_unattended,
+)
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.custody.vault import client as vault
 from strongbox.roles.tls.settings import ExternalSigner
@@ -25,9 +26,7 @@ Sign = Callable[[bytes, Mapping[str, str]], bytes]
 """Given a request, and whose it is as variables for a command, returns the answer."""
 
 _SETTING = "tls_external_signer"
-_LONGEST = 1024 * 1024  # bytes; more than any chain
 _MAX_REASON_LENGTH = 300  # characters of a reason
-_KILLED_S = 5  # time for a killed command to exit
 
 
 class SignerError(OperatorError):
@@ -56,67 +55,34 @@ def make_external_signer(settings: ExternalSigner, days: int | None = None) -> S
 def _sign_with_command(
     command: tuple[str, ...], timeout_s: int, request: bytes, whose: Mapping[str, str]
 ) -> bytes:
-    # Messages name only the program, as arguments may be secret. Temporary files are used because a
-    # pipe can fill up, or be held open by a process that the command leaves behind.
+    # Messages name only the program, as arguments may be secret.
     program = f"{command[0]!r}"
     try:
         with TemporaryFile() as csr_file, TemporaryFile() as output, TemporaryFile() as errors:
             csr_file.write(request)
             csr_file.seek(0)
-            # In its own session the command has no terminal to prompt on, and can be killed as a
-            # group.
-            process = subprocess.Popen(
-                command, stdin=csr_file, stdout=output, stderr=errors, env={**os.environ, **whose},
-                start_new_session=True,
-            )  # fmt: skip
             try:
-                code = process.wait(timeout_s)
+                code = run_unattended(
+                    command, whose, timeout_s, stdin=csr_file, stdout=output, stderr=errors
+                )
             except subprocess.TimeoutExpired:
                 raise SignerError(
                     f"the signer command {program} timed out after {timeout_s} s: check that it "
                     f"reaches the CA and does not prompt for input, or raise {_SETTING}.timeout_s"
                 ) from None
-            finally:
-                if process.returncode is None:
-                    _kill_process_group(process)
             if code:
+                reason = find_last_error_line(read_command_output(errors))
                 raise SignerError(
                     f"the signer command {program} failed with exit code {code}: "
-                    f"{_last_error_line(errors)} (to see its full output, run {_SETTING}.command "
+                    f"{reason} (to see its full output, run {_SETTING}.command "
                     "by hand with a CSR on standard input)"
                 )
-            return _read_output_up_to_limit(output)
+            return read_command_output(output)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "cannot be run"
         raise SignerError(
             f"{program}: {reason}: set {_SETTING}.command to an executable on this machine"
         ) from None
-
-
-def _kill_process_group(process: subprocess.Popen[bytes]) -> None:
-    """Kill the signer command's process group.
-
-    Processes of another user, as with sudo, may survive, and are not waited for.
-    """
-    with suppress(OSError, subprocess.TimeoutExpired):
-        os.killpg(process.pid, signal.SIGKILL)
-        process.wait(_KILLED_S)
-
-
-def _read_output_up_to_limit(file: IO[bytes]) -> bytes:
-    file.seek(0)
-    return file.read(_LONGEST)
-
-
-def _last_error_line(errors: IO[bytes]) -> str:
-    """Return the last non-empty line of a command's standard error, shortened and with secrets
-    masked.
-    """
-    lines = (
-        mask_config_secrets(_read_output_up_to_limit(errors)).decode(errors="replace").split("\n")
-    )
-    last_line = next(filter(None, map(str.strip, reversed(lines))), "it gave no reason")
-    return last_line[:_MAX_REASON_LENGTH]
 
 
 def _sign_with_vault(

@@ -22,6 +22,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from pathlib import Path
 
 from cryptography import x509
@@ -41,13 +42,24 @@ METRICS = "METRICS"
 _FILE = re.compile(rf"(client|operator)-({CLIENT_NAME.pattern})(?:@([A-Z0-9]+))?\.pem")
 _SUPERSEDED = "superseded"
 _CODEC = re.compile(r"[a-z0-9]*")
-_OPTION_LINE = re.compile(r"^(out|location|days|compression|mechanism): *(.+?) *$", re.MULTILINE)
+_OPTION_LINE = re.compile(
+    r"^(out|location|days|compression|mechanism|delivery): *(.+?) *$", re.MULTILINE
+)
 
 
 class IssuedRecordError(OperatorError):
     """A record of an issued certificate is missing or unusable. The message is one line with the
     fix.
     """
+
+
+class DeliveryState(StrEnum):
+    """How far the delivery command got with a client's newest bundle."""
+
+    DONE = "done"
+    PENDING = "pending"
+    #: The bundle had a new signing key, so a repetition must not reuse the previous one.
+    PENDING_KEY = "pending-signing-key"
 
 
 @dataclass(frozen=True)
@@ -59,6 +71,7 @@ class RecordedBundleOptions:
     :param days: the certificate's lifetime, if it differs from the declared one.
     :param compression: the producer's compression codec; empty in records of earlier releases.
     :param mechanism: the SCRAM mechanism, if any; empty in records of earlier releases.
+    :param delivery: a `DeliveryState`; empty for a bundle that is handed over manually.
     """
 
     out: str = ""
@@ -66,6 +79,12 @@ class RecordedBundleOptions:
     days: int | None = None
     compression: str = ""
     mechanism: str = ""
+    delivery: str = ""
+
+    @property
+    def undelivered(self) -> bool:
+        """Whether the last delivery failed, so that the client may still use an older bundle."""
+        return self.delivery not in ("", DeliveryState.DONE)
 
 
 @dataclass(frozen=True)
@@ -120,6 +139,10 @@ class ClientIdentity:
         return format_client_principal(self.name, self.operator)
 
     @property
+    def bundle_name(self) -> str:
+        return format_bundle_name(self.principal, self.listener)
+
+    @property
     def command(self) -> str:
         """The strongbox command that renews the client's bundle."""
         if self.is_prometheus:
@@ -132,6 +155,11 @@ class ClientIdentity:
 def format_client_principal(name: str, operator: bool) -> str:
     """Return the Kafka principal of an application or operator, without ``User:``."""
     return name + OPERATOR_SUFFIX if operator else name
+
+
+def format_bundle_name(principal: str, listener: str) -> str:
+    """Return the key of a client's bundle in tls_client_delivery."""
+    return f"{principal}/{listener}" if listener else principal
 
 
 def _issued_cert_record_path(folder: Path, name: str, operator: bool, listener: str = "") -> Path:
@@ -296,6 +324,7 @@ def _read_issued_cert_record(path: Path, name: re.Match[str]) -> ClientIdentity:
             days,
             opts.get("compression", ""),
             opts.get("mechanism", ""),
+            opts.get("delivery", ""),
         ),
     )
 

@@ -1,0 +1,137 @@
+"""Hands a client bundle to its declared delivery command, and decides when that is due.
+
+A client counts as renewed only once the command has succeeded. Until then its record keeps the
+previous certificate, so expiry warnings and CA rotations still see what the application has.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory, TemporaryFile
+
+from strongbox.operator_io import atomic_write, unattended_command
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.mask_secrets import MASK
+from strongbox.roles.clients.client_bundle import LIBRDKAFKA, PASSWORD, ClientCertIssuer
+from strongbox.roles.clients.standalone.client_properties import parse_client_properties
+from strongbox.roles.tls.crypto_assets import find_record_problem
+from strongbox.roles.tls.expiry_report import report_client_certificates
+from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, DeliveryState
+from strongbox.roles.tls.settings import ClientDelivery
+
+# Tools quote the data that they could not store, as PEM or base64.
+_ENCODED = re.compile(rb"[A-Za-z0-9+/]{32,}=*")
+
+
+class DeliveryError(OperatorError):
+    """A bundle was not delivered. The message is one line with the fix."""
+
+
+def find_renewal_reason(
+    client: ClientIdentity, issuer: ClientCertIssuer, fraction: float, location: str | None
+) -> str:
+    """Return why a client needs a new bundle; empty if it does not.
+
+    :param location: where its declared delivery installs the bundle; None if it has none.
+    """
+    (status,) = report_client_certificates([client], issuer.authorities, fraction, issuer.now)
+    if location is None:
+        return status.problem
+    if client.told.undelivered:
+        return "its last delivery did not succeed"
+    if not client.told.delivery:
+        return "it has not been delivered yet"
+    if client.told.location != location:
+        return "its location has changed"
+    if status.problem:
+        return status.problem
+    if client.has_certificate and (problem := find_record_problem(client, issuer.authorities)):
+        return f"its record {problem}"
+    if not set(issuer.trusted_certificates(client.ca_name)) <= set(client.trusts):
+        return "its truststore lacks a CA"
+    return ""
+
+
+@contextmanager
+def open_staging_folder(ca_folder: Path) -> Iterator[Path]:
+    """Yield a private temporary folder, and keep other deliveries from overtaking this one."""
+    records = ca_folder / issued_client_certs.FOLDER
+    records.mkdir(mode=0o755, exist_ok=True)
+    busy = DeliveryError(
+        "another `strongbox clients` is delivering a bundle: run this again when it has finished"
+    )
+    with atomic_write.lock_folder(records, busy), TemporaryDirectory(prefix="strongbox-") as folder:
+        yield Path(folder)
+
+
+def find_local_output_folder(previous: ClientIdentity | None) -> str:
+    """Return the folder that a client's bundle was written to before its first delivery, if any."""
+    if not previous:
+        return ""
+    return previous.told.out or ("" if previous.told.delivery else "clients")
+
+
+def deliver_and_record(
+    declared: ClientDelivery,
+    ca_folder: Path,
+    has_new_signing_key: bool,
+    client: ClientIdentity,
+    bundle: Path,
+) -> None:
+    """Deliver a bundle. If that fails or is killed, the record makes the next run repeat it."""
+    previous = issued_client_certs.find_issued_cert_record(
+        ca_folder, client.name, client.operator, client.listener
+    )
+    state = DeliveryState.PENDING_KEY if has_new_signing_key else DeliveryState.PENDING
+    pending = replace(client.told, out=find_local_output_folder(previous), delivery=state)
+    # A command that fails may still have stored the key.
+    issued_client_certs.keep_as_superseded(ca_folder, client)
+    issued_client_certs.save_issued_cert_record(
+        ca_folder, replace(previous or client, told=pending)
+    )
+    if problem := _run_delivery_command(declared, client, bundle):
+        again = (
+            f"run `{client.command} --new-signing-key`"
+            if has_new_signing_key
+            else "`strongbox clients renew --due` repeats the delivery"
+        )
+        # Only the program is named, as arguments may be secret.
+        raise DeliveryError(
+            f"the delivery command {declared.command[0]!r} in tls_client_delivery {problem}. "
+            f"Commit {ca_folder}; once that is fixed, {again}"
+        )
+    done = replace(pending, out="", delivery=DeliveryState.DONE)
+    issued_client_certs.save_issued_cert_record(ca_folder, replace(client, told=done))
+
+
+def _run_delivery_command(declared: ClientDelivery, client: ClientIdentity, bundle: Path) -> str:
+    """Return what went wrong, without the bundle's secrets; empty on success."""
+    variables = {"STRONGBOX_BUNDLE": str(bundle), "STRONGBOX_CLIENT": client.bundle_name}
+    settings = parse_client_properties((bundle / LIBRDKAFKA).read_bytes())
+    passwords = (bundle / PASSWORD).read_bytes(), settings.get("sasl.password", "").encode()
+    with TemporaryFile() as errors:
+        try:
+            code = unattended_command.run_unattended(
+                declared.command, variables, declared.timeout_s, stderr=errors
+            )
+        except subprocess.TimeoutExpired:
+            return f"took longer than its timeout_s of {declared.timeout_s}"
+        except (OSError, ValueError) as error:
+            reason = getattr(error, "strerror", None) or error
+            return (
+                f"cannot be run ({reason}): it must be executable, and a script needs a #! line "
+                "and Unix line ends"
+            )
+        text = unattended_command.read_command_output(errors)
+    if not code:
+        return ""
+    for password in filter(None, passwords):
+        text = text.replace(password, MASK.encode())
+    reason = unattended_command.find_last_error_line(_ENCODED.sub(MASK.encode(), text))
+    return f"failed with exit code {code}: {reason!r}"
