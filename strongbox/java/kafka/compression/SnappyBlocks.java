@@ -25,10 +25,16 @@ final class SnappyBlocks {
             checkBlock(data);
             return;
         }
+        boolean isAfterHeader = true;
         while (data.remaining() >= Integer.BYTES) {
-            if (skipStreamHeader(data)) {
-                continue; // streams may be concatenated
+            if (skipStreamHeader(data)) { // streams may be concatenated
+                if (isAfterHeader) { // snappy-java recurses on each (GHSA-6gp7-6wmv-gxqw)
+                    throw new InvalidRecordException("Invalid Snappy data: consecutive headers");
+                }
+                isAfterHeader = true;
+                continue;
             }
+            isAfterHeader = false;
             int length = data.getInt();
             if (length < 0 || length > data.remaining()) {
                 throw new InvalidRecordException("Invalid Snappy block length " + length);
