@@ -33,6 +33,21 @@ _ORDINARY = (
     "[2026-01-31 23:59:59,999] INFO [KafkaServer id=1] started (kafka.server.KafkaServer)",
     "[2026-02-01 00:00:00,000] WARN Shutdown completed (org.apache.zookeeper.ZooKeeper)",
 )
+# What follows a rejected value, if `may_name_secret` holds for its name and it is no duration.
+_FOR_SECRET_NAME = (
+    r""" for configuration ["']?(?![\w.-]{1,200}+(?<=\.ms))"""
+    rf"[\w.-]{{0,200}}?(?i:{SECRET_WORD}|jaas|[._]key(?![.-]?\w))"
+)
+# The start of an explanation, after a sentence that ends in "token: ". Not after "password: ", as a
+# passphrase may begin with any word.
+_REASON = (
+    r"(?:(?<=\w token: )|(?<=\w tokens: )|(?<=\w credential: )|(?<=\w credentials: ))"
+    r"(?:(?:the|an?|it|its|no|not|jw[stk]|token|signature|audience|issuer|unable|could|cannot"
+    r"|failed|error|invalid|expired|missing|malformed|unknown|unexpected|connect|connection|read"
+    r"|request|timed|timeout|access|permission|file|http|pkix)(?![^\s])"
+    r"|(?:[a-z\d]{1,30}+\.){1,9}+[a-z]{1,60}+(?<=exception))"
+)
+_RANDOM_WORD = r"\b(?:(?=\d{0,31}+[a-z_])(?=[a-z_]{0,31}+\d)\w{8}|\w{32})"
 
 
 class RedactionRuleError(ValueError):
@@ -139,6 +154,9 @@ def _fill_placeholders(rule: RedactionRule) -> RedactionRule:
     pattern = rule.pattern
     for placeholder, text in (
         ("<secret-word>", SECRET_WORD),
+        ("<for-secret-name>", _FOR_SECRET_NAME),
+        ("<reason>", _REASON),
+        ("<random-word>", _RANDOM_WORD),
         ("<kafka-error>", KAFKA_ERROR),
         ("<not-after-kafka-error>",
          "".join(f"(?<!{code})" for code in KAFKA_ERROR_CODES if is_secret_like(code))),

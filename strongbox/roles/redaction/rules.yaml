@@ -8,6 +8,20 @@
 # The order matters: keys and login modules have many lines, and are found by how they begin.
 # A pattern is tried at each character of each line, so it should fail at the first, as (?=[…]) does.
 
+# Kafka quotes a rejected value before its name. This rule is first, as others may mask that name.
+# The value has any length. The search ends at the third further "Invalid value", to stay linear.
+- name: refused-passwords
+  pattern: '(Invalid value )(?:(?:Invalid value )?(?:(?!Invalid value |<for-secret-name>)[\s\S])*+){1,3}+(?=<for-secret-name>)'
+  hides:
+    - 'ConfigException: Invalid value «kettle» for configuration ssl.key.password: too short'
+    - "Invalid value «a for configuration b\nc» for configuration listener.name.x.ssl.keystore.password"
+    - 'Invalid value «kettle» Invalid value x for configuration sink.privateKey'
+    - 'Invalid value «kettle» for configuration "sink.ssl.key"'
+  spares:
+    - 'Invalid value -7 for configuration log.retention.ms: Value must be at least -1'
+    - 'Invalid value -7 for configuration delegation.token.max.lifetime.ms'
+    - 'Invalid value a.B for configuration key.converter: Class a.B could not be found.'
+
 - name: private-keys
   pattern: '(-----BEGIN [A-Z0-9 ]*PRIVATE KEY)[^-]*+(?:-(?!----END)[^-]*+)*+(?:-----END [A-Z0-9 ]*PRIVATE KEY(?: BLOCK)?-----)?'
   hides:
@@ -34,7 +48,7 @@
 # Only the name of a Kafka error ends it sooner, as a topic may be named like a secret.
 # rules.py fills in the <placeholders>.
 - name: passwords
-  pattern: '(?i)(<secret-word>[\w.-]{0,60}+(?<!Exception)(?<!Error)(?<!\.java)(?<!\.scala)<not-after-kafka-error>["''\\]*+(?:,[ \t]?(?:["''\\]*+\w{1,30}+["''\\]*+[=:][^,\n]{0,30}+,[ \t]?)?["''\\]*+value["''\\]*+)?[ \t]*(?:=|:|-?>)[ \t]?+)(?!(?<=RequestHeader\(apiKey=)\w{1,40}+, apiVersion=)(?:(?![ =]?<kafka-error>)[^\n])++'
+  pattern: '(?i)(<secret-word>[\w.-]{0,60}+(?<!Exception)(?<!Error)(?<!\.java)(?<!\.scala)<not-after-kafka-error>["''\\]*+(?:,[ \t]?(?:["''\\]*+\w{1,30}+["''\\]*+[=:][^,\n]{0,30}+,[ \t]?)?["''\\]*+value["''\\]*+)?[ \t]*(?:=|:|-?>)[ \t]?+)(?!(?<=RequestHeader\(apiKey=)\w{1,40}+, apiVersion=)(?!<reason>)(?:(?![ =]?<kafka-error>)[^\n])++'
   hides:
     - 'Map(ssl.keystore.password -> «a, b -> c), d», log.retention.ms -> 1)'
     - '{ssl.key.password=«kettle}, x=», max.connections=5}'
@@ -64,15 +78,16 @@
     - '{api-tokens=UNKNOWN_TOPIC_OR_PARTITION}'
     - 'GROUP_AUTHORIZATION_FAILED: billing'
     - 'RequestHeader(apiKey=FETCH, apiVersion=17, clientId=billing)'
+    - 'Could not validate the access token: the signature is wrong'
 
-# How Kafka words that it refuses one, and before the name that tells it is a secret.
-- name: refused-passwords
-  pattern: '(Invalid value )[\s\S]{1,500}?(?= for configuration [\w.-]{0,60}(?:password|secret|keystore\.key|jaas\.config))'
+# The rule above spares the reason why a token failed. It may quote the token, so it is masked from
+# the first word that is very long, or has eight characters with both letters and digits.
+- name: tokens-in-reasons
+  pattern: '(?i)(: (?=<reason>)(?:(?!<random-word>|: <reason>)[^\n])*+)(?=<random-word>)[^\n]++'
   hides:
-    - 'ConfigException: Invalid value «kettle» for configuration ssl.key.password: too short'
-    - "Invalid value «a for configuration b\nc» for configuration listener.name.x.ssl.keystore.password"
+    - 'Could not validate the access token: unable to parse «k3ttle4711.a.b»'
   spares:
-    - 'Invalid value -7 for configuration log.retention.ms: Value must be at least -1'
+    - 'Could not validate the access token: it expired at 1798761599'
 
 # Up to the last @: whoever writes such a password may not know that it must be encoded. What looks
 # like a port is one.

@@ -41,6 +41,8 @@ def test_secret_property_is_refused_in_connect_settings_and_masked_in_logs_and_d
     for line in (f"\t{name} = {CANARY}", f"{{a=1, {name}={CANARY}}}", f'"{name}": "{CANARY}"'):
         assert CANARY not in redact_log_text(line, RULES) + mask_text_secrets(line)
     assert CANARY not in str(format_config_diff("a", {name: CANARY}, {}))
+    rejected = redact_log_text(f"Invalid value {CANARY} for configuration {name}", RULES)
+    assert rejected == f"Invalid value ******** for configuration {name}"
 
 
 @pytest.mark.parametrize(
@@ -140,3 +142,37 @@ def test_kafka_error_codes_stay_readable_and_a_following_password_is_masked(line
 def test_a_password_that_looks_like_an_error_code_is_masked():
     line = "password=LOGIN_FAILED_CANARY"
     assert "CANARY" not in redact_log_text(line, RULES) + mask_text_secrets(line)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [CANARY * 200, f"{CANARY}\n" * 50, f"{CANARY};pwd=x", f"{CANARY} -----BEGIN PRIVATE KEY"],
+    ids=["long", "lines", "password-inside", "key-inside"],
+)
+def test_rejected_secret_is_masked_whatever_its_length_and_content(value):
+    line = "Invalid value {} for configuration snowflake.private.key"
+    assert redact_log_text(line.format(value), RULES) == line.format("********")
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "Could not validate the access token: the JWT is no longer valid",
+        "Could not validate the access token: JWT rejected due to invalid signature",
+        "Failed to refresh token: java.net.ConnectException: Connection refused",
+        "Unable to load credentials: Permission denied",
+    ],
+)
+def test_reason_for_a_failed_token_stays_in_logs_and_a_secret_in_it_is_masked(line):
+    assert redact_log_text(line, RULES) == line
+    assert redact_log_text(f"{line}: {CANARY}", RULES) == f"{line}: ********"
+    assert redact_log_text(f"{line}, password=kettle", RULES) == f"{line}, password=********"
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["bad token: kettle is unknown", "bad token: the-kettle", "  token: the kettle",
+     "bad password: the kettle is on", "with credentials: a:kettle"],
+)  # fmt: skip
+def test_secret_that_resembles_a_reason_is_masked_in_logs(line):
+    assert "kettle" not in redact_log_text(line, RULES)

@@ -229,7 +229,7 @@ def test_java_redaction_that_times_out_withholds_the_text(java):
     ["a", "1", "4", " ", "\n", "-", "-----BEGIN PRIVATE KEY", "password", 'LoginModule required "',
      "a@", "@a.", "AB12", "4111 ", "://", "://a:", "://a:@", "jdbc:a/", "eyJa.", "salt=",
      "salt=[", '\\"', 'password\\', "password,a=,", "Invalid value ", " for configuration ",
-     f"Invalid value for configuration {'a' * 60}"],
+     "a token: the ", f"Invalid value for configuration {'a' * 60}"],
 )  # fmt: skip
 def test_default_rules_do_not_time_out_on_pathological_input(java, unit):
     # Enough repetitions to expose a rule with quadratic run time.
