@@ -25,7 +25,9 @@ def test_hosts_without_answers_give_exit_code_1_and_a_report_without_a_traceback
     assert "Traceback" not in result.stdout + result.stderr
     report = json.loads(result.stdout)
     assert {claim["outcome"] for claim in report["claims"]} == {"could not tell"}
-    assert len(list(reports.glob("fake/*/report.html"))) == 1
+    (page,) = reports.glob("fake/*/report.html")
+    assert "3 ZooKeeper servers" in page.read_text()
+    assert 'class="verdict good"' not in page.read_text()
 
 
 def test_verify_fails_when_no_host_is_reachable(inventory, pyinfra):

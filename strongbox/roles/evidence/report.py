@@ -23,6 +23,7 @@ from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.roles.evidence.cbom import render_cbom
+from strongbox.roles.evidence.cluster_diagram import build_cluster_diagram
 from strongbox.roles.evidence.compliance_controls import (
     RequirementCoverage,
     map_checks_to_requirements,
@@ -41,6 +42,7 @@ from strongbox.roles.evidence.model import (
     worst_outcome,
 )
 from strongbox.roles.evidence.open_cves import ACCEPTED_PREFIX
+from strongbox.roles.evidence.protection_summary import ProtectionSummary
 from strongbox.roles.evidence.report_signing import SUMS, ReportSigning, SigningError
 from strongbox.roles.evidence.sbom import render_sbom
 from strongbox.roles.evidence.stored_report_reader import (
@@ -150,6 +152,7 @@ class VerificationReport:
     :param root_file_systems: the hosts, by whether that file system is encrypted.
     :param is_signed: it is stored with a signature, and names the report before it as ``previous``.
     :param inherited: what it took from earlier reports.
+    :param declared: the expected state of ``hosts``, from which the cluster is drawn.
     """
 
     cluster: str
@@ -171,6 +174,7 @@ class VerificationReport:
     is_signed: bool = False
     previous: PreviousReport | None = None
     inherited: CarriedState = field(default_factory=CarriedState)
+    declared: Mapping[str, ExpectedHost] = field(default_factory=dict, repr=False, compare=False)
 
     @staticmethod
     def from_results(
@@ -230,7 +234,7 @@ class VerificationReport:
             cluster, time, tuple(sorted(declared)), escaped, versions, weaker,
             dict(sorted(manifest.items())), left_out, first.accepted, first.texts,
             [name for name in sorted(declared) if looked[name].host is None], short_of,
-            inventory=inventory, jars=jars, root_file_systems=roots,
+            inventory=inventory, jars=jars, root_file_systems=roots, declared=declared,
         )  # fmt: skip
 
     @property
@@ -502,9 +506,14 @@ class VerificationReport:
 
         :param digest: the SHA-256 of the same report as JSON.
         """
+        summary = ProtectionSummary(
+            self.declared, self.answers, self.inventory, self.left_out, self.time
+        )
         return render_html_page(
             "report.html.j2",
             report=self,
+            summary=summary,
+            diagram=build_cluster_diagram(summary),
             findings=self.group_evidence(CheckOutcome.FINDING),
             unknown=self.group_evidence(CheckOutcome.UNKNOWN),
             digest=digest,

@@ -1,0 +1,264 @@
+"""Summarizes a verification in the five lines that answer "is our data encrypted?". Pure.
+
+A check counts for a line through the requirements that it cites, so a new check needs no entry
+here. A line passes only if all its checks passed on every host that they apply to.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+from strongbox.compliance.crypto_assets import KeyAsset, KeyKind, ProtocolAsset
+from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.roles.evidence.crypto_inventory import CryptoInventory
+from strongbox.roles.evidence.evaluate import evaluate_all_checks
+from strongbox.roles.evidence.model import (
+    Check,
+    CheckAnswer,
+    CheckOutcome,
+    ExpectedHost,
+    worst_outcome,
+)
+
+
+class Verdict(NamedTuple):
+    """An outcome, in the words of a line or of a link in the diagram."""
+
+    outcome: CheckOutcome
+    text: str
+
+
+UNKNOWN = Verdict(CheckOutcome.UNKNOWN, "Unknown")
+NOT_ENCRYPTED = Verdict(CheckOutcome.OFF, "Not encrypted")
+_PARTLY_CHECKED = "Partly checked"
+
+
+class Protection(NamedTuple):
+    """The definition of a line.
+
+    :param requirements: a check that cites one of these counts for the line.
+    :param main_check: the ID of the check without which the others prove nothing.
+    :param passed: the verdict if all checks passed.
+    :param absent: the verdict if the main check is switched off everywhere.
+    :param partial: the verdict if it is switched off in part.
+    :param exposure: what the verdict *absent* means for the data.
+    """
+
+    title: str
+    requirements: tuple[str, ...]
+    main_check: str
+    passed: str = "Encrypted"
+    absent: str = NOT_ENCRYPTED.text
+    partial: str = "Not all encrypted"
+    exposure: str = ""
+
+    def includes(self, check: Check) -> bool:
+        # Message encryption also cites the controls of TLS and disks, but says nothing about them.
+        cited = {*check.serves} & {*_END_TO_END.requirements} or {*check.serves}
+        return not cited.isdisjoint(self.requirements)
+
+
+TLS = Protection("TLS", ("PCI 4.2.1", "SC-8", "SC-8(1)"), "wire.plaintext")
+# PCI 1.2.5 is about undeclared ports, which nobody has tested for TLS.
+_IN_TRANSIT = TLS._replace(title="In transit", requirements=(*TLS.requirements, "PCI 1.2.5"))
+AT_REST = Protection(
+    "At rest", ("SC-28", "SC-28(1)"), "volumes.encrypted",
+    exposure="Data is stored on the root file system, not on encrypted volumes",
+)  # fmt: skip
+_DUMPS = Protection(
+    "Dumps and logs", ("SC-4", "SI-11"), "service.dumps", "Protected", "Not checked",
+    _PARTLY_CHECKED,
+)  # fmt: skip
+_END_TO_END = Protection(
+    "End to end", ("PCI 3.5.1.2",), "messages.encrypted", "For selected topics",
+    exposure="Brokers, and root on their hosts, can read the messages",
+)  # fmt: skip
+_ROTATION = Protection(
+    "Key rotation", ("PCI 3.7.4",), "keys.age", "On schedule", "Not checked", _PARTLY_CHECKED
+)
+
+
+class SummaryLine(NamedTuple):
+    """:param fact: something that was observed, such as the cipher; empty if nothing was.
+    :param reasons: why the line did not pass.
+    """
+
+    title: str
+    verdict: Verdict
+    fact: str
+    reasons: Sequence[str]
+
+
+@dataclass(frozen=True)
+class ProtectionSummary:
+    """What a verification shows about encryption.
+
+    :param declared: the hosts that it covers, by name.
+    :param left_out: the cluster's other hosts.
+    """
+
+    declared: Mapping[str, ExpectedHost]
+    answers: Sequence[CheckAnswer]
+    inventory: CryptoInventory
+    left_out: Sequence[str]
+    time: datetime.datetime
+
+    @cached_property
+    def _all_answers(self) -> list[CheckAnswer]:
+        """The answers, with those of an uninspected host for each check that did not run."""
+        ran = {(it.check.id, it.host) for it in self.answers}
+        expected = evaluate_all_checks(self.declared, {}, self.time)
+        return [*self.answers, *(it for it in expected if (it.check.id, it.host) not in ran)]
+
+    def select_answers(self, protection: Protection) -> list[CheckAnswer]:
+        return [it for it in self._all_answers if protection.includes(it.check)]
+
+    def judge(self, protection: Protection, answers: Sequence[CheckAnswer]) -> Verdict:
+        """Return the verdict on some or all of a line's answers."""
+        main = [it for it in answers if it.check.id == protection.main_check]
+        is_complete = main and self.declared and not self.left_out
+        best = CheckOutcome.HOLDS if is_complete else CheckOutcome.UNKNOWN
+        outcome = worst_outcome([best, *(it.outcome for it in answers)])
+        if off := [it for it in main if it.outcome is CheckOutcome.OFF]:
+            # A declared lack of protection is certain, whatever else is unknown.
+            if off == main and not any(it.remainder for it in off):
+                is_failed = outcome is CheckOutcome.FINDING
+                return Verdict(outcome if is_failed else CheckOutcome.OFF, protection.absent)
+            if outcome is not CheckOutcome.FINDING:
+                return Verdict(outcome, protection.partial)
+        texts = {
+            CheckOutcome.FINDING: "Failed",
+            CheckOutcome.UNKNOWN: UNKNOWN.text,
+            CheckOutcome.OFF: _PARTLY_CHECKED,
+            CheckOutcome.HOLDS: protection.passed,
+        }
+        return Verdict(outcome, texts[outcome])
+
+    @property
+    def lines(self) -> list[SummaryLine]:
+        facts = {
+            _IN_TRANSIT: self._describe_tls(),
+            AT_REST: self._describe_volumes(),
+            _DUMPS: self._describe_dumps(),
+            _END_TO_END: self._describe_messages(),
+            _ROTATION: self._describe_oldest_key(),
+        }
+        lines = []
+        for protection, fact in facts.items():
+            answers = self.select_answers(protection)
+            verdict = self.judge(protection, answers)
+            text = fact or (protection.exposure if verdict.text == protection.absent else "")
+            lines.append(SummaryLine(protection.title, verdict, text, self._list_reasons(answers)))
+        return lines
+
+    def _list_reasons(self, answers: Sequence[CheckAnswer]) -> list[str]:
+        reasons = [] if answers else ["no check ran"]
+        for outcome, word in ((CheckOutcome.FINDING, "failed"), (CheckOutcome.UNKNOWN, "unknown")):
+            if found := [it for it in answers if it.outcome is outcome]:
+                ids = sorted({it.check.id for it in found})
+                checks = ", ".join(ids) if len(ids) <= 2 else f"{len(ids)} checks"
+                reasons.append(f"{checks} {word} on {_name_some(it.host for it in found)}")
+        if off := [it for it in answers if it.outcome is CheckOutcome.OFF]:
+            settings = _name_some(line for it in off for line in it.evidence)
+            hosts = {it.host for it in off}
+            is_everywhere = hosts == {it.host for it in answers}
+            reasons.append(settings if is_everywhere else f"{settings} on {_name_some(hosts)}")
+        if self.left_out:
+            reasons.append(f"{count_with_noun(len(self.left_out), 'host')} left out")
+        return reasons
+
+    def _find_passing_hosts(self, check_id: str) -> set[str]:
+        answers = [it for it in self._all_answers if it.check.id == check_id]
+        others = {it.host for it in answers if it.outcome is not CheckOutcome.HOLDS}
+        return {it.host for it in answers} - others
+
+    def _count_of_all(self, hosts: Collection[str]) -> str:
+        return f"{len(hosts)} of {count_with_noun(len(self.declared) + len(self.left_out), 'host')}"
+
+    @cached_property
+    def _tls_versions(self) -> dict[tuple[str, int], set[str]]:
+        """The TLS versions that each declared port was seen to accept, by host and port."""
+        seen: dict[tuple[str, str], set[str]] = {}
+        for it, host in self.inventory.entries:
+            if isinstance(it, ProtocolAsset) and it.family == "tls" and it.is_observed:
+                seen.setdefault((host, it.place), set()).add(it.version)
+        return {
+            (name, it.port): versions
+            for name, declared in self.declared.items()
+            for it in declared.listeners
+            if (versions := seen.get((name, f"port {it.port}")))
+        }
+
+    def name_tls_versions(self, ports: Iterable[tuple[str, int]]) -> str:
+        """Return the versions seen on these hosts' ports, such as "TLS 1.3"; empty for none."""
+        versions = {version for port in ports for version in self._tls_versions.get(port, ())}
+        return f"TLS {' and '.join(sorted(versions))}" if versions else ""
+
+    def _describe_tls(self) -> str:
+        if not (ports := self._tls_versions):
+            return ""
+        fact = f"{self.name_tls_versions(ports)} on {count_with_noun(len(ports), 'port')}"
+        if any(it.is_only_host for it in self.declared.values()):
+            return f"{fact}, tested from the host itself"
+        return f"{fact} of {count_with_noun(len({host for host, _ in ports}), 'host')}"
+
+    def name_disk_encryption(self, hosts: Collection[str]) -> str:
+        """Return the kinds of disk encryption seen on these hosts; empty for none."""
+        kinds = {
+            f"LUKS2 {it.algorithm.name}"
+            for it, host in self.inventory.entries
+            if host in hosts and isinstance(it, KeyAsset) and it.kind is KeyKind.VOLUME
+        }
+        if not self._find_passing_hosts("volumes.ebs").isdisjoint(hosts):
+            kinds.add("EBS encryption")
+        return " and ".join(sorted(kinds))
+
+    def _describe_volumes(self) -> str:
+        # A host cannot see whether EBS encrypts a volume: only AWS can confirm it.
+        on_ebs = {name for name, it in self.declared.items() if it.ebs_only_volumes}
+        unconfirmed = on_ebs - self._find_passing_hosts("volumes.ebs")
+        hosts = self._find_passing_hosts(AT_REST.main_check) - unconfirmed
+        kinds = self.name_disk_encryption(hosts)
+        return f"{kinds} for the data volumes on {self._count_of_all(hosts)}" if kinds else ""
+
+    def _describe_dumps(self) -> str:
+        passing = self._find_passing_hosts
+        if hosts := passing(_DUMPS.main_check) & passing("logs.redacted"):
+            return f"JVM dumps are off and logs are redacted on {self._count_of_all(hosts)}"
+        return ""
+
+    def _describe_messages(self) -> str:
+        return "; ".join(
+            text
+            for it in self.answers
+            if it.check.id == _END_TO_END.main_check
+            for text in (it.evidence if it.outcome is CheckOutcome.HOLDS else (it.remainder,))
+            if text
+        )
+
+    def _describe_oldest_key(self) -> str:
+        periods = self.inventory.periods
+        keys = [
+            it
+            for it, _ in self.inventory.entries
+            if isinstance(it, KeyAsset) and it.kind
+            if it.kind.needs_cryptoperiod or periods.max_age_days(it)
+        ]
+        dated = [(day, it.name) for it in keys if (day := periods.creation_date(it))]
+        parts = []
+        if dated:
+            day, name = min(dated)
+            days = (self.inventory.today - day).days
+            age = count_with_noun(days, "day") if days >= 0 else "dated in the future"
+            parts.append(f"Oldest key seen: {age} ({name})")
+        if undated := len(keys) - len(dated):
+            parts.append(f"{count_with_noun(undated, 'key')} of unknown age")
+        return "; ".join(parts)
+
+
+def _name_some(items: Iterable[str]) -> str:
+    return abbreviate(sorted({*items}), 2)

@@ -1,0 +1,161 @@
+"""The report's first screen: what was not checked never looks protected."""
+
+import datetime
+import re
+from dataclasses import replace
+
+import pytest
+
+from strongbox.compliance.crypto_assets import (
+    AES_256_XTS,
+    AssetListing,
+    KeyAsset,
+    KeyKind,
+    ProtocolAsset,
+)
+from strongbox.roles.evidence.evaluate import evaluate_all_checks
+from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
+from strongbox.roles.evidence.report import VerificationReport
+from strongbox.wiring.verification_inputs import list_all_checks
+from tests.unit.roles.evidence.outcomes_support import EBS, hosts
+from tests.unit.roles.evidence.report_support import NOW
+
+FINDING, UNKNOWN, OFF, HOLDS = CheckOutcome
+TITLES = TRANSIT, REST, DUMPS, END, ROTATION = (
+    "In transit", "At rest", "Dumps and logs", "End to end", "Key rotation",
+)  # fmt: skip
+KEY = KeyAsset(
+    id="k", name="volume key of main", purpose="", place="", algorithm=AES_256_XTS, protection="",
+    kind=KeyKind.VOLUME, created=NOW.date() - datetime.timedelta(days=40),
+)  # fmt: skip
+PORT = ProtocolAsset(id="p", name="", purpose="", place="", family="tls", version="1.3")
+
+
+def passing(declared, keys=(KEY,), port=PORT):
+    """Return a report in which every check passed that the declaration does not switch off."""
+    answers = [
+        replace(it, outcome=HOLDS, evidence=("examined",)) if it.outcome is UNKNOWN else it
+        for it in evaluate_all_checks(declared, {}, NOW)
+    ]
+    looked = {}
+    for name, host in declared.items():
+        ports = (replace(port, place=f"port {it.port}") for it in host.listeners)
+        looked[name] = HostInspection(assets=AssetListing((*keys, *ports)))
+    return VerificationReport.from_results("payments", declared, looked, answers, NOW)
+
+
+def change(report, check, outcome, text="why", host="brokers1", remainder=""):
+    """Replace one answer; an outcome of None removes it."""
+    (old,) = (it for it in report.answers if (it.check.id, it.host) == (check, host))
+    new = [CheckAnswer(old.check, host, outcome, (text,), remainder)] if outcome else []
+    return replace(report, answers=(*(it for it in report.answers if it is not old), *new))
+
+
+def screen(report):
+    header = re.search(r"<header>(.*?)(<figcaption|</header>)", report.as_html(""), re.S)[1]
+    return " ".join(re.sub(r"<[^>]*>", " ", header).split())
+
+
+def unticked(report):
+    text = screen(report)
+    return {title for title in TITLES if f"{title} ✓" not in text}
+
+
+@pytest.fixture(scope="module")
+def luks(tmp_path_factory):
+    return passing(hosts(tmp_path_factory.mktemp("luks"), ("controllers", "brokers", "connect")))
+
+
+def test_encrypted_cluster_has_five_ticks_with_facts_and_is_drawn(luks):
+    text = screen(luks)
+    assert not unticked(luks)
+    for part in (
+        "In transit ✓ Encrypted TLS 1.3 on 21 ports of 9 hosts",
+        "LUKS2 AES-256-XTS for the data volumes on 9 of 9 hosts",
+        "Oldest key seen: 40 days (volume key of main)",
+        "CLIENT · TLS 1.3 ✓ Encrypted 3 brokers",
+        "metadata, quorum · TLS 1.3 ✓ Encrypted 3 KRaft controllers",
+        "records · TLS 1.3 ✓ Encrypted 3 Connect workers",
+    ):
+        assert part in text
+
+
+@pytest.mark.parametrize("outcome", [FINDING, UNKNOWN, OFF, None])
+@pytest.mark.parametrize(
+    ("check", "lines"),
+    [
+        ("wire.cipher", {TRANSIT}), ("host.ports", {TRANSIT}), ("volumes.keys", {REST}),
+        ("logs.redacted", {DUMPS}), ("host.swap", {REST, DUMPS}), ("messages.encrypted", {END}),
+        ("keys.age", {ROTATION}), ("host.clock", set()),
+    ],
+)  # fmt: skip
+def test_check_that_did_not_pass_on_one_host_unticks_its_lines_only(luks, check, lines, outcome):
+    assert unticked(change(luks, check, outcome)) == lines
+
+
+def test_new_check_counts_through_the_requirement_that_it_cites(luks):
+    new = CheckAnswer(Check("new.check", "x", ("SC-8",)), "brokers2", FINDING, ("bad",))
+    text = screen(replace(luks, answers=(*luks.answers, new)))
+    assert "In transit ✗ Failed new.check failed on brokers2" in text
+
+
+def test_every_failed_leak_test_unticks_a_line(luks):
+    checks = {it.id: it for it in list_all_checks()}
+    for name, line in (("network", TRANSIT), ("disks", REST), ("dumps", DUMPS), ("files", DUMPS)):
+        leak = CheckAnswer(checks[f"proof.{name}"], "brokers1", FINDING, ("a canary",))
+        assert unticked(replace(luks, answers=(*luks.answers, leak))) == {line}
+
+
+@pytest.mark.parametrize("gap", [{"left_out": ["brokers4"]}, {"answers": ()}, {"declared": {}}])
+def test_incomplete_report_ticks_nothing(luks, gap):
+    assert "✓" not in screen(replace(luks, **gap))
+
+
+def test_failed_port_marks_only_its_own_link(luks):
+    port = luks.declared["brokers1"].broker.port
+    text = screen(change(luks, "wire.plaintext", FINDING, f"port {port} answers in plaintext"))
+    assert "replication · TLS 1.3 ✗ Failed" in text
+    assert "CLIENT · TLS 1.3 ✓" in text
+    assert text.index("answers in plaintext") < text.index(TRANSIT)
+    assert "CLIENT · TLS 1.3 ? Unknown" in screen(change(luks, "wire.plaintext", UNKNOWN))
+
+
+def test_declared_protocol_and_undated_key_are_not_stated_as_facts(luks):
+    found = passing(luks.declared, [replace(KEY, created=None)], replace(PORT, is_observed=False))
+    text = screen(found)
+    assert "TLS 1.3" not in text and "CLIENT ? Unknown" in text
+    assert "Oldest" not in text and "9 keys of unknown age" in text
+
+
+def test_plaintext_port_of_a_takeover_is_named_and_drawn(luks):
+    text = screen(change(luks, "wire.plaintext", OFF, "kafka_joins", remainder="the rest"))
+    assert re.search("In transit . Not all encrypted kafka_joins on brokers1", text)
+    assert re.search("Takeover: kafka_joins . Not encrypted", text)
+
+
+def test_accepted_unencrypted_disks_are_not_encrypted_whatever_else_is_unknown(tmp_path):
+    accepted = {"volumes_unencrypted": {"reason": "the disks are late", "until": "2099-01-01"}}
+    declared = hosts(
+        tmp_path, volumes_unencrypted=True, volumes_layout={}, evidence_accepted=accepted,
+        messages_topics={}, messages_age_recipients={}, evidence_cryptoperiod_days={},
+    )  # fmt: skip
+    text = screen(change(passing(declared, ()), "files.links", UNKNOWN))
+    assert re.findall(r"(At rest|End to end|Data disks) . Not encrypted", text) == [
+        REST, END, "Data disks", "Data disks",
+    ]  # fmt: skip
+    assert re.search("Key rotation . Not checked", text)
+    assert "metadata · TLS 1.3 ✓ Encrypted 3 ZooKeeper servers" in text
+
+
+def test_ebs_volume_counts_only_if_aws_confirms_it(tmp_path):
+    found = passing(hosts(tmp_path, volumes_layout={"main": EBS}), ())
+    assert "At rest ✓ Encrypted EBS encryption for the data volumes on 6 of 6" in screen(found)
+    text = screen(change(found, "volumes.ebs", UNKNOWN))
+    assert "At rest ? Unknown" in text and "data volumes on 5 of 6" in text
+
+
+def test_many_findings_leave_room_for_the_five_lines(luks):
+    for host in luks.hosts:
+        luks = change(luks, "files.mode", FINDING, f"wrong mode on {host}", host)
+    assert screen(luks).count("wrong mode") == 3
+    assert "and 6 more, under Findings" in screen(luks)
