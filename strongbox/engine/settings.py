@@ -67,11 +67,27 @@ def raise_problems(problems: Iterable[str]) -> None:
 
 def _validate_hostname(value: str) -> str:
     if not HOSTNAME.fullmatch(value):
+        refuse_long_name(value, 253, "host name")
+        refuse_long_name(max(value.split("."), key=len), 63, "DNS label")
         raise ValueError(
             f"{value!r} is not a host name (lower-case letters, digits, '-' and '.'): use a DNS "
             "name such as kafka1.example.com"
         )
     return value
+
+
+def refuse_long_name(name: str, limit: int, what: str) -> None:
+    """Raise ValueError for too long a name, before a pattern blames its characters."""
+    if len(name) > limit:
+        raise ValueError(
+            f"the {what} that begins with {name[:30]!r} has {len(name)} characters: shorten it to "
+            f"at most {limit}"
+        )
+
+
+def refuse_long_topic_name(name: str) -> None:
+    """Raise ValueError if a topic's name, or a prefix before '*', exceeds Kafka's limit."""
+    refuse_long_name(name.removesuffix("*"), 249, "topic name")
 
 
 def validate_principal_name(value: str) -> str:

@@ -15,6 +15,8 @@ from strongbox.engine.settings import (
     RoleSettings,
     Settings,
     raise_problems,
+    refuse_long_name,
+    refuse_long_topic_name,
     split_comma_separated,
 )
 from strongbox.protocol.kafka_api import Acl
@@ -202,6 +204,9 @@ class PrincipalAcls(Settings):
 def _validate_topic_names(topics: dict[str, Topic]) -> dict[str, Topic]:
     alike: dict[str, str] = {}
     for name in topics:
+        refuse_long_topic_name(name)
+        if name in ("", ".", ".."):
+            raise ValueError(f"{name!r} is not a valid topic name in Kafka: choose another")
         if not acl_format.TOPIC_NAME.fullmatch(name):
             raise ValueError(
                 f"{name[:80]!r} is not a valid topic name: use letters, digits, '.', '_' and '-'"
@@ -221,6 +226,7 @@ def _validate_topic_names(topics: dict[str, Topic]) -> dict[str, Topic]:
 def _validate_principal(name: str) -> None:
     """Raise ValueError unless *name* is a valid principal, or ``*`` for everyone."""
     if name != "*" and not _PRINCIPAL.fullmatch(name):
+        refuse_long_name(name.partition("@")[0], 64, "principal")
         raise ValueError(
             f"{name[:80]!r} is not a valid principal: use a name from `strongbox clients` or "
             "kafka_users, NAME@operators, or an e-mail address in lower case"
@@ -321,7 +327,8 @@ class AccessSettings(RoleSettings):
             if not acl_format.TOPIC_NAME.fullmatch(name):
                 raise ValueError(
                     f"access_delete_topics: {name[:80]!r} is not a valid topic name: list each "
-                    "topic by its full name (letters, digits, '.', '_' and '-'), without wildcards"
+                    "topic by its full name (up to 249 letters, digits, '.', '_' and '-'), "
+                    "without wildcards"
                 )
             if name in self.topics or name in INTERNAL:
                 raise ValueError(

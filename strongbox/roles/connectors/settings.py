@@ -15,6 +15,7 @@ from strongbox.engine.settings import (
     RoleSettings,
     Settings,
     raise_problems,
+    refuse_long_topic_name,
     validate_principal_name,
 )
 from strongbox.operator_io import secret_source
@@ -54,7 +55,7 @@ def _find_name_problem(name: str) -> str:
     if not _SETTING.fullmatch(name):
         return (
             f"{name[:60]!r} is not a valid connector property name: write it as the connector "
-            "documents it, such as topic.prefix"
+            "documents it, such as topic.prefix, in up to 200 characters"
         )
     if (found := _OVERRIDE.fullmatch(name)) and found[2] not in CLIENT_OVERRIDES:
         override_problem = (
@@ -293,6 +294,7 @@ class Connector(Settings):
 
 def _validate_mirror_topics(topics: tuple[str, ...]) -> tuple[str, ...]:
     for topic in topics:
+        refuse_long_topic_name(topic)
         if not re.fullmatch(r"[A-Za-z0-9._-]{1,249}\*?", topic):
             raise ValueError(
                 f"{topic[:80]!r} is not a topic name, or a prefix followed by '*': write it as "

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import AfterValidator, AliasChoices, Field, model_validator
 
-from strongbox.engine.settings import HOSTNAME, WEAKER, Settings
+from strongbox.engine.settings import HOSTNAME, WEAKER, Settings, refuse_long_name
 from strongbox.roles.clients import application_token_rules
 
 MECHANISM = "OAUTHBEARER"
@@ -38,6 +38,7 @@ def _validate_issuer(value: str) -> str:
 
 
 def _validate_single_word_value(value: str) -> str:
+    refuse_long_name(value, 200, "value")
     if not _WORD.fullmatch(value):
         raise ValueError(
             f"{value[:80]!r} is not one word of letters, digits and ._~/:@+-: copy the value from "

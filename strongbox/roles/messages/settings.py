@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, model_validator
 
-from strongbox.engine.settings import RemotePath, RoleSettings, Settings
+from strongbox.engine.settings import RemotePath, RoleSettings, Settings, refuse_long_topic_name
 from strongbox.roles.custody.age import Recipients
 from strongbox.roles.custody.aws_kms import ARN
 from strongbox.roles.custody.vault.connection import DEFAULT_TOKEN_FILE, VaultConnection
@@ -76,6 +76,7 @@ def _validate_url(value: str) -> str:
 
 
 def _validate_mirror_topic(value: str) -> str:
+    refuse_long_topic_name(value)
     if not _TOPIC.fullmatch(value) or value.endswith("*"):
         raise ValueError(
             f"{value!r} is not a full topic name, such as source.orders: write the mirrored "
@@ -221,8 +222,8 @@ class MessagesSettings(RoleSettings):
         for name, topic in self.topics.items():
             if not _TOPIC.fullmatch(name):
                 raise ValueError(
-                    f"messages_topics: {name!r} is not a valid topic name: use letters, digits, "
-                    "'.', '_' and '-', with an optional '*' at the end"
+                    f"messages_topics: {name[:80]!r} is not a valid topic name: use up to 249 "
+                    "letters, digits, '.', '_' and '-', with an optional '*' at the end"
                 )
             for mirror in topic.mirrors:
                 if name.endswith("*") or mirror in full:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from strongbox.engine.settings import SettingsError
+from strongbox.roles.access.settings import AccessSettings
 from strongbox.roles.audit.settings import AuditSettings
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.ebs.settings import EbsSettings
@@ -81,6 +82,7 @@ ROLES = {
         ("tls_store_type", ["pem"], "should be 'pem' or 'pkcs12'"),
         ("tls_client_delivery", {"a": {"command": "x", "location": "etc"}}, "not an absolute path"),
         ("tls_client_delivery", {"a@EDGE": {"command": "x", "location": "/a"}}, "NAME/LISTENER"),
+        ("tls_extra_names", ["a" * 64 + ".test"], "has 64 characters: shorten it to at most 63"),
         ("tls_leaf_days", 0, "tls_leaf_days: Input should be greater than or equal to 1"),
         ("tls_leaf_days", 826, "tls_leaf_days: 826 days is refused, as Kafka checks no CRLs"),
         ("tls_leaf_days", "a year", "tls_leaf_days: must be a whole number"),
@@ -266,3 +268,18 @@ def test_invalid_setting_is_refused_by_name_without_echoing_its_value(setting, v
     assert said in message
     assert all(line.startswith("kafka1: ") for line in message.splitlines())
     assert secret not in message
+
+
+@pytest.mark.parametrize(
+    ("declare", "limit"),
+    [
+        (lambda name: {"topics": {name: {"partitions": 1}}}, 249),
+        (lambda name: {"delete_topics": [name]}, 249),
+        (lambda name: {"acls": {"shop": {"produces": [name]}}}, 249),
+        (lambda name: {"acls": {name: {"produces": ["orders"]}}}, 64),
+    ],
+)
+def test_long_name_is_refused_for_its_length(declare, limit):
+    AccessSettings.model_validate(declare("x" * limit))
+    with pytest.raises(ValueError, match=f"(at most|up to) {limit}"):
+        AccessSettings.model_validate(declare("x" * (limit + 1)))
