@@ -25,7 +25,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from io import TextIOWrapper
 from pathlib import Path
@@ -43,7 +43,9 @@ from strongbox.roles.clients.standalone.client_properties import (
     is_java_config,
     parse_client_properties,
     parse_librdkafka_properties,
+    refuse_invisible_characters,
 )
+from strongbox.roles.clients.standalone.java_pem_keys import find_java_key_problem
 from strongbox.roles.clients.standalone.oauth import (
     MECHANISM,
     ClientSetupError,
@@ -71,6 +73,7 @@ _PATH_MISTAKES = {
 }
 # A PEM block as Kafka parses it, which tolerates spaces and empty lines.
 _BLOCK = re.compile(r"-+BEGIN ([A-Z0-9 ]+)-+\s+([A-Za-z0-9/+=\s]+)-+END ")
+_CERTIFICATE = re.compile("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 # Kafka's error codes and operation bits, and OpenSSL's error codes.
 _NO_SUCH_MECHANISM, _NO_LOGIN, _TOPIC_DENIED, _GROUP_DENIED = 33, 34, 29, 30
 _READ, _WRITE = 1 << 3, 1 << 4
@@ -117,10 +120,14 @@ def suggest_path_fix(path: str) -> str:
     for pattern, remedy in _PATH_MISTAKES.items():
         if re.match(pattern, path):
             return remedy
+    meant = path
     with suppress(UnicodeError):
-        if not path.isascii():
-            meant = json.dumps(path.encode("latin-1").decode())[1:-1]
-            return f"write {meant}, as Java reads properties as Latin-1 and not as UTF-8"
+        meant = path.encode("latin-1").decode()
+    escaped = json.dumps(meant)[1:-1]
+    if not meant.isprintable():
+        return f"type the path again, as it has an invisible character: {escaped}"
+    if meant != path:
+        return f"write {escaped}, as Java reads properties as Latin-1 and not as UTF-8"
     if not Path(path).is_absolute():
         return (
             "write an absolute path: a relative one starts at the client's working directory, now "
@@ -161,7 +168,9 @@ def check_message_encryption_files(path: Path) -> str:
     private.
     """
     try:
-        settings = parse_librdkafka_properties(read_file_or_suggest_fix(path).decode("utf-8-sig"))
+        data = read_file_or_suggest_fix(path)
+        refuse_invisible_characters(data)
+        settings = parse_librdkafka_properties(data.decode("utf-8-sig"))
     except UnicodeError:
         raise ClientSetupError("it is not UTF-8", "save it again as UTF-8") from None
     except ValueError as error:
@@ -205,6 +214,8 @@ def load_configured_pem(settings: Mapping[str, str], name: str) -> str:
             raise ClientSetupError(
                 f"{store}.password is set, which Java refuses for PEM", "remove it"
             )
+        if name == "key" and "Proc-Type: 4,ENCRYPTED" in text:
+            return text  # not PKCS#8, as `load_client_certificate` explains
         text = "\n".join(
             "\n".join([f"-----BEGIN {kind}-----", *body.split(), f"-----END {kind}-----"])
             for kind, body in _BLOCK.findall(text)
@@ -284,7 +295,9 @@ def load_client_config(path: Path) -> tuple[dict[str, str], ssl.SSLContext]:
     certificate.
     """
     try:
-        settings = parse_client_properties(read_file_or_suggest_fix(path))
+        data = read_file_or_suggest_fix(path)
+        refuse_invisible_characters(data)
+        settings = parse_client_properties(data)
     except ValueError as error:
         what, _, remedy = str(error).partition(": ")
         raise ClientSetupError(f"it {what}", remedy) from None
@@ -312,7 +325,8 @@ def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -
         settings.get("ssl.key.password", ""),
     )
     check_certificate_not_expired(name, chain)
-    if is_java_config(settings) and settings.get("ssl.keystore.type") == "PEM":
+    is_java_pem = is_java_config(settings) and settings.get("ssl.keystore.type") == "PEM"
+    if is_java_pem:
         if re.search(r"BEGIN (RSA|EC|DSA) \w+ KEY", key):
             remedy = f"put what `openssl pkcs8 -topk8 -nodes -in {key_name}` prints in its place"
             raise ClientSetupError(
@@ -334,11 +348,33 @@ def load_client_certificate(made: ssl.SSLContext, settings: Mapping[str, str]) -
             raise ClientSetupError(what, f"put the key's certificate first, or {_SIGNED}") from None
         remedy = f"set ssl.key.password if it has one, or {_SIGNED}"
         raise ClientSetupError(f"the key in {key_name} cannot be read", remedy) from None
+    if is_java_pem and (problem := find_java_key_problem(key, _read_java_version)):
+        raise ClientSetupError(
+            f"the key in {key_name} {problem}",
+            "convert it with `openssl pkcs12 -export -in "
+            f"{settings.get('ssl.key.location', 'FILE')} -out own.p12`, and set "
+            "ssl.keystore.type=PKCS12, ssl.keystore.location, and that store's password as "
+            "ssl.keystore.password and ssl.key.password",
+        )
+
+
+def _read_java_version() -> str:
+    home = os.environ.get("JAVA_HOME")
+    return run_tool_or_empty(str(Path(home, "bin", "java")) if home else "java", "--version")
+
+
+def _read_serial_number(chain: str) -> str:
+    """Return the serial number of the first certificate, as OpenSSL prints it; empty if none."""
+    first = _CERTIFICATE.search(chain)
+    der = ssl.PEM_cert_to_DER_cert(first[0]) if first else b""
+    # Two SEQUENCEs, the version unless it is 1, and the length of an INTEGER.
+    head = re.match(rb"(?s)(?:\x30(?:\x81.|\x82..)){2}(?:\xa0\x03...)?\x02(.)", der)
+    return der[head.end() :][: ord(head[1])].lstrip(b"\0").hex().upper() if head else ""
 
 
 def check_certificate_not_expired(name: str, chain: str) -> None:
     """Raise `ClientSetupError` if *chain* has no certificate, or if its first one has expired."""
-    first = re.search("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----", chain)
+    first = _CERTIFICATE.search(chain)
     if not first:
         remedy = (
             f"put the key's certificate and any intermediate CA certificates there, or {_SIGNED}"
@@ -366,9 +402,22 @@ def parse_bootstrap_servers(settings: Mapping[str, str]) -> list[str]:
     return found
 
 
+class _ClosedAfterHelloError(ConnectionError):
+    """A server agreed on a cipher, and then closed the connection during the handshake."""
+
+
+def _shake_hands(secure: ssl.SSLSocket) -> None:
+    try:
+        secure.do_handshake()
+    except (*_CLOSED, ConnectionError):
+        if secure.cipher():  # with TLS 1.2, a broker sees the client's certificate this early
+            raise _ClosedAfterHelloError from None
+        raise
+
+
 def open_tls_connection(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
-    """Open a TLS connection to a broker. Failures other than certificate verification raise
-    `ClientSetupError`.
+    """Open a TLS connection to a broker. Failures raise `ClientSetupError`, unless a certificate
+    may be their cause.
     """
     name, _, port = server.rpartition(":")
     name = name.strip("[]")
@@ -383,17 +432,25 @@ def open_tls_connection(server: str, using: ssl.SSLContext) -> ssl.SSLSocket:
         raise ClientSetupError("it has no port number", _AS_GIVEN) from None
     except ConnectionRefusedError:
         raise ClientSetupError(
-            "nothing listens there (connection refused)", f"{_PLACE}, or {_OPERATOR}"
+            "nothing listens there (connection refused)",
+            f"{_PLACE}, or {_OPERATOR} whether the broker is running",
         ) from None
     except OSError as error:
         why = error.strerror or f"no answer in {_REACHED_S} s"
         raise ClientSetupError(
-            f"it cannot be reached: {why}", "allow the connection in the firewalls"
+            f"it cannot be reached: {why}",
+            f"{_OPERATOR} whether that broker's machine is running (`strongbox status`); if it "
+            "is, check the address, the route and the firewalls",
         ) from None
     raw.settimeout(_ANSWERED_S)
     try:
-        return using.wrap_socket(raw, server_hostname=name)
-    except ssl.SSLCertVerificationError:
+        secure = using.wrap_socket(raw, server_hostname=name, do_handshake_on_connect=False)
+        with ExitStack() as on_failure:
+            on_failure.callback(secure.close)
+            _shake_hands(secure)
+            on_failure.pop_all()
+        return secure
+    except (ssl.SSLCertVerificationError, _ClosedAfterHelloError):
         raise
     except _TIMEOUT:
         raise ClientSetupError(*_SILENT) from None
@@ -412,9 +469,10 @@ def fetch_broker_sans(server: str, settings: Mapping[str, str]) -> str:
     """Return the subject alternative names in a broker's certificate, separated by commas."""
     using = build_verifying_tls_context(settings)
     using.check_hostname = False
-    with open_tls_connection(server, using) as secure:
+    with suppress(_ClosedAfterHelloError), open_tls_connection(server, using) as secure:
         names = (secure.getpeercert() or {}).get("subjectAltName", ())
         return ", ".join(str(name[-1]) for name in names)
+    return "they could not be read"
 
 
 def check_token_settings(settings: Mapping[str, str]) -> None:
@@ -536,6 +594,14 @@ def authenticate_client(talk: Callable[[bytes], bytes], settings: dict[str, str]
         raise ClientSetupError(what, remedy) from None
 
 
+def _exchange_or_raise_alert(secure: ssl.SSLSocket, frame: bytes) -> bytes:
+    try:
+        return exchange_frame(secure, frame)
+    except (*_CLOSED, ConnectionError):
+        secure.recv(1)  # if sending failed, the broker's alert is still unread
+        raise
+
+
 def send_authenticated_request(
     settings: dict[str, str], using: ssl.SSLContext, server: str, frame: bytes
 ) -> bytes:
@@ -545,7 +611,7 @@ def send_authenticated_request(
     """
     try:
         with open_tls_connection(server, using) as secure:
-            talk = partial(exchange_frame, secure)
+            talk = partial(_exchange_or_raise_alert, secure)
             authenticate_client(talk, settings)
             return talk(frame)
     except ssl.SSLCertVerificationError as error:
@@ -564,16 +630,29 @@ def send_authenticated_request(
             remedy = f"set the clock if it is wrong, or {_OPERATOR}"
     except _TIMEOUT:
         what, remedy = _SILENT
+    except _CLOSED:
+        what, remedy = _explain_closed_connection(settings)
     except ssl.SSLError as error:
         what, remedy = "it refuses this client's certificate", f"{_PLACE}, or {_SIGNED}"
         # Without a client certificate, Java sends the first alert and OpenSSL the second.
         if error.reason in ("SSLV3_ALERT_BAD_CERTIFICATE", "TLSV13_ALERT_CERTIFICATE_REQUIRED"):
             what, remedy = "it requires a client certificate", _PLACE
     except OSError:
-        raise_if_user_token(settings)
-        what = "it closes the connection, as it does when it rejects a client's principal"
-        remedy = f"{_PLACE}, or {_OPERATOR}, as the broker's log has the reason"
+        what, remedy = _explain_closed_connection(settings)
     raise ClientSetupError(what, remedy)
+
+
+def _explain_closed_connection(settings: Mapping[str, str]) -> tuple[str, str]:
+    """Return the causes for which a broker closes a connection without an alert, and the fix."""
+    raise_if_user_token(settings)
+    closes, rejects = "it closes the connection, as it does when", "it rejects a client's principal"
+    if serial := _read_serial_number(load_configured_pem(settings, "certificate")):
+        return (
+            f"{closes} this certificate (serial {serial}) is revoked, or when {rejects}",
+            f"install the newest bundle, or {_OPERATOR}: `strongbox audit` shows a revocation. "
+            f"Otherwise, {_PLACE}",
+        )
+    return f"{closes} {rejects}", f"{_PLACE}, or {_OPERATOR}, as the broker's log has the reason"
 
 
 def suggest_acl_fix(talk: Callable[[bytes], bytes], name: str, rights: object) -> str:
@@ -693,7 +772,7 @@ def main() -> int:
     } - advertised.keys()
     why, remedy = (
         ", advertised by the brokers",
-        f"{_OPERATOR} to check `advertised` of the listener",
+        f"{_OPERATOR} whether it is running, and to check `advertised` of the listener",
     )
     results += [*advertised.values(), *visit(sorted(others), why, remedy).values()]
     # This Python's TLS library is not the client's: either may have what the other lacks.

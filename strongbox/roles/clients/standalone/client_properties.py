@@ -6,6 +6,7 @@ Runs on applications' machines too, see `engine.bundler`: Python's standard libr
 from __future__ import annotations
 
 import re
+import unicodedata
 from collections.abc import Mapping
 
 from strongbox.protocol.java_properties import BLANKS, parse_java_properties
@@ -42,6 +43,9 @@ _QUOTED = re.compile(r"\\(?:([0-3][0-7]{0,2}|[4-7][0-7]?)|(.))", re.DOTALL)
 _JAAS_ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 _ENTRY = re.compile(r"ww(?:[^;]=w)*;")
 _FLAGS = {"required", "requisite", "sufficient", "optional"}
+# Printable according to Unicode, but without a glyph: joiners, fillers and variation selectors.
+_BLANK_GLYPHS = re.compile("[\u034f\u115f\u1160\u2800\u3164\ufe00-\ufe0f\uffa0]")
+_TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201c\u201d\u201e"
 
 
 def parse_client_properties(data: bytes) -> dict[str, str]:
@@ -53,12 +57,63 @@ def parse_client_properties(data: bytes) -> dict[str, str]:
     if b"\0" in data:
         raise ValueError("is UTF-16: save it again as UTF-8")
     text = data.decode("latin-1")
-    if re.search(rf"(?:\A|[\r\n])(?:{_MARK})?{BLANKS}(?:{_SPRING})?{_ONLY_JAVA}", text):
+    if _is_java_file(text):
         return _add_librdkafka_names(parse_java_properties(text))
     if text.startswith(_MARK):
         raise ValueError("begins with a byte-order mark: save it again without one")
     found = parse_librdkafka_properties(data.decode("utf-8", "replace"))
     return {_LIBRDKAFKA_ALIASES.get(name, name): value for name, value in found.items()}
+
+
+def _is_java_file(text: str) -> bool:
+    return bool(re.search(rf"(?:\A|[\r\n])(?:{_MARK})?{BLANKS}(?:{_SPRING})?{_ONLY_JAVA}", text))
+
+
+def refuse_invisible_characters(data: bytes) -> None:
+    """Raise ValueError if a property has a character that copying from a page or a chat adds.
+
+    UTF-16 and a leading byte-order mark are left to `parse_client_properties`.
+    """
+    if b"\0" in data:
+        return
+    try:
+        text = data.decode("utf-8-sig")
+    except UnicodeError:
+        text = data.decode("cp1252", "replace")
+    if _is_java_file(text):
+        properties = parse_java_properties(text)
+    else:
+        lines = (line.strip(" \t\r").partition("=") for line in text.split("\n"))
+        properties = {name: value for name, _, value in lines}
+    for name, value in properties.items():
+        # Only up to the first odd character: a secret may follow, if that replaced the '='.
+        start = re.match(r"[^!-~]*([A-Za-z][A-Za-z0-9._-]*)", name)
+        if not start or (_SPRING in text and not start[1].startswith("spring.kafka")):
+            continue
+        for where, part in (("name", name), ("value", _drop_free_text(name, value))):
+            for character in filter(_is_pasted_character, part):
+                called = unicodedata.name(character, "control character").lower()
+                raise ValueError(
+                    f"has U+{ord(character):04X} ({called}) in the {where} of {start[1]}, which "
+                    "the client takes literally: delete that line and type it again"
+                )
+
+
+def _drop_free_text(name: str, value: str) -> str:
+    """Return a value without the inside of its passwords and paths, which may hold anything."""
+
+    def ends(text: str) -> str:
+        return "".join(it for it in text[:1] + text[-1:] if it not in _TYPOGRAPHIC_QUOTES)
+
+    if name.endswith("sasl.jaas.config"):
+        return re.sub(r'"((?:\\.|[^"\\])*)"', lambda quoted: ends(quoted[1]), value)
+    return ends(value.strip(" ")) if re.search("password|secret|location|file", name) else value
+
+
+def _is_pasted_character(character: str) -> bool:
+    if character in _TYPOGRAPHIC_QUOTES or _BLANK_GLYPHS.match(character):
+        return True
+    return not character.isprintable() and character not in "\t\n\r\f"
 
 
 def is_java_config(settings: Mapping[str, str]) -> bool:
@@ -76,7 +131,7 @@ def _add_librdkafka_names(java: Mapping[str, str]) -> dict[str, str]:
     # Kafka trims spaces and control characters around a value.
     settings = {name: value.strip("".join(map(chr, range(33)))) for name, value in java.items()}
     for name in settings:
-        if re.match(f"{_MARK}(?:bootstrap|s[as]sl|security)", name):
+        if re.match(f"{_MARK}(?:bootstrap|sa?sl|security)", name):
             raise ValueError(
                 f"begins with a byte-order mark, which Java takes for a part of the name "
                 f"{name[len(_MARK) :]}: save it again without one"

@@ -1,11 +1,14 @@
 """The connection diagnostics in each client bundle (check.py), run as a user runs them."""
 
 import ast
+import errno
 import shutil
 import socket
+import ssl
 import struct
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
@@ -341,3 +344,91 @@ def test_unreachable_advertised_broker_address_is_reported(cluster, tmp_path):
         "FAIL  localhost:1, advertised by the brokers: nothing listens there (connection refused)\n"
         "      ask the cluster" in told
     )
+
+
+@pytest.mark.parametrize("file", ["client.properties", "client-spring.properties", LIBRDKAFKA])
+def test_invisible_characters_in_properties_are_named(bundle, file):
+    path = bundle / file
+    text, prefix = path.read_text(), "spring.kafka.properties." if "spring" in file else ""
+    for line, encoding, said in [
+        ("{}security.protocol\xa0=SSL", "utf-8", "U+00A0 (no-break space) in the name of"),
+        ("\xa0{}security.protocol=SSL", "cp1252", "U+00A0 (no-break space) in the name of"),
+        ("\ufeff{}group.id=a", "utf-8", "U+FEFF"),
+        ("{}security.protocol=SSL\u200b", "utf-8", "(zero width space) in the value of"),
+        ("{}sasl.password=s3cret\u202f", "utf-8", "U+202F"),
+        ("{}sasl.password\xa0s3cret", "utf-8", "sasl.password, which"),
+        ("{}sasl.jaas.config=M required password=\u201cs3cret\u201d;", "utf-8", "quotation mark"),
+        ("{}sasl.password=s3\xa0cret\xe0\n# a\xa0comment", "utf-8", ""),
+    ]:
+        path.write_text(text + line.format(prefix), encoding)
+        assert is_told(said, path), line
+
+
+@pytest.mark.parametrize(
+    ("command", "java", "said"),
+    [
+        ("pkcs8 -topk8 -v2 aes256", "17.0.15", "PBES2, which needs Java 19"),
+        ("pkcs8 -topk8 -v2 aes256", "25.0.3", ""),
+        ("pkcs8 -topk8 -v2 des3", "25.0.3", "a form of PBES2"),
+        ("pkcs8 -topk8 -scrypt", "25.0.3", "a form of PBES2"),
+        ("pkcs8 -topk8 -v1 PBE-SHA1-2DES", "25.0.3", "two-key Triple DES"),
+        ("pkcs8 -topk8 -v1 PBE-SHA1-3DES", "17.0.15", ""),
+        ("ec -aes256", "17.0.15", "is not PKCS#8"),
+    ],
+)
+def test_encrypted_key_that_java_cannot_read_is_reported(bundle, monkeypatch, command, java, said):
+    """The expectations are those of Kafka 4.4's client on these versions of Java."""
+    (bundle / "bin").mkdir()
+    (bundle / "bin/java").write_text(f"#!/bin/sh\necho openjdk {java}")
+    (bundle / "bin/java").chmod(0o700)
+    monkeypatch.setenv("JAVA_HOME", str(bundle))
+    words = ["openssl", *command.split(), "-in", "keystore.pem", "-passout", "pass:s3cret"]
+    key = subprocess.check_output(words, cwd=bundle, text=True)
+    (bundle / "keystore.pem").write_text(key + blocks(bundle)[1])
+    change(bundle / "client.properties", TRUSTSTORE, f"ssl.key.password=s3cret\n{TRUSTSTORE}")
+    assert is_told(said, bundle / "client.properties")
+
+
+@pytest.mark.parametrize("kind", ["ed25519", "rsa-pss"])
+def test_key_type_that_only_librdkafka_reads_from_pem_is_reported(bundle, kind):
+    words = f"openssl req -x509 -newkey {kind} -nodes -keyout - -subj /CN=orders".split()
+    (bundle / "keystore.pem").write_bytes(subprocess.check_output(words))
+    assert is_told("Java clients do not read from PEM", bundle / "client.properties")
+    assert is_told("", bundle / LIBRDKAFKA)
+
+
+def test_unreachable_broker_may_be_powered_off(bundle, monkeypatch):
+    def connect(*_):
+        raise OSError(errno.EHOSTUNREACH, "No route to host")
+
+    monkeypatch.setattr(socket, "create_connection", connect)
+    assert "whether that broker's machine is running" in check(bundle)[1]
+
+
+def close_at_the_end_of_the_handshake(server, tls):
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    engine = tls.wrap_bio(incoming, outgoing, server_side=True)
+    server.settimeout(HANGS_S)
+    with server.accept()[0] as client:
+        while data := client.recv(1 << 16):
+            incoming.write(data)
+            try:
+                engine.do_handshake()
+                return
+            except ssl.SSLWantReadError:
+                client.sendall(outgoing.read())
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_connection_closed_without_an_alert_names_revocation(cluster, tmp_path, version):
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.maximum_version = version
+    with listening(cluster, tmp_path):
+        tls.load_cert_chain(tmp_path / "server.pem")
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
+        bundle = made(cluster, tmp_path, server.getsockname()[1])
+        pool.submit(close_at_the_end_of_the_handshake, server, tls)
+        code, told = check(bundle)
+    words = ["openssl", "x509", "-noout", "-serial", "-in", bundle / "keystore.pem"]
+    serial = subprocess.check_output(words, text=True).strip().replace("=", " ")
+    assert code == 1 and f"this certificate ({serial}) is revoked" in told
