@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -168,8 +169,17 @@ def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
               help="Renew and deliver the due bundles of tls_client_delivery.")  # fmt: skip
 @click.option("--new-signing-key", is_flag=True,
               help="Also replace writer.pem, the key that signs encrypted messages.")  # fmt: skip
+@click.option("--passphrase-file", metavar="FILE",
+              help="Read the CA passphrase from FILE, not from the declared source.")  # fmt: skip
 @bundle_options
-def renew(inventory: str, name: str | None, is_all: bool, is_due: bool, **options: Any) -> None:
+def renew(
+    inventory: str,
+    name: str | None,
+    is_all: bool,
+    is_due: bool,
+    passphrase_file: str | None,
+    **options: Any,
+) -> None:
     """Replace a client's bundle, the due ones, or all.
 
     The new bundle has a new key and trusts the current CAs. --out, --location, --days and
@@ -197,6 +207,11 @@ def renew(inventory: str, name: str | None, is_all: bool, is_due: bool, **option
         )
     refuse_operator_with_listener(options["operator"], options["listener"])
     cluster = load_cluster_for_cli(inventory)
+    settings = cluster.any_host.tls
+    if passphrase_file:
+        source = {"passphrase_file": passphrase_file, "passphrase_command": None}
+        settings = settings.model_copy(update=source)
+    options["keyring"] = CaKeyring.from_settings(settings)
     if is_due:
         _renew_due(cluster, inventory, options)
     elif name is None:
@@ -229,7 +244,7 @@ def _list_revoked(cluster: Cluster) -> frozenset[str]:
 
 
 def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
-    keyring, revoked = CaKeyring.from_settings(cluster.any_host.tls), _list_revoked(cluster)
+    revoked = _list_revoked(cluster)
     selected, failures = [], []
     cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
     for item in load_issued_cert_records(cluster.ca_folder):
@@ -245,12 +260,14 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
             )
         else:
             selected.append(item)
-    _renew_each(cluster, inventory, selected, options | {"keyring": keyring}, failures)
+    _renew_each(cluster, inventory, selected, options, failures)
 
 
 def _renew_due(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
     settings, revoked = cluster.any_host.tls, _list_revoked(cluster)
-    issuer = ClientCertIssuer.from_settings(settings, cluster.name)
+    issuer = replace(
+        ClientCertIssuer.from_settings(settings, cluster.name), keyring=options["keyring"]
+    )
     records = {it.bundle_name: it for it in load_issued_cert_records(cluster.ca_folder)}
     failures = [
         f"{name}: is in tls_client_delivery, but not in `strongbox clients list`: create its first "
@@ -274,7 +291,7 @@ def _renew_due(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
                 click.echo(
                     f"{name}: {reason}, but it is not in tls_client_delivery: run `{command}`"
                 )
-    _renew_each(cluster, inventory, selected, options | {"keyring": issuer.keyring}, failures)
+    _renew_each(cluster, inventory, selected, options, failures)
 
 
 def _renew_each(

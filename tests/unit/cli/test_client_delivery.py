@@ -184,3 +184,12 @@ def test_local_bundle_gets_a_new_signing_key_on_request(encrypting):
     leaked = key.read_bytes()
     assert "until you remove it" in run(encrypting, "renew", "payments", "--new-signing-key")
     assert key.read_bytes() != leaked
+
+
+def test_passphrase_file_replaces_the_declared_source(site):
+    run(site, "issue", "a")
+    site.write(tls_client_delivery={"a": entry()}, tls_passphrase_file="on-a-laptop")
+    assert "on-a-laptop" in renew_due(site, code=1)
+    Path("on-a-runner").touch(0o600)
+    Path("on-a-runner").write_text("correct horse battery staple")
+    assert "1 bundle renewed" in run(site, "renew", "--due", "--passphrase-file", "on-a-runner")
