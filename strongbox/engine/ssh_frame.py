@@ -199,8 +199,13 @@ class FramedCommand:
         if self._budget < 0:
             raise FrameError(f"the reply is larger than {MAX_REPLY_BYTES >> 20} MiB")
 
+    def _omit_command(self, printed: bytearray) -> bytes:
+        """Cut out the command line, which sudo repeats after its reason for refusing it."""
+        parts = printed.split(self._token.encode())
+        return b"...".join(part.partition(f"{STEP_VARIABLE}=".encode())[0] for part in parts)
+
     def _describe_noise(self, prompt: bytes = b"") -> str:
         """Return the end of what was printed before the command, as one line."""
-        texts = [stream[-300:] for stream in (self._stdout, self._noise)]
+        texts = [self._omit_command(stream)[-300:] for stream in (self._stdout, self._noise)]
         text = b"\n".join(texts).replace(prompt, b"").decode(errors="replace")
         return escape_unprintable(" ".join(text.split()))

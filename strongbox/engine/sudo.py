@@ -127,10 +127,14 @@ def _start_with_password(
     command_line = f"""sh -c 'echo "$0=$$"; exec "$@"' {token} {command_line}"""
     try:
         command.start(transport, command_line, f"{token}%:".encode(), answer_prompt)
-    except FrameError as error:
+    except FrameError as failure:
+        error = failure
+        if isinstance(error, NotStartedError):  # without the PID that was printed above
+            error = NotStartedError(re.sub(f"{token}=[0-9]+ ?", "", error.printed))
         if is_sent and not password.problem:  # with passwd_tries=1 there is no second prompt
-            password.problem = f"the sudo password was not tried again after {host.name}: {error}"
-        raise
+            cause = _explain_failure(error, user) if isinstance(error, NotStartedError) else error
+            password.problem = f"the sudo password was not tried again after {host.name}: {cause}"
+        raise error from None
     if is_sent:
         password.accepted_by.add(host.name)
 
@@ -192,7 +196,11 @@ def _explain_failure(error: NotStartedError, user: str) -> str:
     for pattern, fix in (
         ("sudo'?: No such file", f"install the package sudo there, and {allow}"),
         ("must have a tty", f"allow it with 'Defaults:{user} !requiretty' in /etc/sudoers.d"),
-        ("not in the sudoers|is not allowed to|may not run sudo|afraid I can't", allow),
+        ("not allowed to execute|afraid I can't",
+         f"{allow} (NOPASSWD: is optional), as a rule for single commands is not enough"),
+        ("(?i)not in (the )?sudoers|not (allowed|authorized) (to|on)|may not run sudo", allow),
+        ("env: .?sh.?: Permission denied",
+         f"allow it with '{user} ALL=(ALL) EXEC: ALL' in /etc/sudoers.d, as NOEXEC blocks a shell"),
     ):  # fmt: skip
         if re.search(pattern, error.printed):
             return f"sudo does not work for {user} ({error.printed}): {fix}"

@@ -162,6 +162,10 @@ def test_pyinfra_timeout_argument_ends_a_slow_command(connect):
             {"login": r"printf 'Your password has \033[2Jexpired.' >&2; exit 1"},
             r"the host did not run the command: Your password has \\x1b\[2Jexpired.; check that",
         ),
+        (
+            {"sudo": "#!/bin/sh\necho \"env: 'sh': Permission denied\" >&2; exit 126"},
+            "sudo does not work for deploy .* as NOEXEC blocks a shell",
+        ),
         ({"login": "yes | head -c 9000000"}, "its login prints more than 1 MiB: y y"),
         (
             {"login": "echo Accept?; read a; exit"},
@@ -176,6 +180,14 @@ def test_sudo_or_login_failure_before_a_command_starts_is_reported_with_the_fix(
         monkeypatch.setattr(ssh_frame, "START_LIMIT_S", 3)
     server = connect(**options)
     with pytest.raises(SessionError, match=f"^kafka1: {message}"):
+        begin(server)
+
+
+@pytest.mark.parametrize("login", ["", "set -x", "exec 2>&1"])
+def test_sudo_that_allows_only_some_commands_is_quoted_without_the_command(connect, login):
+    refusal = "Sorry, user deploy is not allowed to execute '$*' as root on kafka1."
+    server = connect(login=login, sudo=f'#!/bin/bash\nshift 2; echo "{refusal}" >&2; exit 1')
+    with pytest.raises(SessionError, match=r"not allowed to execute 'env \.\.\.' as root.*ALL="):
         begin(server)
 
 
