@@ -24,6 +24,9 @@ from strongbox.runtime.run_output_lines import format_duration
 from strongbox.runtime.terminal import show_progress
 
 _TICK_S = 1.0
+# A fork saves importing the same modules again, but macOS's system libraries can crash in one, as
+# when boto3 looks up the proxy.
+_IS_FORK_SAFE = sys.platform != "darwin"
 # pyinfra prints this before it loads config.py, which replaces its output.
 _PYINFRA_BANNER = "--> Loading config...\n"
 
@@ -86,7 +89,7 @@ def dry_run_deploy(inventory: str, deploy: str, skip_hosts: str = "") -> tuple[l
     except SettingsError as error:
         raise DriftUnknownError(f"the inventory was refused:\n{error}") from None
     options = ["--dry", "--json", *(["--data", f"skip_hosts={skip_hosts}"] if skip_hosts else [])]
-    code, plan, messages = _run_pyinfra_in_fork([inventory, deploy, *options])
+    code, plan, messages = _run_pyinfra([inventory, deploy, *options])
     sys.stderr.flush()  # erases the progress line before anything goes to standard output
     messages = messages.removeprefix(_PYINFRA_BANNER)
     try:
@@ -104,20 +107,15 @@ def dry_run_deploy(inventory: str, deploy: str, skip_hosts: str = "") -> tuple[l
         raise
 
 
-def _run_pyinfra_in_fork(words: Sequence[str]) -> tuple[int, str, str]:
-    """Run pyinfra with the arguments `words`, and return its exit code, standard output and error.
-
-    A fork is faster than a new process, which would have to import the same modules again.
-    """
+def _run_pyinfra(words: Sequence[str]) -> tuple[int, str, str]:
+    """Run pyinfra with these arguments, and return its exit code, standard output and error."""
     began = time.monotonic()
     with TemporaryFile("w+") as stdout_file, TemporaryFile("w+") as stderr_file:
         sys.stdout.flush()
         sys.stderr.flush()
         read_end, write_end = os.pipe()
-        if (pid := os.fork()) == 0:
-            os.dup2(stdout_file.fileno(), 1)
-            os.dup2(stderr_file.fileno(), 2)
-            _run_pyinfra_and_exit(words)
+        os.set_inheritable(write_end, True)
+        pid = _start_pyinfra(words, {1: stdout_file.fileno(), 2: stderr_file.fileno()})
         os.close(write_end)
         try:
             while True:
@@ -136,10 +134,25 @@ def _run_pyinfra_in_fork(words: Sequence[str]) -> tuple[int, str, str]:
         return code, stdout_file.read(), stderr_file.read()
 
 
-def _run_pyinfra_and_exit(words: Sequence[str]) -> NoReturn:
+def _start_pyinfra(words: Sequence[str], outputs: dict[int, int]) -> int:
+    """Start pyinfra with its file descriptors redirected to `outputs`, and return its PID."""
+    variables = os.environ | {"PYINFRA_PROGRESS": "off"}
     # With PYINFRA_YES set pyinfra would skip change detection and report "no change".
-    os.environ.pop("PYINFRA_YES", None)
-    os.environ["PYINFRA_PROGRESS"] = "off"
+    variables.pop("PYINFRA_YES", None)
+    if not _IS_FORK_SAFE:
+        argv = [sys.executable, "-P", "-m", "pyinfra", *words]
+        actions = [(os.POSIX_SPAWN_DUP2, file, number) for number, file in outputs.items()]
+        return os.posix_spawn(sys.executable, argv, variables, file_actions=actions)
+    if pid := os.fork():
+        return pid
+    for number, file in outputs.items():
+        os.dup2(file, number)
+    os.environ.clear()
+    os.environ.update(variables)
+    _run_pyinfra_and_exit(words)
+
+
+def _run_pyinfra_and_exit(words: Sequence[str]) -> NoReturn:
     sys.argv = ["pyinfra", *words]
     code: object = None
     try:

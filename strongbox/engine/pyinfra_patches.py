@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import atexit
 import gc
+import hashlib
 import logging
 import sys
 from collections.abc import Callable
@@ -20,6 +21,7 @@ from types import FrameType
 from typing import Any
 
 import gevent
+import paramiko
 from pyinfra import logger, progress
 from pyinfra.api import arguments, connectors, output, util
 from pyinfra.api.exceptions import PyinfraError
@@ -54,6 +56,15 @@ def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
     """Replace the SSH client, as pyinfra's reads only part of OpenSSH's configuration."""
     ssh.SSHClient = client  # type: ignore[misc, assignment]
     ssh_client.get_missing_host_key_policy = get_host_key_policy
+
+
+def allow_ssh_login_in_fips_mode() -> None:
+    """Mark paramiko's MD5 fingerprints, which it only logs, as not used for security."""
+
+    def get_fingerprint(self: paramiko.PKey) -> bytes:
+        return hashlib.md5(self.asbytes(), usedforsecurity=False).digest()
+
+    paramiko.PKey.get_fingerprint = get_fingerprint  # type: ignore[method-assign]
 
 
 def replace_known_hosts_reader(read_known_hosts: Function) -> None:

@@ -54,6 +54,7 @@ def install_ssh_client() -> None:
     """Replace pyinfra's SSH client and host key policy with those of this module."""
     # pyinfra chooses a policy only for the jump hosts that it reaches without OpenSSH.
     pyinfra_patches.replace_ssh_client(OpenSshClient, _get_jump_host_policy)
+    pyinfra_patches.allow_ssh_login_in_fips_mode()
     # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
     OpenSshClient.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
 

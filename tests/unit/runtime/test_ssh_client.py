@@ -6,6 +6,7 @@ import select
 import shutil
 import socket
 import subprocess
+import sys
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event, Thread
@@ -229,6 +230,38 @@ def servers():
     yield made
     for server in made:
         server.listening.close()
+
+
+_LOGIN_WITHOUT_MD5 = """
+import hashlib, sys
+def md5(*data, usedforsecurity=True, real=hashlib.md5):
+    if usedforsecurity:
+        raise ValueError("disabled for FIPS")
+    return real(*data)
+hashlib.md5 = md5
+exec(sys.argv[1])
+import paramiko
+with paramiko.SSHClient() as client:
+    client.load_host_keys("known")
+    client.connect("127.0.0.1", int(sys.argv[2]), key_filename=sys.argv[3])
+"""
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "",
+        "from strongbox.runtime.ssh import client; client.install_ssh_client()",
+        "import pyinfra_cli.main, strongbox",
+    ],
+    ids=["paramiko alone fails", "cluster", "another project"],
+)
+def test_login_works_where_python_refuses_md5_as_in_fips_mode(home, servers, start):
+    port, key = str(servers[0].port), new_key(home, "key", "ecdsa")
+    (home / "known").write_text(f"[127.0.0.1]:{port} {servers[0].known}")
+    command = [sys.executable, "-c", _LOGIN_WITHOUT_MD5, start, port, key]
+    result = subprocess.run(command, cwd=home, capture_output=True, text=True, check=False)
+    assert result.returncode == 0 if start else "disabled for FIPS" in result.stderr, result.stderr
 
 
 def connect(home, port, **told):
