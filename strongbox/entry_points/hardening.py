@@ -3,33 +3,46 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from functools import partial
 
-from pyinfra import state
+from pyinfra import host, state
+from pyinfra.api.operation import operation
 
-from strongbox.compliance.check_types import Check, CheckResult, InspectionError, RoleCheck
-from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.compliance.check_types import (
+    Check,
+    CheckResult,
+    InspectionError,
+    PassEvidence,
+    RoleCheck,
+)
+from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_change
 from strongbox.engine.file_plan import PathKind
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import (
+    Commands,
     ensure_files_and_folders,
     host_distro,
     host_error,
+    report_change,
     require_fact,
 )
 from strongbox.entry_points import checks
-from strongbox.entry_points.host.service_probe import JAVA_OPTIONS, Protection
+from strongbox.entry_points.host.private_files import (
+    FileScan,
+    make_files_private,
+    probe_private_files,
+)
+from strongbox.entry_points.host.service_probe import JAVA_OPTIONS, ObservedService, Protection
 from strongbox.entry_points.service import (
     NO_JVM_DUMPS,
-    observe_safe_folder,
+    observe_folder,
     observe_service,
     render_drop_in,
 )
 from strongbox.entry_points.session import begin_role, entry_point, plan_and_recheck, tell_operator
-from strongbox.entry_points.settings import NAME, declare_once, load_host, load_service_arguments
+from strongbox.entry_points.settings import declare_once, load_host, load_service_arguments
 from strongbox.roles.hardening import checks as role_checks
-from strongbox.roles.hardening.deploy import harden_kernel, restrict_file_permissions
-from strongbox.roles.hardening.facts import make_permissions_probe
+from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.hardening.files import (
     HardenedHost,
     render_hardening_files,
@@ -78,10 +91,7 @@ def harden_service(
     )
     declare_once("hardened services", hardened)
     begin_role(read_only=check_only)
-    seen = observe_service(hardened.unit)
-    # The role's file permissions are for the account that its `unit` names. A service that an
-    # earlier operation of this run installs is expected to have one of its own name.
-    account = replace(hardened, unit=seen.user if seen else hardened.unit)
+    folders = [*hardened.folders]
     drop_in = render_drop_in(hardened.unit, "hardening", *_DROP_IN)
     if check_only:
         files = render_needrestart_override(hardened.unit, host_distro())
@@ -90,25 +100,27 @@ def harden_service(
             *checks.list_checks(role_checks, role_checks.CheckInput(node.name, node.hardening)),
             checks.make_files_check("hardening", files),
             RoleCheck(UNIT, partial(_check_unit, hardened.unit)),
-            RoleCheck(FILES, partial(_check_files, hardened.unit, account)),
+            RoleCheck(FILES, partial(_check_files, hardened.unit, folders)),
         )
         return
     check_kernel_can_be_hardened(hardened.settings)
-    plan_and_recheck("Inspect the service", partial(_refuse_unsuitable, hardened.unit, account))
+    plan_and_recheck("Inspect the service", partial(_refuse_unsuitable, hardened.unit, folders))
     harden_kernel(hardened)
     ensure_files_and_folders(
         name="Hardening: drop-in for the service's unit",
         wanted=drop_in,
         after=["systemctl daemon-reload"],
     )
-    if account.folders:
-        restrict_file_permissions(account)
-    tell_operator(name="Next steps", list_steps=partial(_list_next_steps, hardened.unit, account))
+    if folders:
+        _ensure_private(
+            name="Hardening: file ownership and permissions", unit=hardened.unit, folders=folders
+        )
+    tell_operator(name="Next steps", list_steps=partial(_list_next_steps, hardened.unit, folders))
 
 
-def _refuse_unsuitable(unit: str, account: HardenedHost) -> None:
+def _refuse_unsuitable(unit: str, folders: list[str]) -> None:
     """Refuse a service or folder that hardening would break."""
-    seen, user = observe_service(unit), account.unit
+    seen = observe_service(unit)
     if seen is None and state.is_executing:
         raise host_error(f"there is no unit {unit}.service: install it first, or correct its name")
     if seen and seen.unit.has_other_java_options:
@@ -116,21 +128,51 @@ def _refuse_unsuitable(unit: str, account: HardenedHost) -> None:
             f"{unit}.service sets {JAVA_OPTIONS}, which hardening would replace: move its options "
             "to JAVA_TOOL_OPTIONS, and run systemctl daemon-reload"
         )
-    if seen and account.folders and not (NAME.fullmatch(user) and seen.user == seen.group == user):
+    _refuse_foreign_folders(unit, seen, folders)
+    if seen and seen.group != seen.user and (shared := _scan_files(seen, folders).shared):
+        raise host_error(_explain_shared(shared[0]))
+
+
+def _explain_shared(ownership: str) -> str:
+    return (
+        f"{ownership}, which shares the service's group and would lose access: give each service "
+        "its own folder, or leave this one out of folders"
+    )
+
+
+def _refuse_foreign_folders(unit: str, seen: ObservedService | None, folders: list[str]) -> None:
+    if seen and folders and (not seen.user or (seen.user, seen.group) == ("nobody", "nogroup")):
         raise host_error(
-            f"{unit}.service is new in this run and runs as {seen.user}: run again"
-            if seen.user == seen.group and NAME.fullmatch(seen.user)
-            else f"{unit}.service needs an account of its own to keep its files private: give it "
-            "User= and a group of the same name, or pass no folders"
+            f"{unit}.service needs an account of its own to keep its files private: create one, "
+            "give it the folders with chown -R, and set User= in the unit; or pass no folders"
         )
-    for folder in account.folders:
-        observed = observe_safe_folder(folder, user)
-        # All files in it are given to the service, which must not happen to a shared folder.
-        if seen and observed.kind is PathKind.DIRECTORY and observed.owner != user:
+    for folder in folders:
+        observed = observe_folder(folder, seen.group if seen else unit)
+        if not seen or observed.kind is PathKind.ABSENT or observed.owner == seen.user:
+            continue
+        if not (observed.owner == "root" and observed.is_group_writable):
             raise host_error(
-                f"{folder} belongs to {observed.owner}, not to {user}: name only the service's own "
-                "folders"
+                f"{folder} belongs to {observed.owner}, not to {seen.user}: name only the "
+                "service's own folders, such as those of its data and logs"
             )
+
+
+def _scan_files(seen: ObservedService | None, folders: list[str]) -> FileScan:
+    if not (seen and folders):  # an earlier operation of this run may install the service
+        return FileScan()
+    query = make_probe_query(probe_private_files, folders, seen.user, seen.group, blank=FileScan())
+    return require_fact(query_fresh_before_change(query), "file permissions")
+
+
+@operation()
+def _ensure_private(unit: str, folders: list[str]) -> Commands:
+    seen = observe_service(unit)
+    if not (seen and (paths := _scan_files(seen, folders).repairable)):
+        host.noop("no file's owner or permissions need a change")
+        return
+    for path in paths:
+        report_change(f"{path}: only {seen.user} may access it")
+    yield CallCommand(host_call(make_files_private, folders, seen.user, seen.group))
 
 
 def _list_gaps(seen: Protection) -> list[str]:
@@ -164,16 +206,18 @@ def _find_unit_deviations(unit: str, is_applied: bool) -> Iterator[str]:
         )
 
 
-def _list_missing_folders(account: HardenedHost) -> list[str]:
+def _list_missing_folders(folders: list[str]) -> list[str]:
     return [
         f"{folder} does not exist: correct its name, or run again once it does"
-        for folder in account.folders
-        if observe_safe_folder(folder, account.unit).kind is PathKind.ABSENT
+        for folder in folders
+        if observe_folder(folder, "").kind is PathKind.ABSENT
     ]
 
 
-def _list_next_steps(unit: str, account: HardenedHost) -> list[str]:
-    return [*_find_unit_deviations(unit, state.is_executing), *_list_missing_folders(account)]
+def _list_next_steps(unit: str, folders: list[str]) -> Iterator[str]:
+    yield from _find_unit_deviations(unit, state.is_executing)
+    yield from _list_missing_folders(folders)
+    yield from _scan_files(observe_service(unit), folders).problems
 
 
 def _check_unit(unit: str) -> CheckResult:
@@ -182,12 +226,16 @@ def _check_unit(unit: str) -> CheckResult:
     )
 
 
-def _check_files(unit: str, account: HardenedHost) -> CheckResult:
-    if not account.folders:
+def _check_files(unit: str, folders: list[str]) -> CheckResult:
+    if not folders:
         return CheckResult((), "", off=("folders is empty",))
-    if observe_service(unit) is None:
+    if (seen := observe_service(unit)) is None:
         raise InspectionError(f"there is no unit {unit}.service")
-    _refuse_unsuitable(unit, account)
-    paths = require_fact(get_cached_or_query(make_permissions_probe(account)), "file permissions")
-    wrong = [f"{path} is not private to {account.unit}" for path in paths]
-    return CheckResult([*_list_missing_folders(account), *wrong], ", ".join(account.folders))
+    _refuse_foreign_folders(unit, seen, folders)
+    scan = _scan_files(seen, folders)
+    wrong = [*_list_missing_folders(folders), *scan.problems, *map(_explain_shared, scan.shared)]
+    wrong += [f"{path} is not private to {seen.user}" for path in scan.repairable]
+    examined = f"{scan.count} files and folders in {', '.join(folders)}"
+    if scan.left_out:
+        examined += f"; not root's files behind the links {', '.join(scan.left_out)}"
+    return CheckResult(wrong, PassEvidence(scan.count, examined))

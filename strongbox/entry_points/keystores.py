@@ -18,7 +18,7 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.entry_points import checks
-from strongbox.entry_points.service import observe_safe_folder
+from strongbox.entry_points.service import list_group_warnings, observe_safe_folder
 from strongbox.entry_points.session import (
     begin_role,
     entry_point,
@@ -172,5 +172,6 @@ def _list_next_steps(certificates: HostCertificates, renew: bool) -> Iterator[st
             )
         if decision.has_wrong_format_files:
             yield f"delete the files of {base} in the former format, once nothing uses them"
+    yield from list_group_warnings(certificates.owner)
     for base in plan.seen.unused:
         yield f"{base} is no longer declared: delete its files, once nothing uses them"

@@ -12,6 +12,7 @@ from strongbox.engine.operations import host_error, require_fact
 from strongbox.entry_points.host.service_probe import (
     ObservedFolder,
     ObservedService,
+    list_group_members,
     probe_folder,
     probe_service,
 )
@@ -35,13 +36,15 @@ def observe_service(unit: str) -> ObservedService | None:
     return next(iter(require_fact(query_fresh_before_change(query), f"{unit}.service")), None)
 
 
-def observe_safe_folder(path: str, group: str) -> ObservedFolder:
-    """Return the state of a folder of the current host in which root is to work.
+def observe_folder(path: str, group: str, follows_links: bool = True) -> ObservedFolder:
+    """Return the state of a folder of the current host.
 
-    :raises OperationError: if it is on a closed volume, or the service could redirect root.
+    :raises OperationError: if it is on a closed volume, or is not a folder.
     """
     blank = ObservedFolder(PathKind.ABSENT)
-    query = make_probe_query(probe_folder, path, group, DECLARED, CA_SIGNED, blank=blank)
+    query = make_probe_query(
+        probe_folder, path, group, DECLARED, CA_SIGNED, follows_links, blank=blank
+    )
     seen = require_fact(query_fresh_before_change(query), path)
     # `encrypted_volumes` has refused closed volumes, so this is one that it is about to set up.
     is_mounted_later = not state.is_executing and host.name in get_declarations(NEW_VOLUMES)
@@ -52,13 +55,31 @@ def observe_safe_folder(path: str, group: str) -> ObservedFolder:
         )
     if seen.kind not in (PathKind.ABSENT, PathKind.DIRECTORY):
         raise host_error(f"{path} is not a folder, but a {seen.kind.value}: name the real folder")
+    return seen
+
+
+def observe_safe_folder(path: str, group: str) -> ObservedFolder:
+    """Like `observe_folder`, but also refuse a folder from which others could redirect root."""
+    seen = observe_folder(path, group, follows_links=False)
     if seen.unsafe_parent:
         raise host_error(
             f"{path} is below {seen.unsafe_parent}, which is a link or can be changed by others "
             "than root, who could redirect root from there: name a folder whose parents are "
-            "root's, and writable by no other user or group"
+            "root's, and writable by no other user or group, such as /srv/kafka-tls"
         )
     return seen
+
+
+def list_group_warnings(group: str) -> list[str]:
+    """Return a warning if several accounts are in the group that may read the private keys."""
+    query = make_probe_query(list_group_members, group, blank=list[str]())
+    members = require_fact(query_fresh_before_change(query), f"the group {group}")
+    if len(members) < 2:
+        return []
+    return [
+        f"all {len(members)} accounts in the group {group} can read the private keys "
+        f"({', '.join(members[:10])}): add the service's account to a new group, and pass that"
+    ]
 
 
 def render_drop_in(unit: str, name: str, *lines: str) -> list[ManagedDirectory | ManagedFile]:

@@ -11,12 +11,15 @@ from pydantic import AfterValidator, BeforeValidator, Field
 from pyinfra import host, inventory
 
 from strongbox.engine.operations import host_error, once_per_run
-from strongbox.engine.settings import RoleSettings, ServiceFolder
+from strongbox.engine.settings import RemotePath, RoleSettings
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.inventory.role_hosts import combine_role_hosts, drop_foreign_keys, load_role_host
 
 # Names are put into shell commands, unit files and needrestart's Perl as they are.
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,63}")
+_SYSTEM_FOLDERS = re.compile(
+    r"/(root|run/user|dev|proc|sys)(/.*)?|/(bin|boot|etc|home|lib\w*|run|sbin|(var/)?tmp|usr|var)"
+)
 
 
 def _validate_name(value: str) -> str:
@@ -28,13 +31,26 @@ def _validate_name(value: str) -> str:
     return value
 
 
+def _validate_unit(value: str) -> str:
+    """Validate the name of a service, or of a template's instance such as ``kafka@1``."""
+    unit = value.removesuffix(".service")
+    is_instance = re.fullmatch(f"{NAME.pattern}@[A-Za-z0-9_.-]{{1,64}}", unit)
+    return unit if is_instance else _validate_name(unit)
+
+
+def _validate_folder(value: str) -> str:
+    if _SYSTEM_FOLDERS.fullmatch(value):
+        raise ValueError(f"{value} is a system directory: name a folder of the service alone")
+    return value
+
+
 def _normalize_path(value: object) -> object:
     is_absolute = isinstance(value, str) and value.startswith("/")
     return str(PurePosixPath("/", str(value).lstrip("/"))) if is_absolute else value
 
 
 _Name = Annotated[str, AfterValidator(_validate_name)]
-_Folder = Annotated[ServiceFolder, BeforeValidator(_normalize_path)]
+_Folder = Annotated[RemotePath, AfterValidator(_validate_folder), BeforeValidator(_normalize_path)]
 
 
 class ServiceArguments(RoleSettings):
@@ -42,7 +58,7 @@ class ServiceArguments(RoleSettings):
 
     prefix: ClassVar[str] = "strongbox"
 
-    service: Annotated[_Name, AfterValidator(lambda it: it.removesuffix(".service"))] | None = None
+    service: Annotated[str, AfterValidator(_validate_unit)] | None = None
     service_folders: tuple[_Folder, ...] = Field(default=(), strict=False)
     keystore_group: _Name | None = None
     keystore_folder: _Folder | None = None

@@ -18,6 +18,7 @@ from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host_calls import NEW_HOST
 from strongbox.entry_points.host import service_probe
+from strongbox.entry_points.host.private_files import FileScan
 from strongbox.entry_points.host.service_probe import ObservedFolder, ObservedService, Protection
 from strongbox.entry_points.service import NO_JVM_DUMPS
 from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, ObservedHostDisks
@@ -88,7 +89,7 @@ def project(tmp_path, ready):
         }  # fmt: skip
         made.answer(
             name, has_python=True, probe_service=[KAFKA], probe_folder=OWN_FOLDER,
-            probe_kernel_state=KERNEL,
+            probe_kernel_state=KERNEL, probe_private_files=FileScan(1), list_group_members=[],
         )  # fmt: skip
     return made
 
@@ -122,6 +123,7 @@ def test_only_ca_and_custody_commands_work_without_kafka_groups(project):
         ("harden_service()", "needs a systemd unit"),
         ("harden_service('kafka; reboot')", "is not a name"),
         ("harden_service('kafka', ['//etc/.'])", "is a system directory"),
+        ("harden_service('kafka', ['/home'])", "is a system directory"),
         ("harden_service('kafka', swap='on')", "hardening_swap"),
         (f"{HARDEN}\nharden_service('zookeeper')", "declared twice"),
         ("tls_keystores()", "needs the service's group"),
@@ -158,14 +160,23 @@ def test_skip_hosts_is_refused_and_not_ignored(project):
     [
         (HARDEN, {"probe_kernel_state": replace(KERNEL, crash_kernel=True)}, "a crash kernel"),
         (HARDEN, {"probe_service": [replace(KAFKA, user="", group="")]}, "an account of its own"),
-        (HARDEN, {"probe_service": [replace(KAFKA, group="users")]}, "an account of its own"),
+        (HARDEN, {"probe_service": [replace(KAFKA, user="nobody", group="nogroup")]}, "of its own"),
+        (
+            HARDEN,
+            {
+                "probe_service": [replace(KAFKA, group="confluent")],
+                "probe_private_files": FileScan(shared=["/a belongs to connect"]),
+            },
+            "/a belongs to connect, which shares the service's group",
+        ),
         (
             HARDEN,
             {"probe_service": [replace(KAFKA, unit=Protection("0022", "0", (), True))]},
             "sets _JAVA_OPTIONS",
         ),
         (HARDEN, {"probe_folder": replace(OWN_FOLDER, owner="root")}, "belongs to root"),
-        (HARDEN, {"probe_folder": ObservedFolder(PathKind.LINK)}, "name the real folder"),
+        (HARDEN, {"probe_folder": ObservedFolder(PathKind.FILE)}, "name the real folder"),
+        (KEYSTORES, {"probe_folder": ObservedFolder(PathKind.LINK)}, "name the real folder"),
         (KEYSTORES, {"probe_folder": replace(OWN_FOLDER, is_foreign=True)}, "name a new folder"),
         (KEYSTORES, {"probe_folder": replace(OWN_FOLDER, unsafe_parent="/srv")}, "is below /srv"),
         (KEYSTORES, {"probe_folder": replace(OWN_FOLDER, closed_volume="/srv")}, "not mounted"),
@@ -289,6 +300,41 @@ def test_users_own_host_data_and_pyinfra_defaults_do_not_affect_a_role(project):
     ended(project.call("harden_service()", "--dry"), 0, f"{paths[3]}: create")
     project.hosts["b"]["fake_responses"]["daemon-reload"] = {"success": False}
     ended(project.call("harden_service()"), 1)
+
+
+@pytest.mark.parametrize(
+    ("unit", "folder", "group", "observed"),
+    [
+        ("confluent-kafka", "/var/log/kafka", "confluent", {"unsafe_parent": "/var/log"}),
+        ("kafka@1", "/home/kafka", "kafka", {}),
+        ("bitnami.kafka", "/tmp/kafka-logs", "root", {"owner": "root", "is_group_writable": True}),
+    ],
+)
+def test_usual_installation_is_accepted_and_its_link_fails_the_check(
+    project, unit, folder, group, observed
+):
+    del project.hosts["a"]
+    project.hosts["b"]["hardening_kernel_unprotected"] = True
+    paths = f"/etc/systemd/system/{unit}.service.d", "/etc/needrestart", "/etc/needrestart/conf.d"
+    paths += f"{paths[0]}/zz-strongbox-hardening.conf", f"{paths[2]}/zz-strongbox.conf"
+    project.answer(
+        "b", probe_service=[replace(KAFKA, group=group)], probe_sudo_recordings=None,
+        probe_folder=replace(OWN_FOLDER, **observed),
+        probe_paths=dict.fromkeys(paths, PathState(PathKind.ABSENT)),
+        probe_private_files=FileScan(2, ["/a"], ["/b is a link"]),
+    )  # fmt: skip
+    call = f"harden_service({unit!r}, [{folder!r}]"
+    ended(project.call(f"{call})", "--dry"), 0, "/a: only kafka may access it", "/b is a link")
+    findings = "FAILED unit.files: /b is a link", "FAILED unit.files: /a is not private"
+    ended(project.call(f"{call}, check_only=True)"), 1, *findings)
+
+
+def test_group_that_shares_the_private_keys_is_named(project):
+    project.answer("a", list_group_members=["cp-kafka"])
+    project.answer("b", list_group_members=["cp-kafka", "cp-ksql"])
+    code = "from strongbox.entry_points.service import *\nprint(list_group_warnings('confluent'))"
+    output = ended(project.call(code), 0, "can read the private keys (cp-kafka, cp-ksql)")
+    assert output.count("can read") == 1
 
 
 def test_checks_report_every_host_and_fail_the_run(project):

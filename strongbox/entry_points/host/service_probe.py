@@ -35,7 +35,7 @@ class Protection:
 class ObservedService:
     """A unit as systemd has loaded it.
 
-    :param user: empty if it has no account of its own that exists.
+    :param user: a number if it has no name; empty if it has no account of its own.
     :param process: None if it is not running.
     """
 
@@ -53,6 +53,7 @@ class ObservedFolder:
     :param unsafe_parent: a path above it that is a link, or that others than root can change.
     :param closed_volume: the mount point of the declared volume that holds it, if that is closed.
     :param is_foreign: it has entries, but not the marker file.
+    :param is_group_writable: the service's group can write to it.
     """
 
     kind: PathKind
@@ -60,6 +61,7 @@ class ObservedFolder:
     unsafe_parent: str = ""
     closed_volume: str = ""
     is_foreign: bool = False
+    is_group_writable: bool = False
 
 
 def has_python() -> bool:
@@ -72,14 +74,7 @@ def probe_service(unit: str, java_options: list[str]) -> list[ObservedService]:
     values = dict(line.partition("=")[::2] for line in shown.splitlines())
     if values["LoadState"] != "loaded":
         return []
-    user = group = ""
-    with suppress(KeyError):
-        name = values["User"]
-        account = pwd.getpwuid(int(name)) if name.isdigit() else pwd.getpwnam(name)
-        if account.pw_uid and values["DynamicUser"] != "yes":
-            user, group = account.pw_name, values["Group"] or str(account.pw_gid)
-    if group.isdigit():
-        group = lookup_user_or_group_name(grp.getgrgid, int(group))
+    user, group = _find_account(values)
     environment = shlex.split(values["Environment"])
     service = ObservedService(
         user,
@@ -89,6 +84,35 @@ def probe_service(unit: str, java_options: list[str]) -> list[ObservedService]:
         _read_process(values["MainPID"], java_options),
     )
     return [service]
+
+
+def _find_account(values: dict[str, str]) -> tuple[str, str]:
+    """Return the user and group of a unit with these properties."""
+    user, group = values["User"], values["Group"]
+    if user in ("", "0", "root"):  # its start script may switch to another account
+        status = map(str.split, read_file_lines(f"/proc/{values['MainPID']}/status"))
+        ids = {words[0]: words[-1] for words in status if words}
+        user, group = ids.get("Uid:", "0"), ids.get("Gid:", "0")
+    try:
+        account = pwd.getpwuid(int(user)) if user.isdigit() else pwd.getpwnam(user)
+        user, group = account.pw_name if account.pw_uid else "", group or str(account.pw_gid)
+    except KeyError:
+        user, group = user if user.isdigit() else "", group or "0"
+    if not user or values["DynamicUser"] == "yes":
+        return "", ""
+    return user, lookup_user_or_group_name(grp.getgrgid, int(group)) if group.isdigit() else group
+
+
+def list_group_members(group: str) -> list[str]:
+    """Return the accounts in a group, except root. A group that does not exist has none."""
+    try:
+        entry = grp.getgrnam(group)
+    except KeyError:
+        return []
+    users = [it for it in pwd.getpwall() if it.pw_gid == entry.gr_gid]
+    # Red Hat's sync, shutdown, halt and operator have the group root, and no shell.
+    names = [it.pw_name for it in users if it.pw_gid or it.pw_shell.endswith("sh")]
+    return sorted({*entry.gr_mem, *names} - {"root"})
 
 
 def _read_process(pid: str, java_options: list[str]) -> Protection | None:
@@ -113,22 +137,33 @@ def _describe(umask: str, core: str, environment: list[str], wanted: list[str]) 
     )
 
 
-def probe_folder(path: str, group: str, volumes_file: str, marker: str) -> ObservedFolder:
+def probe_folder(
+    path: str, group: str, volumes_file: str, marker: str, follows_links: bool = False
+) -> ObservedFolder:
     """Return the state of a folder.
 
     :param group: the service's group, which must not be able to write to a parent.
     :param volumes_file: the start guard's list of volumes.
     """
-    unsafe = [str(parent) for parent in Path(path).parents if _is_unsafe(str(parent), group)]
+    unsafe = find_unsafe_parent(path, group)
+    if follows_links:
+        path = os.path.realpath(path)
     volumes = [line.split() for line in read_file_lines(volumes_file)]
     mounts = [words[1] for words in volumes if words[:1] in (["luks"], ["ebs"])]
     closed = [it for it in mounts if f"{path}/".startswith(f"{it}/") and not os.path.ismount(it)]
     seen = read_path_state(path)
     names = [it.name for it in Path(path).iterdir()] if seen.kind is PathKind.DIRECTORY else []
     is_foreign = bool(names) and not any(name.startswith(marker) for name in names)
+    is_writable = seen.group == group and bool(int(seen.mode or "0", 8) & 0o020)
     return ObservedFolder(
-        seen.kind, seen.owner, "".join(unsafe[-1:]), "".join(closed[:1]), is_foreign
+        seen.kind, seen.owner, unsafe, "".join(closed[:1]), is_foreign, is_writable
     )
+
+
+def find_unsafe_parent(path: str, group: str) -> str:
+    """Return the topmost parent that is a link, or that others than root can change, or ""."""
+    parents = map(str, reversed(Path(path).parents))
+    return next((it for it in parents if _is_unsafe(it, group)), "")
 
 
 def _is_unsafe(path: str, group: str) -> bool:
@@ -145,6 +180,4 @@ def _is_group_class_only_root(path: str) -> bool:
     with suppress(OSError):
         if "system.posix_acl_access" in os.listxattr(path):  # they are then the ACL's mask
             return False
-    # Red Hat's sync, shutdown, halt and operator have this group, and no shell.
-    users = [it for it in pwd.getpwall() if it.pw_gid == 0 and it.pw_shell.endswith("sh")]
-    return {*grp.getgrgid(0).gr_mem, *(it.pw_name for it in users)} <= {"root"}
+    return not list_group_members("root")

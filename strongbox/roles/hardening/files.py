@@ -72,7 +72,7 @@ def render_needrestart_override(
     if not system.restarts:
         return []
     lines = _HEAD + "".join(
-        f"$nrconf{{override_rc}}{{qr(^{name}\\.service$)}} = 0;\n"
+        f"$nrconf{{override_rc}}{{qr(^{name}\\.service$)}} = 0;\n".replace("@", "\\@")
         for name in (unit, *further_units)
     )
     return [
