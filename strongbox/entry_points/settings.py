@@ -25,8 +25,8 @@ _SYSTEM_FOLDERS = re.compile(
 def _validate_name(value: str) -> str:
     if not NAME.fullmatch(value):
         raise ValueError(
-            f"{value[:70]!r} is not a name of letters, digits, '_', '.' and '-': use one such as "
-            "kafka"
+            f"{value[:70]!r} is not a name of up to 64 letters, digits, '_', '.' and '-': use "
+            "one such as kafka"
         )
     return value
 
