@@ -28,7 +28,7 @@ from strongbox.inventory.service_catalog import BROKERS as BROKERS  # re-exporte
 from strongbox.inventory.service_catalog import CONNECT, CONTROLLERS, GROUPS, SERVICES, UNITS
 from strongbox.inventory.service_catalog import ZOOKEEPERS as ZOOKEEPERS
 from strongbox.inventory.shared_hosts import find_port_clashes, select_services
-from strongbox.inventory.skipped_hosts import SkipSettings
+from strongbox.inventory.skip_settings import SkipSettings
 from strongbox.roles.access import settings as access_settings
 from strongbox.roles.access.settings import AccessSettings, PrincipalAcls
 from strongbox.roles.adoption import plan as adoption

@@ -1,29 +1,13 @@
-"""The setting ``skip_hosts``, and the rules for which deploys can do without a host. Pure."""
+"""The rules for which deploys can do without a host. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING, ClassVar
-
-from pydantic import Field
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.file_plan import majority_size
-from strongbox.engine.settings import Names, RoleSettings
-
-if TYPE_CHECKING:
-    from strongbox.inventory.cluster import Cluster
-
-
-class SkipSettings(RoleSettings):
-    prefix: ClassVar[str] = "skip"
-
-    hosts: Names = Field(
-        default=(),
-        description="Hosts that are down or locked, and that the run does without. They count as "
-        "down in every health check, and a later run brings them up to date. For one run: --data "
-        "skip_hosts=kafka3.",
-    )
+from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.skip_settings import SkipSettings as SkipSettings  # re-exported
 
 
 def find_reasons_not_to_skip(

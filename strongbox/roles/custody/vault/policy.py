@@ -9,16 +9,24 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from strongbox.roles.custody.protocol import CustodyError, KeyContext
+from strongbox.roles.custody.vault.connection import VaultConnection
 from strongbox.roles.custody.vault.custody import encode_associated_data
 
-if TYPE_CHECKING:
-    from strongbox.roles.custody.vault.settings import VaultSettings
+
+class _VaultKeys(Protocol):
+    """The part of `VaultSettings` that policies depend on."""
+
+    vault_key: str
+    vault_old_keys: tuple[str, ...]
+
+    @property
+    def vault_connection(self) -> VaultConnection: ...
 
 
-def render_vault_setup(cluster: str, hosts: Sequence[str], settings: VaultSettings) -> str:
+def render_vault_setup(cluster: str, hosts: Sequence[str], settings: _VaultKeys) -> str:
     """Return the `vault` commands that create a cluster's transit key, policies and AppRoles.
 
     :param hosts: the names of the hosts that unlock their own volumes.
