@@ -818,6 +818,10 @@ NAMES: dict[str, dict[str, Target]] = {
         "unseal": "decrypt_header_backup",
     },
     "roles.custody.key_backups": {"Records": "KeyBackupStore"},
+    "roles.custody.key_inventory_entries": {
+        "make_kms_key_entry": "roles.custody.aws_kms:make_kms_key_entry",
+        "shared_kms_key": "roles.custody.aws_kms:shared_kms_key",
+    },
     "roles.custody.kmip.custody": {"tls": "make_kmip_tls_context"},
     "roles.custody.kmip.settings": {"Kmip": "KmipSettings"},
     "roles.custody.kmip.wire": {

@@ -44,15 +44,8 @@ def _describe_kms(region: str, endpoint: str) -> str:
 
 
 def _list_volume_key_services(node: DeclaredHost) -> Iterator[Connection]:
-    custody = node.custody
-    servers = [
-        _describe_kms(region_from_arn(arn), custody.kms_endpoint)
-        for arn in filter(None, (custody.kms_key, *custody.kms_old_keys))
-    ]
-    if custody.kind == "vault" or custody.vault_old_keys:
-        servers.append(custody.vault_address)
-    servers += [f"KMIP server {server}" for server in custody.kmip_servers]
-    yield from (("wraps and unwraps the keys of volumes", server) for server in servers)
+    for server in node.custody.list_endpoints():
+        yield "wraps and unwraps the keys of volumes", server.description or server.url
     if node.ebs.volumes:
         yield "manages EBS volumes and their key", f"AWS EC2 and KMS in {node.ebs.region}"
 

@@ -15,7 +15,6 @@ PLAINTEXT = "NONE"
 _MTLS = "client certificate"
 _ONLY_FIREWALL = "NONE: only a firewall protects this port"
 _OLD_NODES = "existing cluster"
-_KMIP_PORT = 5696
 
 
 @dataclass(frozen=True)
@@ -174,15 +173,13 @@ def _list_outbound(node: DeclaredHost) -> Iterator[tuple[_Party, int, str, str, 
             purpose = f"token keys for the {item.name} listener"
             urls.append(("identity provider", item.provider.keys, "not needed", purpose))
     if node.volumes.unlock == "boot":
-        custody, purpose = node.custody, "unlock at boot"
-        if custody.kind == "vault":
-            urls.append(("Vault", custody.vault_address, "Vault login", purpose))
-        elif custody.kind == "kmip":
-            urls += [("KMIP server", f"kmip://{it}", _MTLS, purpose) for it in custody.kmip_servers]
-        elif custody.kind == "aws-kms":
-            yield _Party(f"AWS KMS in {custody.kms_key.split(':')[3]}"), 443, "TLS", "IAM", purpose
+        for server in dict.fromkeys(node.custody.list_boot_endpoints()):
+            if server.url:
+                urls.append((server.name, server.url, server.authentication, "unlock at boot"))
+            else:
+                yield _Party(server.name), 443, "TLS", server.authentication, "unlock at boot"
     for name, url, authentication, purpose in urls:
         if (parts := urlsplit(url)).hostname:
-            port = parts.port or {"kmip": _KMIP_PORT, "http": 80}.get(parts.scheme, 443)
+            port = parts.port or (80 if parts.scheme == "http" else 443)
             encryption = PLAINTEXT if parts.scheme == "http" else "TLS"
             yield _Party(name, (parts.hostname,)), port, encryption, authentication, purpose

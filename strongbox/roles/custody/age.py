@@ -10,7 +10,7 @@ import base64
 import hashlib
 import json
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from threading import RLock
 from typing import Annotated, Any, ClassVar, Self
 
@@ -18,11 +18,18 @@ import pyrage
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from pyrage import x25519
 
+from strongbox.compliance.crypto_assets import KeyAsset
+from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.engine.settings import Names
 from strongbox.operator_io.secret_source import SecretSource, parse_command_setting
 from strongbox.roles.custody import age_identity, backend_support
 from strongbox.roles.custody.age_identity import AgeIdentities
 from strongbox.roles.custody.backend_base import CustodyBackendSettings
+from strongbox.roles.custody.key_inventory_entries import (
+    FORMER_WRAPPING_KEY,
+    InventoryKeyUse,
+    make_age_key_entry,
+)
 from strongbox.roles.custody.protocol import (
     Custody,
     CustodyError,
@@ -110,6 +117,20 @@ class AgeSettings(CustodyBackendSettings):
 
     def create_key_wrapper(self) -> Custody:
         return AgeCustody(self.recipients, SecretSource(self.identity_file, self.identity_command))
+
+    def list_current_keys(self, use: InventoryKeyUse) -> Iterator[KeyAsset]:
+        rotation = (
+            f"create an identity with `{age_identity.CREATE_IDENTITY_COMMAND}`, replace the "
+            f"recipient in custody_recipients, add the new one to {DATES_SETTING}, then "
+            "run `pyinfra INVENTORY deploys/rotate_volume_keys.py --data volumes_rotate=all` with "
+            "both the old and the new identity in custody_identity_file"
+        )
+        for recipient in self.recipients:
+            yield make_age_key_entry(use, recipient, "custody_recipients", rotation)
+
+    def list_former_keys(self) -> Iterator[KeyAsset]:
+        if self.kind != AgeSettings.KIND and (self.identity_file or self.identity_command):
+            yield from AgeSettings.list_current_keys(self, FORMER_WRAPPING_KEY)
 
 
 class AgeCustody(Custody):

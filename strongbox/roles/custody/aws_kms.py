@@ -7,22 +7,36 @@ requested.
 
 from __future__ import annotations
 
+import datetime
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import cache
 from threading import RLock
 from typing import TYPE_CHECKING, Any, ClassVar, Self
 
 from pydantic import Field, model_validator
 
+from strongbox.compliance.crypto_assets import AES_256_GCM, KeyAsset
 from strongbox.roles.custody.aws_regions import regional_kms_endpoint
 from strongbox.roles.custody.backend_base import (
     BootUnwrapConfig,
     CustodyBackendSettings,
+    KeyServiceEndpoint,
     list_boot_unwrap_modules,
 )
+from strongbox.roles.custody.key_inventory_entries import (
+    FORMER_WRAPPING_KEY,
+    InventoryKeyUse,
+    make_key_service_key_entry,
+)
 from strongbox.roles.custody.kms_requests import EXPIRED as EXPIRED  # re-exported
-from strongbox.roles.custody.kms_requests import SCHEME, KmsCustodyBase, translate_kms_error
+from strongbox.roles.custody.kms_requests import (
+    SCHEME,
+    KmsCustodyBase,
+    format_kms_cli_options,
+    translate_kms_error,
+)
 from strongbox.roles.custody.kms_requests import UNKNOWN_CREDENTIALS as UNKNOWN_CREDENTIALS
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext
@@ -79,6 +93,20 @@ class AwsKmsSettings(CustodyBackendSettings):
 
     def create_key_wrapper(self) -> Custody:
         return AwsKmsCustody(self.kms_key, self.kms_endpoint, self.kms_old_keys)
+
+    def list_endpoints(self) -> Iterator[KeyServiceEndpoint]:
+        for arn in filter(None, (self.kms_key, *self.kms_old_keys)):
+            region = region_from_arn(arn)
+            is_own_region = not self.kms_key or region == region_from_arn(self.kms_key)
+            name, url = f"AWS KMS in {region}", self.kms_endpoint if is_own_region else ""
+            yield KeyServiceEndpoint(name, url, "IAM", url or name)
+
+    def list_current_keys(self, use: InventoryKeyUse) -> Iterator[KeyAsset]:
+        yield make_kms_key_entry(use, self.kms_key, self.kms_endpoint)
+
+    def list_former_keys(self) -> Iterator[KeyAsset]:
+        for arn in self.kms_old_keys:
+            yield make_kms_key_entry(FORMER_WRAPPING_KEY, arn)
 
     def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         keys = [self.kms_key, *self.kms_old_keys]
@@ -197,3 +225,51 @@ def translate_boto_error(
 
 def region_from_arn(arn: str) -> str:
     return arn.split(":")[3]
+
+
+def make_kms_key_entry(use: InventoryKeyUse, arn: str, endpoint: str = "") -> KeyAsset:
+    def fetch_key_date(key: KeyAsset) -> KeyAsset:
+        return replace(key, created=_fetch_kms_key_date(arn, endpoint))
+
+    rotation = f"aws kms rotate-key-on-demand {format_kms_cli_options(arn)}"
+    return replace(
+        make_key_service_key_entry(use, arn, "AWS KMS", rotation, fetch_key_date),
+        algorithm=AES_256_GCM,
+    )
+
+
+def _fetch_kms_key_date(arn: str, endpoint: str) -> datetime.date:
+    """Return the date of a KMS key's latest rotation, or of its creation if it was never
+    rotated.
+    """
+    from botocore.exceptions import ClientError
+
+    try:
+        with mute_aws_logging():
+            kms = get_kms_client(region_from_arn(arn), endpoint)
+            metadata = kms.describe_key(KeyId=arn)["KeyMetadata"]
+            pages = kms.get_paginator("list_key_rotations").paginate(KeyId=arn)
+            rotations = [
+                rotation.get("RotationDate") for page in pages for rotation in page["Rotations"]
+            ]
+    except Exception as error:  # credential providers raise errors of their own
+        code = type(error).__name__
+        if isinstance(error, ClientError):
+            code = str(error.response.get("Error", {}).get("Code", ""))
+        raise CustodyError(
+            f"AWS KMS did not return its rotations ({code}): check the network, and use "
+            "credentials that the key policy allows kms:DescribeKey and kms:ListKeyRotations"
+        ) from None
+    if dates := [date for date in rotations if date]:
+        return max(dates).astimezone(datetime.UTC).date()
+    is_replica = metadata.get("MultiRegionConfiguration", {}).get("MultiRegionKeyType") == "REPLICA"
+    if is_replica or metadata.get("Origin") in ("EXTERNAL", "EXTERNAL_KEY_STORE"):
+        raise CustodyError(
+            "its key material was imported or replicated, so it may be older than the KMS key: "
+            "rotate the key"
+        )
+    return metadata["CreationDate"].astimezone(datetime.UTC).date()
+
+
+#: A cached `make_kms_key_entry`, so that a key that all hosts use is queried once per run.
+shared_kms_key = cache(make_kms_key_entry)

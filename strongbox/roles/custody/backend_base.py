@@ -6,14 +6,15 @@ from __future__ import annotations
 
 import importlib
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, ClassVar
 
 from cryptography.hazmat.primitives.serialization import Encoding
 from pydantic import Field
 
+from strongbox.compliance.crypto_assets import KeyAsset
 from strongbox.engine.settings import RoleSettings
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.certificate_parser import (
@@ -23,6 +24,10 @@ from strongbox.operator_io.certificate_parser import (
 )
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.custody import backend_support
+from strongbox.roles.custody.key_inventory_entries import (
+    InventoryKeyUse,
+    make_key_service_key_entry,
+)
 from strongbox.roles.custody.protocol import Custody, CustodyError, KeyContext, WrappedKey
 
 _CA_FILE_CONTENTS = "the key service's CA certificates"
@@ -56,6 +61,21 @@ class BootUnwrapConfig:
         :raises CustodyError: if it holds no usable credential.
         """
         importlib.import_module(self.modules[0]).at_boot(self.settings, identity)
+
+
+@dataclass(frozen=True)
+class KeyServiceEndpoint:
+    """A server of a key service, for the firewall export and the cryptographic inventory.
+
+    :param name: the server's name in the firewall export.
+    :param url: empty for HTTPS to addresses that only the provider knows.
+    :param description: its name in the inventory, if that is not the URL.
+    """
+
+    name: str
+    url: str
+    authentication: str
+    description: str = ""
 
 
 def list_boot_unwrap_modules(*own: str) -> tuple[str, ...]:
@@ -175,6 +195,19 @@ class CustodyBackendSettings(RoleSettings):
         :param hosts: the names of the hosts that unlock their own volumes.
         """
         return ""
+
+    def list_endpoints(self) -> Iterator[KeyServiceEndpoint]:
+        """Yield the servers that hold this backend's declared keys, former ones included."""
+        yield from ()
+
+    def list_current_keys(self, use: InventoryKeyUse) -> Iterator[KeyAsset]:
+        """Yield a key inventory entry for each key that wraps; by default one, without a date."""
+        key = make_key_service_key_entry(use, self.kind, self.create_key_wrapper().describe(), "")
+        yield replace(key, date_error=f"custody_kind = {self.kind!r} does not report dates")
+
+    def list_former_keys(self) -> Iterator[KeyAsset]:
+        """Yield a key inventory entry for each key that only unwraps, whatever `kind` is."""
+        yield from ()
 
     def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         """Return the modules and settings that a host needs to unwrap its LUKS keys at boot; None

@@ -10,14 +10,13 @@ from __future__ import annotations
 import datetime
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import cache
+from typing import TYPE_CHECKING
 
 from strongbox.compliance.crypto_assets import AES_256, AES_256_GCM, Algorithm, KeyAsset, KeyKind
-from strongbox.roles.custody import aws_kms
-from strongbox.roles.custody.kms_requests import format_kms_cli_options
-from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
 from strongbox.roles.custody.protocol import CustodyError
-from strongbox.roles.custody.vault.client import VaultClient, VaultError
+
+if TYPE_CHECKING:
+    from strongbox.roles.custody.vault.client import VaultClient
 
 _NOT_ASKED = "its key service is asked only if the key has a cryptoperiod"
 
@@ -35,6 +34,11 @@ class InventoryKeyUse:
     purpose: str
     kind: KeyKind | None = None
     ask: bool = False
+
+
+FORMER_WRAPPING_KEY = InventoryKeyUse(
+    "former wrapping key", "only unwraps machine keys and key backups"
+)
 
 
 def make_age_key_entry(
@@ -91,50 +95,6 @@ def make_key_service_key_entry(
         return replace(declared, date_error=str(error))
 
 
-def make_kms_key_entry(use: InventoryKeyUse, arn: str, endpoint: str = "") -> KeyAsset:
-    def fetch_key_date(key: KeyAsset) -> KeyAsset:
-        return replace(key, created=_fetch_kms_key_date(arn, endpoint))
-
-    rotation = f"aws kms rotate-key-on-demand {format_kms_cli_options(arn)}"
-    return replace(
-        make_key_service_key_entry(use, arn, "AWS KMS", rotation, fetch_key_date),
-        algorithm=AES_256_GCM,
-    )
-
-
-def _fetch_kms_key_date(arn: str, endpoint: str) -> datetime.date:
-    """Return the date of a KMS key's latest rotation, or of its creation if it was never
-    rotated.
-    """
-    from botocore.exceptions import ClientError
-
-    try:
-        with mute_aws_logging():
-            kms = aws_kms.get_kms_client(aws_kms.region_from_arn(arn), endpoint)
-            metadata = kms.describe_key(KeyId=arn)["KeyMetadata"]
-            pages = kms.get_paginator("list_key_rotations").paginate(KeyId=arn)
-            rotations = [
-                rotation.get("RotationDate") for page in pages for rotation in page["Rotations"]
-            ]
-    except Exception as error:  # credential providers raise errors of their own
-        code = type(error).__name__
-        if isinstance(error, ClientError):
-            code = str(error.response.get("Error", {}).get("Code", ""))
-        raise CustodyError(
-            f"AWS KMS did not return its rotations ({code}): check the network, and use "
-            "credentials that the key policy allows kms:DescribeKey and kms:ListKeyRotations"
-        ) from None
-    if dates := [date for date in rotations if date]:
-        return max(dates).astimezone(datetime.UTC).date()
-    is_replica = metadata.get("MultiRegionConfiguration", {}).get("MultiRegionKeyType") == "REPLICA"
-    if is_replica or metadata.get("Origin") in ("EXTERNAL", "EXTERNAL_KEY_STORE"):
-        raise CustodyError(
-            "its key material was imported or replicated, so it may be older than the KMS key: "
-            "rotate the key"
-        )
-    return metadata["CreationDate"].astimezone(datetime.UTC).date()
-
-
 def make_vault_key_entry(
     use: InventoryKeyUse, key: str, address: str, client: Callable[[], VaultClient]
 ) -> KeyAsset:
@@ -142,6 +102,8 @@ def make_vault_key_entry(
 
     :param key: NAMESPACE/MOUNT/NAME, or MOUNT/NAME without namespaces.
     """
+    from strongbox.roles.custody.vault.client import VaultError  # slow to import
+
     mount, _, name = key.rpartition("/")
     path = f"{mount}/keys/{name}"
 
@@ -175,7 +137,3 @@ def make_vault_key_entry(
 
     rotation = f"vault write -address={address} -f {path}/rotate"
     return make_key_service_key_entry(use, key, f"Vault at {address}", rotation, fetch_key_details)
-
-
-#: A cached `make_kms_key_entry`, so that a key that all hosts use is queried once per run.
-shared_kms_key = cache(make_kms_key_entry)

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Self
 
 from pydantic import Field, model_validator
 
+from strongbox.compliance.crypto_assets import KeyAsset
 from strongbox.roles.custody.age import AgeSettings
 from strongbox.roles.custody.aws_kms import AwsKmsSettings
 from strongbox.roles.custody.backend_base import (
     BootUnwrapConfig,
     CustodyBackendSettings,
+    KeyServiceEndpoint,
     MigratingCustody,
 )
+from strongbox.roles.custody.key_inventory_entries import InventoryKeyUse
 from strongbox.roles.custody.kmip.settings import KmipSettings
 from strongbox.roles.custody.protocol import Custody
 from strongbox.roles.custody.vault.settings import VaultSettings
@@ -61,6 +64,21 @@ class CustodySettings(VaultSettings, KmipSettings, AwsKmsSettings, AgeSettings):
 
     def render_key_service_setup(self, cluster: str, hosts: Sequence[str]) -> str:
         return CUSTODIANS[self.kind].render_key_service_setup(self, cluster, hosts)
+
+    def list_endpoints(self) -> Iterator[KeyServiceEndpoint]:
+        for backend in CUSTODIANS.values():
+            yield from backend.list_endpoints(self)
+
+    def list_boot_endpoints(self) -> Iterator[KeyServiceEndpoint]:
+        """Yield the servers that a host contacts to unlock its volumes at boot."""
+        return CUSTODIANS[self.kind].list_endpoints(self)
+
+    def list_current_keys(self, use: InventoryKeyUse) -> Iterator[KeyAsset]:
+        return CUSTODIANS[self.kind].list_current_keys(self, use)
+
+    def list_former_keys(self) -> Iterator[KeyAsset]:
+        for backend in CUSTODIANS.values():
+            yield from backend.list_former_keys(self)
 
     def boot_unwrap_config(
         self, cluster: str, host: str, imds: str = ""

@@ -10,10 +10,10 @@ from strongbox.compliance.crypto_assets import AES_256_GCM, Algorithm, KeyAsset,
 from strongbox.compliance.cryptoperiods import DATES_SETTING
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.clients.client_bundle import SIGNING_KEY
+from strongbox.roles.custody.aws_kms import make_kms_key_entry
 from strongbox.roles.custody.key_inventory_entries import (
     InventoryKeyUse,
     make_age_key_entry,
-    make_kms_key_entry,
     make_vault_key_entry,
 )
 from strongbox.roles.custody.settings import CustodySettings

@@ -6,9 +6,9 @@ from collections.abc import Container, Iterator
 
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.crypto_assets import Asset, KeyKind, chain_asset_generators
-from strongbox.roles.custody.aws_kms import ARN
+from strongbox.roles.custody.aws_kms import ARN, shared_kms_key
 from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.key_inventory_entries import InventoryKeyUse, shared_kms_key
+from strongbox.roles.custody.key_inventory_entries import InventoryKeyUse
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.volumes import crypto_assets, evidence
 from strongbox.roles.volumes.files import VolumesHost

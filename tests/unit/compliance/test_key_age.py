@@ -23,8 +23,8 @@ from strongbox.compliance.crypto_assets import (
 from strongbox.compliance.cryptoperiods import Cryptoperiods, today_utc
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.custody import age_identity
+from strongbox.roles.custody.aws_kms import shared_kms_key
 from strongbox.roles.custody.crypto_assets import list_wrapping_keys
-from strongbox.roles.custody.key_inventory_entries import shared_kms_key
 from strongbox.roles.evidence.key_age import check_key_ages, render_rotation_due_metrics
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report import print_report, store_report

@@ -5,16 +5,24 @@ administrator.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from pydantic import Field, model_validator
 
+from strongbox.compliance.crypto_assets import KeyAsset
 from strongbox.roles.custody.backend_base import (
     BootUnwrapConfig,
     CustodyBackendSettings,
+    KeyServiceEndpoint,
     list_boot_unwrap_modules,
     read_secret_from_file_or_command,
+)
+from strongbox.roles.custody.key_inventory_entries import (
+    FORMER_WRAPPING_KEY,
+    InventoryKeyUse,
+    make_key_service_key_entry,
 )
 from strongbox.roles.custody.protocol import Custody
 from strongbox.system.distros import PackageNeed
@@ -107,6 +115,42 @@ class KmipSettings(CustodyBackendSettings):
         return KmipCustody(
             self.kmip_servers, self.kmip_key, self.kmip_old_keys, self._make_tls_context
         )
+
+    def list_endpoints(self) -> Iterator[KeyServiceEndpoint]:
+        from strongbox.roles.custody.kmip.wire import parse_kmip_server
+
+        for server in self.kmip_servers:
+            host, port = parse_kmip_server(server)
+            url = f"kmip://[{host}]:{port}" if ":" in host else f"kmip://{host}:{port}"
+            yield KeyServiceEndpoint(
+                "KMIP server", url, "client certificate", f"KMIP server {server}"
+            )
+
+    def list_current_keys(self, use: InventoryKeyUse) -> Iterator[KeyAsset]:
+        from strongbox.roles.custody.kmip.custody import KmipCustody
+
+        def fetch_key_date(key: KeyAsset) -> KeyAsset:
+            custody = KmipSettings.create_key_wrapper(self)
+            assert isinstance(custody, KmipCustody)
+            return replace(key, created=custody.fetch_key_creation_date())
+
+        rotation = (
+            "create a key on the KMIP server, set custody_kmip_key to it, add the old one to "
+            "custody_kmip_old_keys, then run `strongbox custody rewrap -i INVENTORY` and "
+            "`pyinfra INVENTORY deploys/rotate_volume_keys.py`"
+        )
+        yield make_key_service_key_entry(
+            use, self.kmip_key, self._describe_kmip_servers(), rotation, fetch_key_date
+        )
+
+    def list_former_keys(self) -> Iterator[KeyAsset]:
+        for key in self.kmip_old_keys:
+            yield make_key_service_key_entry(
+                FORMER_WRAPPING_KEY, key, self._describe_kmip_servers(), ""
+            )
+
+    def _describe_kmip_servers(self) -> str:
+        return f"KMIP server {', '.join(self.kmip_servers)}"
 
     def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         return BootUnwrapConfig(

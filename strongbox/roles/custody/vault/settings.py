@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Self
 
 from pydantic import BeforeValidator, Field, model_validator
 
+from strongbox.compliance.crypto_assets import KeyAsset
 from strongbox.operator_io.secret_source import parse_command_setting
 from strongbox.roles.custody.backend_base import (
     BootUnwrapConfig,
     CustodyBackendSettings,
+    KeyServiceEndpoint,
     list_boot_unwrap_modules,
+)
+from strongbox.roles.custody.key_inventory_entries import (
+    FORMER_WRAPPING_KEY,
+    InventoryKeyUse,
+    make_vault_key_entry,
 )
 from strongbox.roles.custody.protocol import Custody
 from strongbox.roles.custody.vault.connection import ADDRESS, VaultConnection, read_vault_token
@@ -104,6 +111,19 @@ class VaultSettings(CustodyBackendSettings):
 
         key = self.vault_key_path if self.vault_key else ""
         return VaultCustody(self.vault_client(), key, self.vault_old_keys, self.vault_min_version)
+
+    def list_endpoints(self) -> Iterator[KeyServiceEndpoint]:
+        if self.kind == VaultSettings.KIND or self.vault_old_keys:
+            yield KeyServiceEndpoint("Vault", self.vault_address, "Vault login")
+
+    def list_current_keys(self, use: InventoryKeyUse) -> Iterator[KeyAsset]:
+        yield make_vault_key_entry(use, self.vault_key_path, self.vault_address, self.vault_client)
+
+    def list_former_keys(self) -> Iterator[KeyAsset]:
+        for key in self.vault_old_keys:
+            yield make_vault_key_entry(
+                FORMER_WRAPPING_KEY, key, self.vault_address, self.vault_client
+            )
 
     def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         from strongbox.roles.custody.vault import policy
