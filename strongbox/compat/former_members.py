@@ -17,7 +17,8 @@ def _is_foreign(function: object) -> bool:
 
 #: Functions that kept their names, but take other arguments. Each lambda has the released
 #: parameters. If a call fits them and the lambda is true, the call goes to ``retired_NAME`` or
-#: ``RetiredCLASS`` in the module's file in `retired`.
+#: ``RetiredCLASS`` in the module's file in `retired`. Add nothing: the function's source does not
+#: show the diversion. Give a function with other arguments a new name.
 CALLS: dict[str, dict[str, Callable[..., object]]] = {
     "engine.fact_cache": {
         "get_cached_or_query": lambda key, *_: isinstance(key, str),
@@ -294,7 +295,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "RequirementCoverage.number": "code_without_prefix",
     },
     "roles.evidence.model": {
-        "ExpectedHost.sysctls": RETIRED,
+        "ExpectedHost.sysctls": RETIRED, "HostInspection._convert_mappings": RETIRED,
     },
     "roles.evidence.report": {
         "CheckSummary.holding": "passed_hosts_text", "VerificationReport.claims": "check_summaries",
@@ -360,6 +361,7 @@ MEMBERS: dict[str, dict[str, str]] = {
     },
     "roles.moves.admin_client": {
         "BrokerRelay.answers": "send_requests_or_raise", "BrokerRelay.ask": "send_requests",
+        "BrokerRelay._send_as_json": RETIRED,
         "BrokerRelay.disks": "fetch_log_dirs", "BrokerRelay.to": "transport_to",
         "ObservedAssignment.brokers": "broker_capacities",
     },
@@ -496,6 +498,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "KeyExecutor.look": "fetch_header_and_keys", "KeyExecutor.opens": "can_key_open_keyslot",
         "KeyExecutor.prove": "check_key_opens_keyslot",
         "KeyExecutor.reach": "run_key_steps_until_done", "KeyExecutor.run": "run_host_script",
+        "KeyExecutor.run_host_script": RETIRED,
     },
     "roles.volumes.luks2_header": {
         "LuksHeader.keys": "keyslots_and_tokens", "LuksHeader.newest": "newest_intact_copy",

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from strongbox.compat.retired.evidence_mappings import convert_inspection
 from strongbox.compat.retired.released_calls import initialize
 from strongbox.compat.retired.withdrawn import WithdrawnError
 from strongbox.roles.evidence.model import ExpectedHost
@@ -43,3 +44,7 @@ class RetiredExpectedHost:
     @property
     def sysctls(self) -> Mapping[str, str]:
         raise _kernel_settings_error()
+
+
+class RetiredHostInspection:
+    _convert_mappings = convert_inspection

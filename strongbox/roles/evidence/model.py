@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import Any, ClassVar
 
 from cryptography import x509
 
@@ -188,9 +189,8 @@ class HostInspection:
     assets: AssetListing = field(default_factory=AssetListing)
     outage: str = ""
     further: Mapping[str, HostState] = field(default_factory=dict)
+    _convert_mappings: ClassVar[Callable[[Any], None]]  # set by compat.former_members
 
     def __post_init__(self) -> None:
         if isinstance(self.host, Mapping) or isinstance(self.wire, Mapping):  # as once released
-            from strongbox.compat.retired.evidence_mappings import convert_inspection
-
-            convert_inspection(self)
+            self._convert_mappings()

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
@@ -82,18 +81,14 @@ class BrokerRelay:
     servers: Sequence[str]
     old: bool = False
     forwarders: Sequence[int] = ()
+    _send_as_json: ClassVar[Callable[..., list[list[bytes] | str]]]  # set by compat.former_members
 
     def send_requests(self, frames: Mapping[str, Sequence[bytes]]) -> dict[str, list[bytes] | str]:
         """Send the request frames, and return each server's responses or an error message.
 
         :raises ProtocolError: if the host's reply does not have one response for each request.
         """
-        if isinstance(self.run, RelayHost):
-            send = self.run.send
-        else:  # as once released
-            from strongbox.compat.retired.roles_moves_host_kafka_request_relay import send_as_json
-
-            send = partial(send_as_json, self.run)
+        send = self.run.send if isinstance(self.run, RelayHost) else self._send_as_json
         results = send({server: [*requests] for server, requests in frames.items()})
         if len(results) != len(frames) or any(
             not isinstance(result, str) and len(result) != len(requests)

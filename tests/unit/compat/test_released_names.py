@@ -112,6 +112,8 @@ def bound_names(scope):
         if isinstance(node, ast.ImportFrom):
             yield from (alias.asname or alias.name for alias in node.names)
         elif isinstance(node, ast.Assign | ast.AnnAssign):
+            if not node.value and ast.unparse(node.annotation).startswith("ClassVar"):
+                continue  # only the type of a member that the table sets
             for target in node.targets if isinstance(node, ast.Assign) else [node.target]:
                 yield from (it.id for it in ast.walk(target) if isinstance(it, ast.Name))
         elif isinstance(node, ast.FunctionDef | ast.ClassDef):

@@ -7,11 +7,10 @@ from __future__ import annotations
 import hashlib
 import hmac
 import zlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from importlib import import_module
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.operator_io.errors import OperatorError
@@ -482,11 +481,6 @@ class KeyExecutor:
     def run_call(self, call: HostCall[T]) -> T:
         """Make a call that changes the volume, once. Raise `ScriptError` if it fails."""
         return run_key_call(self.runner, call)
-
-    def run_host_script(self, *arguments: Any, **options: Any) -> Sequence[str]:
-        """Run a key step by its name, for deploys that were written for earlier releases."""
-        retired = import_module("strongbox.compat.retired.roles_volumes_keys_script_runner")
-        return [*retired.run_key_script(self, *arguments, **options)]
 
     @contextmanager
     def explain_wrong_key(self, found: LuksHeader, *keys: Token) -> Iterator[None]:
