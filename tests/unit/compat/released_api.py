@@ -100,7 +100,8 @@ def record(folder):
     sys.path.insert(0, str(folder))
     for path in sorted([*folder.glob("strongbox/**/*.py"), *folder.glob("roles/**/*.py")]):
         parts = path.relative_to(folder).with_suffix("").parts
-        if {"project", "templates", "compat", "__main__"} & {*parts}:
+        is_template = parts[1] == "project" and (len(parts) > 3 or parts[2] == "config")
+        if is_template or {"templates", "compat", "__main__"} & {*parts}:
             continue
         module = import_module(".".join(parts).removesuffix(".__init__"))
         assert Path(module.__file__).resolve() == path.resolve()
