@@ -103,6 +103,9 @@ def assert_verified_after_power_cut(cluster: Cluster) -> None:
     assert report["inventory"]["gaps"] == []
     luks = [it for it in report["inventory"]["assets"] if it.get("kind") in ("machine", "volume")]
     assert {it["host"] for it in luks} == {*cluster.hosts} and all(it["created"] for it in luks)
+    page = (cluster.lab.list_reports()[-1] / "report.html").read_text()
+    assert '<li class="is-good"><b>In transit</b>' in page
+    assert f"LUKS2 AES-256-XTS for the data volumes on {len(cluster.hosts)} of " in page
 
 
 def read_keys(cluster: Cluster, host: str) -> dict[str, bytes]:
