@@ -167,6 +167,14 @@ def test_pipeline_steps_get_as_far_as_the_hosts_with_their_secrets(pipeline):
     ended(pipeline.run("renew", CA_PASSPHRASE=SECRET, PUSH_TOKEN=SECRET), 1, "rotate_certs.py")
 
 
+@takes_long
+def test_renewal_succeeds_without_clients_to_deliver_to(pipeline):
+    (pipeline.folder / "deploys/rotate_certs.py").write_text("")
+    pipeline.push()
+    git(pipeline.root / "origin", "branch", "strongbox-approved")
+    ended(pipeline.run("renew", CA_PASSPHRASE=SECRET), 0)
+
+
 def test_deploy_refuses_to_create_the_trust_anchor(pipeline):
     ended(pipeline.run("deploy"), 1, "no trust anchor: run `strongbox ca sign`")
     assert git(pipeline.root / "origin", "branch") == "* main\n"

@@ -167,6 +167,13 @@ def test_renewal_runs_only_with_approved_settings(ci, name):
     ci.run("gitlab", "renew")
 
 
+@pytest.mark.parametrize(("status", "continues"), [(1, True), (143, False)])
+def test_clients_are_renewed_after_a_failure_but_not_after_a_signal(ci, status, continues):
+    git(ci.root / "origin.git", "branch", "strongbox-approved")
+    said = ci.run("gitlab", "renew", status, THEN=f"exit {status}", CA_PASSPHRASE="a passphrase")
+    assert ("<clients><renew><--due><--passphrase-file>" in said) is continues
+
+
 @pytest.mark.parametrize("commit", ["", "0123456"])
 def test_github_deploys_only_the_commit_that_was_entered(ci, commit):
     assert "review its plan" in ci.run("github", "deploy", 1, commit=commit)
