@@ -21,7 +21,7 @@ from strongbox.cli.common import CliError, load_cluster_for_cli
 from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.secret_source import SecretSource
-from strongbox.project import declaration, kafka_archive
+from strongbox.project import declaration, kafka_archive, ssh_aliases
 from strongbox.project.kafka_archive import ArchiveSource
 from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.custody import age_identity
@@ -33,7 +33,7 @@ _KEYS = Path("~/.config/strongbox")
 _KNOWN_HOSTS = "known_hosts"
 # What an existing folder must not have, and what it may have in another form.
 _OF_A_CLUSTER = ("config.py", "inventories", "group_data", "deploys", "ca", "ca-trust", "custody")
-_KEPT = ("README.md", ".gitignore", "requirements.txt", project.LOCK)
+_KEPT = ("README.md", ".gitignore", "requirements.txt", project.LOCK, ssh_aliases.FILE)
 
 
 def create_cluster(
@@ -61,11 +61,13 @@ def create_cluster(
         passphrase_file = _locate_key_file(passphrase_file or _KEYS / f"{name}.passphrase", folder)
     if identity == passphrase_file:
         raise CliError("--identity and --passphrase-file name the same file: use two")
+    dialog.validate_options()
     controllers = dialog.choose_controllers(targets)
     if archive is None and dialog.can_ask:
         question = f"Kafka's archive, as a file or URL (Enter downloads {kafka_archive.VERSION})"
         archive = click.prompt(question, "", show_default=False).strip() or None
     source = ArchiveSource.choose(archive, sha512)
+    source.require_available()
 
     with _build_apart(folder) as (staging, undo):
         settings: dict[str, object] = {"kafka_archive": f"dist/{source.name}"}
@@ -93,6 +95,8 @@ def create_cluster(
             notes += [_provide_key_file("CA passphrase", passphrase_file, _create_passphrase, undo)]
             settings["tls_passphrase_file"] = _shorten_home(passphrase_file)
         project.write(staging, "premises", declaration.render_files(name, hosts, settings))
+        if entries := ssh_aliases.render_ssh_entries({it: it.resolve() for it in targets}):
+            (staging / ssh_aliases.FILE).write_text(entries, errors="surrogateescape")
         if application:
             _declare_application(staging / "group_data/all.py", application)
         with chdir(staging):
@@ -100,6 +104,11 @@ def create_cluster(
             if problems := archive_problems(cluster):
                 raise CliError("\n".join(problems))
             create_missing_cas(cluster)
+    if entries:
+        click.echo(
+            "note: the inventory relies on your SSH configuration: colleagues and CI runners need "
+            f"the entries of {ssh_aliases.FILE} in their ~/.ssh/config"
+        )
     brokers = sum(host.is_broker for host in hosts)
     layout = declaration.describe_layout(len(controllers), brokers, len(hosts))
     _print_next_steps(folder, layout, notes, application)

@@ -6,19 +6,28 @@ Trusting a host key, formatting a disk and giving up a protection have no defaul
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 import click
 
 from strongbox.cli.common import CliError
 from strongbox.engine.settings import validate_principal_name
+from strongbox.project import host_names
 from strongbox.project.declaration import (
     NewHost,
     has_one_broker,
     list_weaker_settings,
 )
-from strongbox.project.host_survey import SURVEY_SCRIPT, Disk, HostSurvey, is_dns_name, parse_survey
+from strongbox.project.host_names import HostNetwork, explain_invalid_name
+from strongbox.project.host_survey import (
+    SURVEY_SCRIPT,
+    Disk,
+    HostSurvey,
+    is_dns_name,
+    parse_address,
+    parse_survey,
+)
 from strongbox.project.ssh_target import SshTarget, UnknownHostKeyError
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 
@@ -28,6 +37,21 @@ _NO_DISK = "none"
 
 def split_names(text: str) -> list[str]:
     return text.replace(",", " ").split()
+
+
+def parse_targets(hosts: Sequence[str]) -> list[SshTarget]:
+    """Return the hosts of the command line, each of which needs a name of its own."""
+    targets: dict[str, SshTarget] = {}
+    for target in map(SshTarget.parse, hosts):
+        if (first := targets.setdefault(target.name, target)).port != target.port:
+            raise CliError(
+                f"{target.name} is named with several ports: give each machine an alias in "
+                f"~/.ssh/config, such as the lines `Host kafka1`, `HostName {first.name}` and "
+                f"`Port {first.port or 22}` (`vagrant ssh-config` prints them), and name those"
+            )
+        if first is not target:
+            raise CliError("a host is named twice: name each once")
+    return [*targets.values()]
 
 
 def find_target(targets: Sequence[SshTarget], name: str, option: str) -> SshTarget:
@@ -67,6 +91,20 @@ class Dialog:
     dns_names: Mapping[str, str]
     disks: Mapping[str, str]
     weaker: Collection[str]
+    addresses: Mapping[str, str] = field(default_factory=dict)
+
+    def validate_options(self) -> None:
+        """Refuse unusable names and addresses before any host is contacted."""
+        for host, name in self.dns_names.items():
+            if (problem := explain_invalid_name(name)) and not self.can_ask:
+                raise CliError(f"{problem}: give another with --dns-name {host}=NAME")
+        parsed = [*map(parse_address, self.addresses.values())]
+        for (host, text), address in zip(self.addresses.items(), parsed, strict=True):
+            if not address or parsed.count(address) > 1:
+                raise CliError(
+                    f"--address: {text!r} is not an IP address of {host} alone: give the one at "
+                    "which the other hosts reach it"
+                )
 
     def choose_controllers(self, targets: Sequence[SshTarget]) -> set[str]:
         """Return the SSH names of the controllers.
@@ -121,29 +159,69 @@ class Dialog:
     def name_hosts(
         self, surveys: Mapping[SshTarget, HostSurvey], controllers: Collection[str]
     ) -> list[NewHost]:
-        """Return the hosts with their DNS names and their names in the inventory."""
+        """Return the hosts with their DNS names, addresses and names in the inventory."""
         hosts: list[NewHost] = []
+        hostnames, network = self._choose_dns_names(surveys)
         for target, survey in surveys.items():
-            # A full name that the operator uses is preferred to the host's own claim.
-            reached = target.resolve()["hostname"]
-            proposed = reached if "." in reached and is_dns_name(reached) else survey.hostname
-            hostname = self.dns_names.get(target.name, proposed)
-            while not is_dns_name(hostname) or hostname in (host.hostname for host in hosts):
-                problem = f"{target.name} has no valid DNS name of its own"
-                if not self.can_ask:
-                    raise CliError(f"{problem}: give it with --dns-name {target.name}=NAME")
-                hostname = click.prompt(f"{problem}. Its name for clients and other hosts")
+            hostname = hostnames[target.name]
+            address, *further = network.choose_addresses(target.name, hostname) or [""]
             name = target.name if is_dns_name(target.name.lower().replace("_", "-")) else hostname
             is_controller = target.name in controllers
             is_broker = not is_controller or len(controllers) == len(surveys)
             hosts.append(
-                NewHost(name, target, hostname, survey.address, is_controller, is_broker,
-                        survey.is_container)
+                NewHost(name, target, hostname, address, is_controller, is_broker,
+                        survey.is_container, further_addresses=further)
             )  # fmt: skip
+        _report_network(hosts, network)
         for names in ([it.name.partition(".")[0] for it in hosts], [it.name for it in hosts]):
             if len({*names}) == len(hosts):
                 return [replace(it, name=name) for it, name in zip(hosts, names, strict=True)]
         return [replace(host, name=host.hostname) for host in hosts]
+
+    def _choose_dns_names(
+        self, surveys: Mapping[SshTarget, HostSurvey]
+    ) -> tuple[dict[str, str], HostNetwork]:
+        """Return each host's DNS name by its SSH name, and what the hosts resolve them to."""
+        reached = {target.name: target.resolve()["hostname"] for target in surveys}
+        candidates = {
+            target.name: host_names.list_candidate_names(target.name, survey.hostname, reached)
+            for target, survey in surveys.items()
+        } | {host: [name] for host, name in self.dns_names.items()}
+        asked = {name for names in candidates.values() for name in names}
+        network = self._look_up(surveys, asked)
+        chosen: dict[str, str] = {}
+        refusals = []
+        for host, names in candidates.items():
+            name = network.choose_name(host, names, [*chosen.values()])
+            if names[0] not in (name, ""):
+                why = explain_invalid_name(names[0]) or network.explain_unresolved(host, names[0])
+                click.echo(
+                    f"note: {why or f'{names[0]} leads elsewhere'}, so {host} is declared as "
+                    f"{name}, which clients must resolve too; --dns-name {host}=NAME sets another"
+                )
+            while (why := explain_invalid_name(name)) or name in chosen.values():
+                detail = f" ({why or f'another host is {name}'})" if name else ""
+                problem = f"{host} has no valid DNS name of its own{detail}"
+                if not self.can_ask:
+                    refusals.append(f"{problem}: give it with --dns-name {host}=NAME")
+                    break
+                name = click.prompt(f"{problem}. Its name for clients and other hosts")
+            chosen[host] = name
+        if refusals:
+            raise CliError("\n".join(refusals))
+        if not asked.issuperset(chosen.values()):
+            network = self._look_up(surveys, chosen.values())
+        return chosen, network
+
+    def _look_up(
+        self, surveys: Mapping[SshTarget, HostSurvey], names: Collection[str]
+    ) -> HostNetwork:
+        script = host_names.render_lookup_script(names)
+        return HostNetwork(
+            {it.name: survey.addresses or survey.address.split() for it, survey in surveys.items()},
+            {it.name: host_names.parse_lookups(it.run_script(script)) for it in surveys},
+            {host: parse_address(text) for host, text in self.addresses.items()},
+        )
 
     def choose_disks(self, host: NewHost, disks: Sequence[Disk]) -> NewHost:
         """Return the host with the disks that the operator has named for formatting."""
@@ -151,6 +229,10 @@ class Dialog:
             return replace(host, disks=_find_disks(host, disks, answer))
         listing = "\n".join([f"disks of {host.name}:", *map(_format_disk, disks)])
         has_unused = any(not disk.obstacle for disk in disks)
+        remedies = [f"to use {disk.device}: {disk.remedy}" for disk in disks if disk.remedy]
+        if not has_unused:
+            lack = f"{host.name} has no unused disk: attach an empty one, then run again"
+            listing = "\n".join([listing, lack, *remedies])
         if not self.can_ask:
             if "volumes_unencrypted" in self.weaker:
                 return host
@@ -159,7 +241,7 @@ class Dialog:
                 f"--disks {host.target.name}=DISK,…; for a test without encryption, give --weaker "
                 "volumes_unencrypted"
             )
-        click.echo(listing if has_unused else f"{host.name} has no unused disk.")
+        click.echo(listing if disks else f"{host.name} has no unused disk.")
         more = ", further ones hold the partitions" if host.is_broker else ""
         while has_unused:
             answer = click.prompt(f"Disks to format (the first is main{more}), or {_NO_DISK}")
@@ -188,8 +270,38 @@ def validate_application(_: click.Context, __: click.Parameter, name: str | None
         raise click.BadParameter(str(error)) from None
 
 
+def _report_network(hosts: Sequence[NewHost], network: HostNetwork) -> None:
+    """Print what stands between the hosts. It is no refusal, as DNS records may follow later."""
+    entries = []
+    for host in hosts:
+        key, name = host.target.name, host.hostname
+        if problem := network.explain_unresolved(key, name):
+            click.echo(f"warning: {problem}", err=True)
+            entries.append(f"  {host.address or 'ADDRESS'} {name}")
+        elif host.address and (foreign := network.list_foreign_addresses(key, name)):
+            click.echo(
+                f"warning: {name} resolves to {', '.join(foreign)}, but {key} is declared with "
+                f"{host.address}: unless both lead to it, correct the DNS record or /etc/hosts, or "
+                f"give --dns-name {key}=NAME",
+                err=True,
+            )
+        if unused := [it for it in network.addresses[key] if it not in host.addresses]:
+            click.echo(
+                f"note: {key} is declared with {host.address}, not {', '.join(unused[:5])}; "
+                "--dns-name and --address choose another network"
+            )
+    if entries:
+        advice = (
+            "`strongbox run site` refuses hosts that cannot resolve each other. Before it, create "
+            "DNS records, or put these lines in /etc/hosts on every host and client (see "
+            "`strongbox help install`):"
+        )
+        click.echo("\n".join([advice, *entries]), err=True)
+
+
 def _format_disk(disk: Disk) -> str:
     detail = disk.obstacle or f"{disk.links[0]} {disk.model}".rstrip()
+    detail += " (temporary storage)" if disk.is_temporary else ""
     return f"  {disk.device.removeprefix('/dev/'):10} {disk.gib:8.1f} GiB  {detail}"
 
 
@@ -197,30 +309,54 @@ def _find_disks(host: NewHost, disks: Sequence[Disk], answer: str) -> list[Disk]
     if answer.strip() == _NO_DISK:
         return []
     chosen: list[Disk] = []
+    unused = ", ".join(disk.device for disk in disks if not disk.obstacle)
+    instead = f"choose from {unused}" if unused else "attach an empty disk"
     for name in split_names(answer) or [answer]:
         found = [disk for disk in disks if disk.has_name(name)]
         if len(found) != 1:
-            unused = ", ".join(disk.device for disk in disks if not disk.obstacle) or _NO_DISK
-            raise CliError(f"{host.name} has no single disk {name!r}: choose from {unused}")
-        if obstacle := found[0].obstacle or "is named twice" * (found[0] in chosen):
+            raise CliError(f"{host.name} has no single disk {name!r}: {instead}")
+        (disk,) = found
+        if disk.obstacle:
+            advice = f"{instead}, or {disk.remedy}" if disk.remedy else instead
             raise CliError(
-                f"{host.name}: {name} {obstacle}: choose another (see `strongbox help volumes`)"
+                f"{host.name}: {name} {disk.obstacle}: {advice} (see `strongbox help volumes`)"
             )
-        chosen += found
+        if disk in chosen:
+            raise CliError(f"{host.name}: {name} is named twice: name each disk once")
+        chosen.append(disk)
     if not host.is_broker and len(chosen) > 1:
         raise CliError(f"{host.name} is a controller, which uses one disk: name only that")
     return chosen
+
+
+def _list_disk_warnings(hosts: Sequence[NewHost]) -> Iterator[str]:
+    by_wwn: dict[str, str] = {}
+    for host in hosts:
+        for disk in host.disks:
+            name = f"{disk.device} of {host.name}"
+            if disk.is_temporary:
+                yield (
+                    f"warning: {name} is temporary storage, which is erased when the machine is "
+                    "stopped: prefer a persistent disk"
+                )
+            # Clones of a virtual disk may keep its WWN, so this is no proof.
+            if disk.wwn and by_wwn.setdefault(disk.wwn, name) != name:
+                yield (
+                    f"warning: {name} has the WWN of {by_wwn[disk.wwn]}: make sure that they are "
+                    "not one disk that is attached twice"
+                )
 
 
 def format_proposal(hosts: Sequence[NewHost]) -> str:
     lines = []
     for host in hosts:
         role = " and ".join(["controller"] * host.is_controller + ["broker"] * host.is_broker)
-        lines.append(f"{host.name}: {role}, {host.hostname} {host.address}".rstrip())
+        lines.append(f"{host.name}: {role}, {' '.join([host.hostname, *host.addresses])}")
         lines += [
             f"  {volume}: {disk.links[0]} ({disk.gib:.1f} GiB), which the first run FORMATS"
             for volume, disk in host.volumes.items()
         ] or ["  no encrypted volume"]
+    lines += _list_disk_warnings(hosts)
     if has_one_broker(hosts):
         lines.append(f"note: {NO_REDUNDANCY}")
     elif sum(host.is_controller for host in hosts) < 3:

@@ -15,14 +15,13 @@ from click.core import ParameterSource
 from strongbox import project
 from strongbox.cli.common import CliError
 from strongbox.cli.new_cluster import create_cluster
-from strongbox.cli.new_dialog import Dialog, parse_by_host, validate_application
+from strongbox.cli.new_dialog import Dialog, parse_by_host, parse_targets, validate_application
 from strongbox.inventory.secret_files import list_secret_paths, list_shared_paths
 from strongbox.operator_io import git
 from strongbox.operator_io.errors import OperatorError
 from strongbox.project import declaration
 from strongbox.project.git_attributes import protect_line_endings
 from strongbox.project.pipelines import PIPELINES, describe_pipeline_problems, write_pipeline
-from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 
 _FILE = click.Path(dir_okay=False, path_type=Path)
@@ -78,7 +77,15 @@ _WEAKER = ("volumes_unencrypted", "hardening_kernel_unprotected",
     multiple=True,
     metavar="HOST=NAME",
     help="The host's name for clients and other hosts. Default: its full SSH name, or "
-    "else its `hostname -f`. Can be repeated.",
+    "else its `hostname -f`, unless the hosts resolve only a shorter one. Can be repeated.",
+)
+@click.option(
+    "--address",
+    "addresses",
+    multiple=True,
+    metavar="HOST=ADDRESS",
+    help="The host's IP address for its certificates and `strongbox ports`. Default: the one that "
+    "the other hosts resolve its name to. Can be repeated.",
 )
 @click.option(
     "--archive",
@@ -230,9 +237,7 @@ def _check_git(folder: Path) -> list[str]:
 def _create_with_hosts(
     folder: Path, hosts: Sequence[str], count: int | None, options: dict[str, Any]
 ) -> None:
-    targets = [*map(SshTarget.parse, hosts)]
-    if len({target.name for target in targets}) < len(targets):
-        raise CliError("a host is named twice: name each once")
+    targets = parse_targets(hosts)
     dialog = Dialog(
         can_ask=not options.pop("no_input") and sys.stdin.isatty() and sys.stdout.isatty(),
         host_count=count,
@@ -241,6 +246,7 @@ def _create_with_hosts(
         dns_names=parse_by_host(targets, options.pop("dns_names"), "--dns-name"),
         disks=parse_by_host(targets, options.pop("disks"), "--disks"),
         weaker=options.pop("weaker"),
+        addresses=parse_by_host(targets, options.pop("addresses"), "--address"),
     )
     create_cluster(folder, targets, dialog, **options)
 

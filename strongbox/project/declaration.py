@@ -53,6 +53,11 @@ class NewHost:
     is_broker: bool
     is_container: bool
     disks: Sequence[Disk] = ()
+    further_addresses: Sequence[str] = ()
+
+    @property
+    def addresses(self) -> list[str]:
+        return [self.address, *self.further_addresses] if self.address else []
 
     @property
     def volumes(self) -> dict[str, Disk]:
@@ -174,7 +179,7 @@ def _render_host(host: NewHost, identifier: Mapping[str, int]) -> Iterator[str]:
         "ssh_user": host.target.user,
         "ssh_port": host.target.port,
         "common_hostname": host.hostname,
-        "common_addresses": [host.address] if host.address else None,
+        "common_addresses": host.addresses,
         **identifier,
         "volumes_unencrypted": not host.disks,
         "hardening_kernel_unprotected": host.is_container,

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Sequence
+import ssl
+import sys
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
@@ -59,37 +61,63 @@ class ArchiveSource:
         except ValueError as error:
             raise OperatorError(f"Kafka's archive: {error}") from None
 
+    def require_available(self) -> None:
+        """Fail now if a file is damaged, or a download could not begin. Nothing is downloaded."""
+        is_url = archive_spec.is_url(self.places[0])
+        self._try_places(lambda source: self.sha512 if is_url else _copy(source, lambda _: None))
+
     def fetch_into(self, folder: Path) -> None:
         """Write the archive and its .sha512 file into `folder`."""
+
+        def save(source: BinaryIO) -> str:
+            with (folder / self.name).open("wb") as file:
+                return _copy(source, file.write)
+
         folder.mkdir(exist_ok=True)
-        target, failures = folder / self.name, []
+        self._try_places(save)
+        (folder / f"{self.name}.sha512").write_text(f"{self.sha512}  {self.name}\n")
+
+    def _try_places(self, read: Callable[[BinaryIO], str]) -> None:
+        """Open one place after another, until `read` returns the expected digest."""
+        failures, trust = [], ""
         for place in self.places:
             try:
-                with _open(place) as source, target.open("wb") as file:
-                    digest = _copy(source, file)
+                with _open(place) as source:
+                    digest = read(source)
             except (OSError, HTTPException, ValueError) as error:
                 reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or error
                 failures.append(f"{place}: {escape_unprintable(str(reason))}")
+                if isinstance(reason, ssl.SSLCertVerificationError):
+                    trust = f"{_advise_root_certificates(sys.platform)}; or "
                 continue
             if digest == self.sha512:
-                target.with_name(f"{self.name}.sha512").write_text(f"{digest}  {self.name}\n")
                 return
             failures.append(f"{place} has SHA-512 {digest[:16]}…, expected {self.sha512[:16]}…")
         raise OperatorError(
-            f"{'; '.join(failures)}: get the archive and its .sha512 file another way, and name it "
-            "with --archive"
+            f"{'; '.join(failures)}: {trust}get the archive and its .sha512 file another way, and "
+            "name it with --archive"
         )
+
+
+def _advise_root_certificates(platform: str) -> str:
+    folder = f"/Applications/Python {sys.version_info.major}.{sys.version_info.minor}"
+    install = (
+        f"with Python from python.org, run `open '{folder}/Install Certificates.command'`"
+        if platform == "darwin"
+        else "install the package ca-certificates"
+    )
+    return f"{install}; for a company's proxy or mirror, set SSL_CERT_FILE to its CA certificate"
 
 
 def _open(place: str) -> BinaryIO:
     return urlopen(place, timeout=_TIMEOUT_S) if "://" in place else Path(place).open("rb")
 
 
-def _copy(source: BinaryIO, target: BinaryIO) -> str:
-    digest = hashlib.sha512()
+def _copy(source: BinaryIO, write: Callable[[bytes], object]) -> str:
+    digest, size = hashlib.sha512(), 0
     while chunk := source.read(1 << 20):
         digest.update(chunk)
-        target.write(chunk)
-        if target.tell() > _MAX_BYTES:
+        write(chunk)
+        if (size := size + len(chunk)) > _MAX_BYTES:
             raise ValueError("it is larger than 1 GiB")
     return digest.hexdigest()

@@ -21,7 +21,7 @@ import pytest
 from pyrage import x25519
 
 from strongbox.project.host_survey import SURVEY_SCRIPT, parse_survey
-from strongbox.project.kafka_archive import ArchiveSource
+from strongbox.project.kafka_archive import ArchiveSource, _advise_root_certificates
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.terminal import converse
 
@@ -47,6 +47,7 @@ def survey(name, hostname=None, link="ata-B", model="Disk"):
             "address 127.0.0.1",
             f"address 192.0.2.{NAMES.index(name) + 1}",
             *(f"link /dev/disk/by-id/{it} /dev/{device}" for it, device in links.items()),
+            *(f"resolves {it}.example.test 192.0.2.{at}" for at, it in enumerate(NAMES, 1)),
             "disks",
             f"{json.dumps({'blockdevices': devices})}\n",
         ]
@@ -144,7 +145,10 @@ def operator(tmp_path, ready):
 def test_new_with_options_creates_a_project_that_can_issue_a_client_bundle(operator):
     options = [*DISKS[:-1], "four=/dev/sdb,ata-C", "--application", "orders"]
     output = ended(operator.new(*options), 0, "~/.config/strongbox/payments.passphrase")
-    assert "1 controller and 3 brokers on 4 hosts" in output
+    assert "1 controller and 3 brokers on 4 hosts" in output and "resolve" not in output
+    entry = f"Host four\n  HostName 127.0.0.1\n  Port {operator.hosts['four'].port}\n"
+    assert entry in (operator.folder / "ssh_config.example").read_text()
+    assert "need the entries of ssh_config.example" in output
     controllers, brokers = operator.inventory()
     assert ([*controllers], [*brokers]) == (["one"], ["two", "three", "four"])
     assert brokers["four"] == {
@@ -280,6 +284,11 @@ def test_given_known_hosts_file_is_the_only_one_trusted_and_is_copied_to_the_pro
         (NAMES, "--hosts 3", "--hosts 3 with 4 named"),
         (NAMES[:3], "--hosts 3 --controllers one", "leave out --controllers"),
         (("one", "one"), "", "named twice"),
+        (("127.0.0.1:1", "127.0.0.1:2"), "", "give each machine an alias"),
+        (NAMES, f"--dns-name one={'a' * 60}.test", "64 characters"),
+        (NAMES, "--address one=127.0.0.1", "not an IP address of one alone"),
+        (NAMES, "--address one=10.0.0.1 --address two=10.0.0.1", "not an IP address of one alone"),
+        (NAMES, f"--sha512 {'0' * 128}", "expected 0000000000000000"),
         (("one", "two;id"), "", "is not an SSH host"),
         ((), "", "`strongbox new payments HOST1 HOST2 HOST3 --archive /"),
         (NAMES, "--identity payments/key", "would be committed"),
@@ -348,6 +357,9 @@ def test_kafka_download_needs_an_independently_supplied_digest(operator):
 
         given = ("--sha512", operator.digest)
         try:
+            untrusted = operator.new("--archive", f"{base}/{ARCHIVE}", no_proxy="*")
+            operator.refuses(untrusted, "ca-certificates", "SSL_CERT_FILE")
+            assert not operator.hosts["one"].logins, "it fails before the questions about hosts"
             operator.refuses(download(f"{base}/{ARCHIVE}"), "expected f5ceba8a265ab6bb")
             operator.refuses(download(f"{base}/other.tgz"), "is not known: give it with --sha512")
             operator.refuses(download(f"{base}/other.tgz", *given), "File not found")
@@ -356,6 +368,17 @@ def test_kafka_download_needs_an_independently_supplied_digest(operator):
         finally:
             server.shutdown()
     assert (operator.folder / "dist" / ARCHIVE).read_bytes() == operator.archive.read_bytes()
+
+
+def test_missing_root_certificates_on_macos_name_the_step_that_installs_them():
+    assert "/Install Certificates.command'`" in _advise_root_certificates("darwin")
+
+
+def test_given_name_and_address_are_declared_with_a_warning_until_they_resolve(operator):
+    options = ("--dns-name", "one=a.test", "--address", "one=10.0.0.1")
+    result = operator.new(*DISKS[:2], *options, hosts=NAMES[:1])
+    ended(result, 0, "a.test does not resolve on one", "10.0.0.1 a.test")
+    assert operator.inventory()[1]["one"]["common_addresses"] == ["10.0.0.1"]
 
 
 def test_default_kafka_archive_has_a_digest_and_matches_the_example_settings():
