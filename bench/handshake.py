@@ -15,7 +15,7 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -33,7 +33,7 @@ _CERTIFICATE = (
     "-addext subjectAltName=DNS:localhost -keyout key.pem -out trusted.pem 2>/dev/null; "
     "cat key.pem trusted.pem >identity.pem"
 )
-_CLIENT = """\
+CLIENT = """\
 import socket, ssl, struct, sys
 group, port, count, folder = sys.argv[1:]
 tls = ssl.create_default_context(cafile=f"{folder}/trusted.pem")
@@ -49,7 +49,9 @@ for _ in range(int(count)):
 """
 
 
-def _properties(folder: Path, ports: dict[str, int]) -> str:
+def _properties(
+    folder: Path, ports: dict[str, int], classes: Mapping[str, str], more: Mapping[str, object]
+) -> str:
     listeners = ",".join(f"{name}://localhost:{port}" for name, port in ports.items())
     settings = {
         "process.roles": "broker,controller", "node.id": 1, "log.dirs": folder / "data",
@@ -62,21 +64,32 @@ def _properties(folder: Path, ports: dict[str, int]) -> str:
         "ssl.keystore.type": "PEM", "ssl.keystore.location": folder / "identity.pem",
         "ssl.truststore.type": "PEM", "ssl.truststore.location": folder / "trusted.pem",
     }  # fmt: skip
-    for name, factory in _CLASSES.items():
+    for name, factory in classes.items():
+        if not factory:
+            continue
         settings[f"listener.name.{name.lower()}.ssl.engine.factory.class"] = f"strongbox.{factory}"
-    return "".join(f"{key}={value}\n" for key, value in settings.items())
+    return "".join(f"{key}={value}\n" for key, value in {**settings, **more}.items())
 
 
 @contextmanager
-def broker(java: str, folder: Path) -> Iterator[tuple[int, dict[str, int]]]:
-    """Run a broker with its controller in a folder. Yields its process ID and its ports."""
+def broker(
+    java: str,
+    folder: Path,
+    classes: Mapping[str, str] = _CLASSES,
+    more: Mapping[str, object] | None = None,
+) -> Iterator[tuple[int, dict[str, int]]]:
+    """Run a broker with its controller in a folder. Yields its process ID and its ports.
+
+    :param classes: strongbox's TLS engine factory for each listener; empty for Kafka's own.
+    :param more: further properties.
+    """
     with ExitStack() as held:
         free = {
-            name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in _CLASSES
+            name: held.enter_context(socket.create_server(("127.0.0.1", 0))) for name in classes
         }
         ports = {name: server.getsockname()[1] for name, server in free.items()}
     config, log = folder / "server.properties", folder / "log"
-    config.write_text(_properties(folder, ports))
+    config.write_text(_properties(folder, ports, classes, more or {}))
     path = ["-cp", f"{folder}:{folder}/libs/*"]
     quick = [java, "-XX:TieredStopAtLevel=1"]
     archive = fetch.kafka(current().archives, say, KAFKA_4)
@@ -85,11 +98,12 @@ def broker(java: str, folder: Path) -> Iterator[tuple[int, dict[str, int]]]:
     for command in (
         ["sh", "-c", _CERTIFICATE],
         [*quick, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-proc:none", "-cp", jars, "-d", folder,
-         _SOURCES / "RenewedTls.java", _SOURCES / "HybridTls.java"],
+         *_SOURCES.glob("*.java")],
         [*quick, *path, "kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qk", "-c", config],
     ):  # fmt: skip
         subprocess.run(command, cwd=folder, check=True, stdout=subprocess.DEVNULL)
-    command = [java, "-Xmx1g", "-Dlog4j2.level=INFO", *path, "kafka.Kafka", config]
+    options = ["-Xmx1g", "-Dlog4j2.level=INFO", f"-Dstrongbox.revoked={folder}/revoked"]
+    command = [java, *options, *path, "kafka.Kafka", config]
     variables = os.environ | {"RUNTIME_DIRECTORY": str(folder)}
     with (
         log.open("w") as out,
@@ -116,7 +130,7 @@ def compare(java: str, python: str, rounds: int, handshakes: int) -> str:
 
         def measure(group: str) -> dict[str, float]:
             port, before = ports["HYBRID" if group == HYBRID else "ANY"], used_us()
-            arguments = [python, "-c", _CLIENT, group, str(port), str(handshakes), folder]
+            arguments = [python, "-c", CLIENT, group, str(port), str(handshakes), folder]
             subprocess.run(arguments, check=True)
             taken[group].append((used_us() - before) / handshakes / 1000)
             return {"Broker CPU time per handshake, ms": taken[group][-1]}

@@ -14,7 +14,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
-import javax.security.auth.x500.X500Principal;
 import javax.ws.rs.container.ContainerRequestContext;
 import javax.ws.rs.container.ContainerRequestFilter;
 import javax.ws.rs.container.PreMatching;
@@ -65,6 +64,7 @@ public final class RestGate implements ConnectRestExtension {
         // settings.
         tlsConfigs.put("ssl.cipher.suites", List.of());
         tlsConfigs.put("ssl.enabled.protocols", List.of());
+        RevokedCertificates.reloadIfChanged();
         callers = new RestCallers(Path.of((String) configs.get("strongbox.operators")));
         rules = new ConnectorRules(
                 Path.of((String) configs.get("strongbox.secrets")),
@@ -134,18 +134,27 @@ public final class RestGate implements ConnectRestExtension {
             var chain =
                     (X509Certificate[])
                             request.getProperty("javax.servlet.request.X509Certificate");
-            Caller caller =
-                    callers.identify(
-                            chain == null
-                                    ? ""
-                                    : chain[0].getSubjectX500Principal()
-                                            .getName(X500Principal.RFC2253));
+            Caller caller = chain == null ? callers.identify("") : identify(chain[0]);
             request.setProperty(RestAudit.CALLER, caller);
             if (caller.role() == Role.NONE) {
                 refuse(request, caller.refusal());
             } else if (caller.role() == Role.VIEWER && !isRead(request)) {
                 refuse(request, caller.principal() + " is in connect_viewers, so it may only read");
             }
+        }
+
+        /** Does for each request what CheckedEngine, which Jetty does not use, does for Kafka. */
+        private Caller identify(X509Certificate certificate) {
+            var client = new ClientCertificate("REST", false, certificate);
+            Caller caller = callers.identify(client.subject());
+            String refusal = client.findLoginRefusal(RevokedCertificates.current());
+            if (refusal != null) {
+                return new Caller(caller.principal(), Role.NONE, refusal);
+            }
+            if (client.isOfClient()) {
+                CertificatesInUse.close(CertificatesInUse.open(client, ""));
+            }
+            return caller;
         }
     }
 

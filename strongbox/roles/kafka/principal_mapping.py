@@ -18,7 +18,7 @@ from pydantic import AfterValidator, BeforeValidator, Field
 
 from strongbox.engine.settings import Settings
 
-# OpenSSL's names for the attributes that RFC 2253 lacks. ListedNames.java has the same list.
+# OpenSSL's names for the attributes that RFC 2253 lacks. ClientCertificate.java has them too.
 ATTRIBUTES = {
     x509.ObjectIdentifier(number): name
     for number, name in (

@@ -69,6 +69,9 @@ final class Audit {
 
     void start() {
         current = this;
+        CheckedEngine.refusalListener =
+                (principal, address, reason) ->
+                        logLogin(principal, RejectedTokens.currentListener(), address, "", reason);
         KafkaYammerMetrics.defaultRegistry().addListener(topics);
         LogTap.attach(LOGINS_LOGGER, this::onLoginLogLine);
         if (isKraftBroker) {

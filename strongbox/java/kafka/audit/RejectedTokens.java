@@ -54,7 +54,8 @@ final class RejectedTokens {
         });
     }
 
-    private static String currentListener() {
+    /** Returns the listener of the calling network thread. */
+    static String currentListener() {
         Matcher match = NETWORK_THREAD.matcher(Thread.currentThread().getName());
         return match.find() ? match.group(1) : "";
     }

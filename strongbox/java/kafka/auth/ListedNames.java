@@ -18,7 +18,6 @@ import java.util.List;
 import java.util.Map;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509TrustManager;
-import javax.security.auth.x500.X500Principal;
 import org.apache.kafka.common.Configurable;
 import org.apache.kafka.common.security.auth.AuthenticationContext;
 import org.apache.kafka.common.security.auth.KafkaPrincipal;
@@ -37,30 +36,6 @@ import org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuild
  * truststore may have other CAs for a while, which sign the same subjects for other clients.
  */
 public final class ListedNames extends DefaultKafkaPrincipalBuilder implements Configurable {
-    // Names for OIDs. Without one, Java prints an attribute's value in hexadecimal.
-    private static final Map<String, String> ATTRIBUTES = Map.ofEntries(
-        Map.entry("1.2.840.113549.1.9.1", "emailAddress"),
-        Map.entry("1.2.840.113549.1.9.2", "unstructuredName"),
-        Map.entry("1.3.6.1.4.1.311.60.2.1.1", "jurisdictionL"),
-        Map.entry("1.3.6.1.4.1.311.60.2.1.2", "jurisdictionST"),
-        Map.entry("1.3.6.1.4.1.311.60.2.1.3", "jurisdictionC"),
-        Map.entry("2.5.4.4", "SN"),
-        Map.entry("2.5.4.5", "serialNumber"),
-        Map.entry("2.5.4.12", "title"),
-        Map.entry("2.5.4.13", "description"),
-        Map.entry("2.5.4.15", "businessCategory"),
-        Map.entry("2.5.4.17", "postalCode"),
-        Map.entry("2.5.4.18", "postOfficeBox"),
-        Map.entry("2.5.4.20", "telephoneNumber"),
-        Map.entry("2.5.4.41", "name"),
-        Map.entry("2.5.4.42", "GN"),
-        Map.entry("2.5.4.43", "initials"),
-        Map.entry("2.5.4.44", "generationQualifier"),
-        Map.entry("2.5.4.46", "dnQualifier"),
-        Map.entry("2.5.4.65", "pseudonym"),
-        Map.entry("2.5.4.72", "role"),
-        Map.entry("2.5.4.97", "organizationIdentifier"));
-
     private final Map<String, String> namesBySubject = new HashMap<>();
     // The names of the certificates whose chains were verified since the list last changed.
     private final Map<Certificate, String> verified = new HashMap<>();
@@ -106,8 +81,7 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
      */
     private String authenticate(String listener, X509Certificate... chain)
             throws GeneralSecurityException {
-        String subject =
-                chain[0].getSubjectX500Principal().getName(X500Principal.RFC2253, ATTRIBUTES);
+        String subject = ClientCertificate.formatSubject(chain[0]);
         String name = namesBySubject.get(subject);
         if (name == null) {
             throw new CertificateException("not among the applications of " + listener + ": "

@@ -151,6 +151,7 @@ public final class Metrics implements MetricsReporter {
         private final Map<String, Map<String, Double>> values = new TreeMap<>();
 
         void write(Path file) {
+            collect(Map.of(), this::addCertificates);
             try {
                 Path next = file.resolveSibling("next");
                 Files.writeString(next, render());
@@ -158,6 +159,23 @@ public final class Metrics implements MetricsReporter {
                 Files.move(next, file, StandardCopyOption.ATOMIC_MOVE);
             } catch (IOException | RuntimeException failed) {
                 // The failure shows in the file's age.
+            }
+        }
+
+        private void addCertificates() {
+            for (String subject : CertificatesInUse.listOutdatedSubjects()) {
+                add("strongbox_client_certificate_outdated", Map.of("subject", subject), 1);
+            }
+            // A broker cannot tell workers and connectors, which reload their certificates, from
+            // applications. The alert leaves out these subjects.
+            for (String subject : RenewedTls.listOwnSubjects()) {
+                add("strongbox_certificate_reloadable", Map.of("subject", subject), 1);
+            }
+            for (RevokedCertificates.Crl crl : RevokedCertificates.current().crls) {
+                add(
+                        "strongbox_crl_next_update_timestamp_seconds",
+                        Map.of("listener", crl.listener(), "issuer", crl.issuer().getName()),
+                        crl.nextUpdate());
             }
         }
 

@@ -50,9 +50,7 @@ public class HybridTls extends RenewedTls {
                             + "that has it, or the listener's key"
                             + " exchange to 'any'");
         }
-        String keystoreName =
-                Path.of((String) configs.get("ssl.keystore.location")).getFileName().toString();
-        createMarkerFile("hybrid-required-" + keystoreName.replaceFirst("[.].*", ""));
+        createMarkerFile("hybrid-required-" + keystoreName());
     }
 
     @Override

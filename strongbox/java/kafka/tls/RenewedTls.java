@@ -18,6 +18,7 @@ import java.util.Collections;
 import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
@@ -43,6 +44,8 @@ import org.slf4j.LoggerFactory;
  *
  * <p>A connection whose peer is no longer trusted ends at its next bytes. A file in the service's
  * folder under /run says which stores are in use, and why newer ones are not.
+ *
+ * <p>Incoming connections get a {@link CheckedEngine}, which enforces expiry and revocation.
  */
 public class RenewedTls implements SslEngineFactory {
     /**
@@ -59,12 +62,13 @@ public class RenewedTls implements SslEngineFactory {
     }
 
     private static final Logger LOG = LoggerFactory.getLogger(RenewedTls.class);
+    private static final String EXTERNAL_SUFFIX = "-outside";
     private static final long POLL_INTERVAL_MS = 500;
     private static final long RETRY_INTERVAL_NS = 3_000_000_000L;
     private static final Set<RenewedTls> INSTANCES = Collections.synchronizedSet(newWeakSet());
 
     static {
-        Thread watcher = new Thread(RenewedTls::watchStores, "strongbox-stores");
+        Thread watcher = new Thread(RenewedTls::watchFiles, "strongbox-stores");
         watcher.setDaemon(true);
         watcher.start();
     }
@@ -83,6 +87,7 @@ public class RenewedTls implements SslEngineFactory {
 
     @Override
     public void configure(Map<String, ?> configs) {
+        RevokedCertificates.reloadIfChanged();
         this.configs = configs;
         delegate = createFactory(configs, readStorePassword(configs));
         if (HybridTls.offersHybrid(delegate.createClientSslEngine("localhost", 0, null))) {
@@ -125,23 +130,49 @@ public class RenewedTls implements SslEngineFactory {
         }
     }
 
-    private static void watchStores() {
-        String lastState = "";
+    private static void watchFiles() {
+        Map<String, String> published = new HashMap<>();
         while (true) {
             try {
                 Thread.sleep(POLL_INTERVAL_MS);
-                String state = reloadAll();
-                if (state.equals(lastState)) {
-                    continue;
-                }
-                Path folder = Path.of(System.getenv("RUNTIME_DIRECTORY")); // set by systemd
-                Path written = Files.writeString(folder.resolve("stores.new"), state);
-                Files.move(written, folder.resolve("stores"), StandardCopyOption.ATOMIC_MOVE);
-                lastState = state;
+                RevokedCertificates.reloadIfChanged();
+                RevokedCertificates revoked = RevokedCertificates.current();
+                publish("stores", reloadAll(), published);
+                publish("certificates-in-use", CertificatesInUse.render(revoked), published);
+                publish("revocations", revoked.digest, published);
             } catch (Throwable failed) {
-                // The state file is not updated, so a deploy waits for it and reports that.
+                // The state files are not updated, so a deploy waits for them and reports that.
             }
         }
+    }
+
+    /** Writes a state file in the service's folder under /run, if its text has changed. */
+    private static void publish(String name, String text, Map<String, String> published)
+            throws IOException {
+        if (!text.equals(published.get(name))) {
+            Path folder = Path.of(System.getenv("RUNTIME_DIRECTORY")); // set by systemd
+            Path written = Files.writeString(folder.resolve(name + ".new"), text);
+            Files.move(written, folder.resolve(name), StandardCopyOption.ATOMIC_MOVE);
+            published.put(name, text);
+        }
+    }
+
+    /** Returns the subjects of the certificates that this process presents. */
+    static Set<String> listOwnSubjects() {
+        Set<String> subjects = new TreeSet<>();
+        for (RenewedTls instance : List.copyOf(INSTANCES)) {
+            KeyStore keystore = instance.keystore();
+            try {
+                if (keystore != null
+                        && keystore.getCertificate(keystore.aliases().nextElement())
+                                instanceof X509Certificate own) {
+                    subjects.add(ClientCertificate.formatSubject(own));
+                }
+            } catch (GeneralSecurityException notLoaded) {
+                throw new IllegalStateException(notLoaded);
+            }
+        }
+        return subjects;
     }
 
     /** Reloads the changed stores of all instances, and returns the text of the state file. */
@@ -311,7 +342,7 @@ public class RenewedTls implements SslEngineFactory {
         }
     }
 
-    private static String sha256(byte[] content) throws GeneralSecurityException {
+    static String sha256(byte[] content) throws GeneralSecurityException {
         return HexFormat.of().formatHex(MessageDigest.getInstance("SHA-256").digest(content));
     }
 
@@ -323,7 +354,18 @@ public class RenewedTls implements SslEngineFactory {
 
     @Override
     public synchronized SSLEngine createServerSslEngine(String host, int port) {
-        return track(delegate.createServerSslEngine(host, port));
+        // A listener's keystore is named after it: see ClientListener.keystore_name.
+        String name = keystoreName();
+        return new CheckedEngine(
+                track(delegate.createServerSslEngine(host, port)),
+                name.replace(EXTERNAL_SUFFIX, "").toUpperCase(Locale.ROOT),
+                name.endsWith(EXTERNAL_SUFFIX));
+    }
+
+    /** Returns the name of the keystore's file, without its extension. */
+    String keystoreName() {
+        Path file = Path.of((String) configs.get("ssl.keystore.location"));
+        return file.getFileName().toString().split("\\.")[0];
     }
 
     private SSLEngine track(SSLEngine engine) {

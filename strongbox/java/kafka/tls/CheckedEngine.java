@@ -1,0 +1,256 @@
+package strongbox;
+
+import java.nio.ByteBuffer;
+import java.security.cert.X509Certificate;
+import javax.net.ssl.SSLEngine;
+import javax.net.ssl.SSLEngineResult;
+import javax.net.ssl.SSLEngineResult.HandshakeStatus;
+import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLHandshakeException;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLPeerUnverifiedException;
+import javax.net.ssl.SSLSession;
+
+/**
+ * The TLS engine of an incoming connection. It refuses a client certificate that is expired or
+ * revoked when the handshake ends, and passes no more data once the certificate is revoked.
+ *
+ * <p>A trust manager could not do this: it sees neither resumed sessions nor open connections.
+ * Kafka uses an engine from one thread.
+ */
+final class CheckedEngine extends SSLEngine {
+    /** Is told of each refusal, in the connection's network thread. */
+    interface RefusalListener {
+        void onRefusal(String principal, String address, String reason);
+    }
+
+    static volatile RefusalListener refusalListener = (principal, address, reason) -> {};
+
+    private final SSLEngine delegate;
+    private final String listener;
+    private final boolean isExternal;
+    // The version of the list that the peer has passed; null until it has passed one.
+    private RevokedCertificates passed;
+    private ClientCertificate client;
+    private String refusal;
+    private boolean isEstablished;
+    private boolean hasResponded;
+    private boolean isClosing;
+    private CertificatesInUse.Use use;
+
+    CheckedEngine(SSLEngine delegate, String listener, boolean isExternal) {
+        super(delegate.getPeerHost(), delegate.getPeerPort());
+        this.delegate = delegate;
+        this.listener = listener;
+        this.isExternal = isExternal;
+    }
+
+    @Override
+    public SSLEngineResult unwrap(ByteBuffer source, ByteBuffer[] targets, int offset, int length)
+            throws SSLException {
+        checkPeer();
+        SSLEngineResult result = delegate.unwrap(source, targets, offset, length);
+        checkAtEndOfHandshake(result, result.bytesProduced());
+        return result;
+    }
+
+    @Override
+    public SSLEngineResult wrap(ByteBuffer[] sources, int offset, int length, ByteBuffer target)
+            throws SSLException {
+        if (!isClosing) { // a closing engine sends no application data
+            checkPeer();
+        }
+        SSLEngineResult result = delegate.wrap(sources, offset, length, target);
+        checkAtEndOfHandshake(result, result.bytesConsumed());
+        // Not at the handshake: a subject that the listener does not list gets no response, and so
+        // takes no memory.
+        if (!hasResponded && result.bytesConsumed() > 0) {
+            hasResponded = true;
+            if (client != null && client.isOfClient()) {
+                use = CertificatesInUse.open(client, getPeerHost());
+            }
+        }
+        return result;
+    }
+
+    @Override
+    public void closeOutbound() {
+        isClosing = true;
+        if (use != null) {
+            CertificatesInUse.close(use);
+            use = null;
+        }
+        delegate.closeOutbound();
+    }
+
+    /** The session does not show this moment: in TLS 1.3, it exists before the client is known. */
+    private void checkAtEndOfHandshake(SSLEngineResult result, int applicationBytes)
+            throws SSLException {
+        if (!isEstablished
+                && (result.getHandshakeStatus() == HandshakeStatus.FINISHED
+                        || applicationBytes > 0)) {
+            client = readClient();
+            isEstablished = true;
+            checkPeer();
+        }
+    }
+
+    /** Throws if the peer is refused. While the list is unchanged, this is one comparison. */
+    private void checkPeer() throws SSLException {
+        RevokedCertificates revoked = RevokedCertificates.current();
+        if (revoked == passed || !isEstablished) {
+            return;
+        }
+        if (refusal == null) {
+            if (client != null) {
+                refusal =
+                        passed == null
+                                ? client.findLoginRefusal(revoked)
+                                : revoked.findRefusal(client);
+            }
+            if (refusal == null) {
+                passed = revoked;
+                return;
+            }
+            refusalListener.onRefusal(client.owner(), getPeerHost(), refusal);
+        }
+        throw new SSLHandshakeException(refusal);
+    }
+
+    private ClientCertificate readClient() throws SSLException {
+        try {
+            return new ClientCertificate(
+                    listener, isExternal, (X509Certificate) getSession().getPeerCertificates()[0]);
+        } catch (SSLPeerUnverifiedException noCertificate) {
+            if (getNeedClientAuth()) {
+                throw noCertificate;
+            }
+            return null;
+        }
+    }
+
+    @Override
+    public Runnable getDelegatedTask() {
+        return delegate.getDelegatedTask();
+    }
+
+    @Override
+    public void closeInbound() throws SSLException {
+        delegate.closeInbound();
+    }
+
+    @Override
+    public boolean isInboundDone() {
+        return delegate.isInboundDone();
+    }
+
+    @Override
+    public boolean isOutboundDone() {
+        return delegate.isOutboundDone();
+    }
+
+    @Override
+    public String[] getSupportedCipherSuites() {
+        return delegate.getSupportedCipherSuites();
+    }
+
+    @Override
+    public String[] getEnabledCipherSuites() {
+        return delegate.getEnabledCipherSuites();
+    }
+
+    @Override
+    public void setEnabledCipherSuites(String[] suites) {
+        delegate.setEnabledCipherSuites(suites);
+    }
+
+    @Override
+    public String[] getSupportedProtocols() {
+        return delegate.getSupportedProtocols();
+    }
+
+    @Override
+    public String[] getEnabledProtocols() {
+        return delegate.getEnabledProtocols();
+    }
+
+    @Override
+    public void setEnabledProtocols(String[] protocols) {
+        delegate.setEnabledProtocols(protocols);
+    }
+
+    @Override
+    public SSLSession getSession() {
+        return delegate.getSession();
+    }
+
+    @Override
+    public SSLSession getHandshakeSession() {
+        return delegate.getHandshakeSession();
+    }
+
+    @Override
+    public void beginHandshake() throws SSLException {
+        delegate.beginHandshake();
+    }
+
+    @Override
+    public HandshakeStatus getHandshakeStatus() {
+        return delegate.getHandshakeStatus();
+    }
+
+    @Override
+    public void setUseClientMode(boolean mode) {
+        delegate.setUseClientMode(mode);
+    }
+
+    @Override
+    public boolean getUseClientMode() {
+        return delegate.getUseClientMode();
+    }
+
+    @Override
+    public void setNeedClientAuth(boolean need) {
+        delegate.setNeedClientAuth(need);
+    }
+
+    @Override
+    public boolean getNeedClientAuth() {
+        return delegate.getNeedClientAuth();
+    }
+
+    @Override
+    public void setWantClientAuth(boolean want) {
+        delegate.setWantClientAuth(want);
+    }
+
+    @Override
+    public boolean getWantClientAuth() {
+        return delegate.getWantClientAuth();
+    }
+
+    @Override
+    public void setEnableSessionCreation(boolean enable) {
+        delegate.setEnableSessionCreation(enable);
+    }
+
+    @Override
+    public boolean getEnableSessionCreation() {
+        return delegate.getEnableSessionCreation();
+    }
+
+    @Override
+    public SSLParameters getSSLParameters() {
+        return delegate.getSSLParameters();
+    }
+
+    @Override
+    public void setSSLParameters(SSLParameters parameters) {
+        delegate.setSSLParameters(parameters);
+    }
+
+    @Override
+    public String getApplicationProtocol() {
+        return delegate.getApplicationProtocol();
+    }
+}

@@ -1,0 +1,92 @@
+package strongbox;
+
+import java.security.cert.X509Certificate;
+import java.time.Instant;
+import java.util.Map;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+import javax.security.auth.x500.X500Principal;
+
+/**
+ * A certificate that a client has presented to a listener. Times are seconds since the epoch.
+ *
+ * @param isExternal whether the listener trusts external CAs in place of the cluster's.
+ * @param serial in lower-case hexadecimal, without leading zeros.
+ */
+record ClientCertificate(
+        String listener,
+        boolean isExternal,
+        String subject,
+        X500Principal issuer,
+        String serial,
+        long notBefore,
+        long notAfter) {
+    // Names for OIDs. Without one, Java prints an attribute's value in hexadecimal.
+    private static final Map<String, String> ATTRIBUTES = Map.ofEntries(
+        Map.entry("1.2.840.113549.1.9.1", "emailAddress"),
+        Map.entry("1.2.840.113549.1.9.2", "unstructuredName"),
+        Map.entry("1.3.6.1.4.1.311.60.2.1.1", "jurisdictionL"),
+        Map.entry("1.3.6.1.4.1.311.60.2.1.2", "jurisdictionST"),
+        Map.entry("1.3.6.1.4.1.311.60.2.1.3", "jurisdictionC"),
+        Map.entry("2.5.4.4", "SN"),
+        Map.entry("2.5.4.5", "serialNumber"),
+        Map.entry("2.5.4.12", "title"),
+        Map.entry("2.5.4.13", "description"),
+        Map.entry("2.5.4.15", "businessCategory"),
+        Map.entry("2.5.4.17", "postalCode"),
+        Map.entry("2.5.4.18", "postOfficeBox"),
+        Map.entry("2.5.4.20", "telephoneNumber"),
+        Map.entry("2.5.4.41", "name"),
+        Map.entry("2.5.4.42", "GN"),
+        Map.entry("2.5.4.43", "initials"),
+        Map.entry("2.5.4.44", "generationQualifier"),
+        Map.entry("2.5.4.46", "dnQualifier"),
+        Map.entry("2.5.4.65", "pseudonym"),
+        Map.entry("2.5.4.72", "role"),
+        Map.entry("2.5.4.97", "organizationIdentifier"));
+
+    private static final Pattern CLIENT_SUBJECT =
+            Pattern.compile("CN=([A-Za-z0-9._-]+),OU=(clients|users|operators),O=[^,]+");
+
+    ClientCertificate(String listener, boolean isExternal, X509Certificate certificate) {
+        this(
+                listener,
+                isExternal,
+                formatSubject(certificate),
+                certificate.getIssuerX500Principal(),
+                certificate.getSerialNumber().toString(16),
+                certificate.getNotBefore().getTime() / 1000,
+                certificate.getNotAfter().getTime() / 1000);
+    }
+
+    /** Returns the subject as it is written in the settings. */
+    static String formatSubject(X509Certificate certificate) {
+        return certificate.getSubjectX500Principal().getName(X500Principal.RFC2253, ATTRIBUTES);
+    }
+
+    /** Returns when the cluster issued it: see infer_issue_time in revoked_certificates.py. */
+    long issuedAt() {
+        return notBefore + Math.min((notAfter - notBefore) % 86_400, 3600);
+    }
+
+    /** Whether it is an application's or operator's, and not a server's. */
+    boolean isOfClient() {
+        return isExternal || CLIENT_SUBJECT.matcher(subject).matches();
+    }
+
+    /** Returns the principal if the cluster has issued it to a client, or else the subject. */
+    String owner() {
+        Matcher match = CLIENT_SUBJECT.matcher(subject);
+        if (isExternal || !match.matches()) {
+            return subject;
+        }
+        return match.group(1) + (match.group(2).equals("operators") ? "@operators" : "");
+    }
+
+    /** Returns why it may not open a connection, or null if it may. */
+    String findLoginRefusal(RevokedCertificates revoked) {
+        return System.currentTimeMillis() / 1000 > notAfter
+                ? "certificate " + serial + " expired at " + Instant.ofEpochSecond(notAfter)
+                : revoked.findRefusal(this);
+    }
+}
