@@ -39,13 +39,14 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
     port       the certificate that a port presents
     authority  a CA on this machine that is still trusted
     identity   a client certificate issued with `strongbox clients`
+    in use     a certificate with which a client has connected in the last day
 
     \b
     Exit codes:
       0  nothing needs attention
       1  unknown: a host is locked, a host or port did not answer, or the inventory was refused
-      2  a certificate must be renewed, or a port presents another one than its keystore has;
-         takes precedence over 1
+      2  a certificate must be renewed, a client uses a superseded or expiring one, or a port
+         presents another one than its keystore has; takes precedence over 1
 
     \b
     Example, as a cron job that sends mail only if something needs attention:
@@ -68,7 +69,7 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
             ) from None
     code = (
         EXIT_FINDINGS
-        if overview.entries_with_problems
+        if overview.entries_with_problems or any(item.problem for item in overview.in_use)
         else EXIT_UNKNOWN
         if overview.unknown
         else EXIT_OK
@@ -82,6 +83,8 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
             width=None if sys.stdout.isatty() else 160,  # for example in cron mail
         )  # fmt: skip
         console.print(certs_report.build_certificate_table(overview))
+        for line in certs_report.format_certificates_in_use(overview):
+            console.print(line)
         for remedy in certs_report.list_certificate_fixes(overview):
             console.print(f"to do: {replace_inventory_placeholder(remedy)}")
     for host, reason in overview.unknown.items():

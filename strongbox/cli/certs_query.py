@@ -32,6 +32,7 @@ from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.volumes.operations import make_volume_state_probe
 from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
 from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
+from strongbox.wiring.client_certificates import list_certificates_in_use
 from strongbox.wiring.locked_hosts import list_locked_volumes
 
 #: A host's stores, and the certificates that its ports present. None if they could not be read.
@@ -77,7 +78,9 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
         entries += host_entries
         if problem:
             unknown[name] = problem
-    return CertificateReport(hosts.cluster.name, now, tuple(entries), unknown)
+    uses = {name: it[0].uses for name, it in answers.items() if isinstance(it, tuple) and it[0]}
+    in_use = list_certificates_in_use(hosts.cluster, uses, now)
+    return CertificateReport(hosts.cluster.name, now, tuple(entries), unknown, in_use)
 
 
 def _read_host_certificates(host: Any, here: HostContext) -> _ObservedCertificates:

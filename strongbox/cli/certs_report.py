@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from cryptography import x509
 from rich.table import Table
 
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.tls.expiry_report import (
     CertificateLocation,
     CertificateReport,
@@ -39,9 +41,18 @@ def build_certificate_table(overview: CertificateReport) -> Table:
     return result
 
 
+def format_certificates_in_use(overview: CertificateReport) -> Iterator[str]:
+    """Yield a line for each. A table would cut the serials short in a narrow terminal."""
+    for item in overview.in_use:
+        days = count_with_noun((item.not_after - overview.at).days, "day")
+        line = f"in use: {item.name}, serial {item.serial}, {days} left, {item.activity}"
+        yield f"{line}: {item.problem}" if item.problem else line
+
+
 def list_certificate_fixes(overview: CertificateReport) -> list[str]:
     """Return the fixes for all certificate problems in `overview`, without duplicates."""
-    return list(dict.fromkeys(entry.remedy for entry in overview.entries_with_problems))
+    fixes = [entry.remedy for entry in overview.entries_with_problems]
+    return list(dict.fromkeys(fixes + [item.remedy for item in overview.in_use if item.problem]))
 
 
 def _days_left(certificate: x509.Certificate, overview: CertificateReport) -> int:
@@ -55,6 +66,14 @@ def format_overview_json(overview: CertificateReport) -> str:
             "at": overview.at.isoformat(timespec="seconds"),
             "certificates": [
                 _certificate_entry_to_dict(entry, overview) for entry in overview.entries
+            ],
+            "in_use": [
+                asdict(item)
+                | {
+                    "not_after": item.not_after.isoformat(),
+                    "last_used": item.last_used.isoformat(timespec="seconds"),
+                }
+                for item in overview.in_use
             ],
             "unknown": dict(overview.unknown),
         },

@@ -108,7 +108,7 @@ def revoke_principal(
     :param skip_hosts: hosts that need not confirm, besides those in the setting of that name.
     """
     with open_inventory_connections(inventory) as hosts:
-        skipped = _resolve_skipped_hosts(hosts.cluster, skip_hosts)
+        skipped = resolve_skipped_hosts(hosts.cluster, skip_hosts)
         oidc_domains = _get_oidc_domains(hosts.cluster)
         principal = _resolve_principal(hosts.cluster, name, operator)
         operator, name = (
@@ -224,7 +224,7 @@ def lift_revocation(
     :return: the principal, and whether it was revoked.
     """
     with open_inventory_connections(inventory) as hosts:
-        skipped = _resolve_skipped_hosts(hosts.cluster, skip_hosts)
+        skipped = resolve_skipped_hosts(hosts.cluster, skip_hosts)
         principal = _resolve_principal(hosts.cluster, name, operator)
         folder, denied = hosts.cluster.ca_folder, revocation_acls(f"User:{principal}")
         lifted = denied - load_cluster_revocations(hosts.cluster).declared
@@ -258,7 +258,7 @@ def lift_revocation(
     return principal, is_revoked or on_workers
 
 
-def _resolve_skipped_hosts(cluster: Cluster, named: Collection[str]) -> frozenset[str]:
+def resolve_skipped_hosts(cluster: Cluster, named: Collection[str]) -> frozenset[str]:
     """Return the hosts that need not confirm, and warn of them.
 
     They still get the change where possible, so that a forgotten setting leaves no worker open.
@@ -499,6 +499,13 @@ def check_revocable(cluster: Cluster, name: str, principal: str) -> None:
     """Raise `RevokeError` if ACLs cannot block the principal, such as a super user or a host."""
     brokers = [node.kafka for node in cluster.brokers.values() if node.kafka]
     is_super = any(f"User:{principal}" in item.super_user_principals for item in brokers)
+    if is_super and principal.endswith(OPERATOR_SUFFIX):
+        raise RevokeError(
+            f"{principal} is a super user, so ACLs cannot block it. Replace its certificate:\n"
+            f"strongbox clients renew -i INVENTORY --operator {name}\n"
+            f"strongbox revoke -i INVENTORY {principal} --superseded\n"
+            f"Or rotate its CA: {ROTATE} --data rotate_ca=cluster --data rotate_cut_off={principal}"
+        )
     if is_super or principal.endswith("@metrics"):
         description = "a super user" if is_super else "not a Kafka principal"
         raise RevokeError(

@@ -1,4 +1,4 @@
-"""``strongbox revoke``: blocks a principal."""
+"""``strongbox revoke``: revokes a client's certificates, or blocks its principal."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from strongbox.cli.common import (
     inventory_option,
     replace_inventory_placeholder,
 )
+from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.roles.access.revocation_list import FILE
 
 
@@ -18,34 +19,64 @@ from strongbox.roles.access.revocation_list import FILE
 @inventory_option
 @click.argument("name")
 @click.option("--operator", is_flag=True, help="NAME was issued with --operator.")
+@click.option("--superseded", is_flag=True, help="Revoke all certificates of NAME but the newest.")
+@click.option("--serial", multiple=True, metavar="HEX", help="Revoke this certificate of NAME.")
+@click.option("--unrecorded", is_flag=True,
+              help="Accept a --serial that is neither recorded nor in use.")  # fmt: skip
 @click.option("--dry", is_flag=True, help="Only show what would be done.")
 @click.option("--lift", is_flag=True,
-              help="Lift the revocation: every valid credential of NAME works again.")  # fmt: skip
+              help="Unblock the name: every valid credential of NAME works again.")  # fmt: skip
 @click.option("--skip-hosts", multiple=True, metavar="HOST,...",
               help="Hosts that are down, and need not confirm.")  # fmt: skip
 def revoke(
-    inventory: str, name: str, operator: bool, dry: bool, lift: bool, skip_hosts: Sequence[str] = ()
-) -> None:
-    """Block a principal in Kafka at once with DENY ACLs.
+    inventory: str, name: str, operator: bool, dry: bool, lift: bool,
+    skip_hosts: Sequence[str] = (), superseded: bool = False, serial: Sequence[str] = (),
+    unrecorded: bool = False,
+) -> None:  # fmt: skip
+    """Revoke a client's certificates, or block its name.
 
-    Use it when the key of an application or operator is compromised. Kafka checks no CRL or OCSP,
-    so the certificate stays valid; instead, NAME is denied every operation, on open connections
-    too. Its owner needs a new bundle with another name.
+    With --superseded or --serial, brokers, controllers and Connect workers refuse those
+    certificates for good, also a super user's. NAME keeps its ACLs and offsets. After a leak, run
+    `strongbox clients renew NAME` first. Commit ca/CLUSTER/revoked-certificates.txt.
 
-    NAME is also added to ca/CLUSTER/revoked.txt, from which deploys restore deleted DENY ACLs.
-    Commit that file.
+    Without them, DENY ACLs block NAME with any credential, so its owner needs another name. ACLs do
+    not stop super users. Commit ca/CLUSTER/revoked.txt.
 
-    The change needs one reachable broker. The exit code is 1 unless every broker confirms it, is
-    stopped or is skipped; for an operator, controllers and Connect workers must answer too. A
-    rerun changes nothing. ACLs do not stop super users and hosts: see `strongbox help revocation`.
+    Both apply at once, on open connections too. The exit code is 1 unless every server concerned
+    confirms the change, is stopped or is skipped. A rerun is safe. For a host's key, see
+    `strongbox help revocation`.
 
     \b
-    Example:
+    Examples:
+      strongbox revoke -i inventories/prod.py billing --superseded
       strongbox revoke -i inventories/prod.py billing
     """
+    skipped = ",".join(skip_hosts).replace(",", " ").split()
+    if unrecorded and not serial:
+        raise CliError("--unrecorded applies to a serial number: add --serial HEX")
+    if not (superseded or serial):
+        _block_or_unblock_name(inventory, name, operator, dry, lift, skipped)
+        return
+    if lift:
+        raise CliError(
+            "a certificate's revocation cannot be lifted: issue another with `strongbox clients "
+            "renew`, or get one from its external CA"
+        )
+    from strongbox.cli.certificate_revocation import revoke_certificates
+
+    principal = name.removesuffix(OPERATOR_SUFFIX) + OPERATOR_SUFFIX if operator else name
+    for line in revoke_certificates(
+        inventory, principal, serial, superseded=superseded, unrecorded=unrecorded, dry=dry,
+        skip_hosts=skipped,
+    ):  # fmt: skip
+        click.echo(replace_inventory_placeholder(line))
+
+
+def _block_or_unblock_name(
+    inventory: str, name: str, operator: bool, dry: bool, lift: bool, skipped: Sequence[str]
+) -> None:
     from strongbox.cli import principal_revocation
 
-    skipped = ",".join(skip_hosts).replace(",", " ").split()
     if lift:
         principal, was_revoked = principal_revocation.lift_revocation(
             inventory, name, operator, dry, skipped

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.kafka.restart_safety import PartitionStatus
+from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.expiry_report import RECOVER, RENEW, SITE, CertificateStatus
 from strongbox.services.host.service_state import NEARLY_FULL
 
@@ -34,6 +35,9 @@ class HostStatus:
         fill.
     :param reencrypting: the volumes, as ``HOST/VOLUME``, with an unfinished re-encryption.
     :param unrotated_keys: ``machine`` or ``recovery``, for keys that a rotation has not reached.
+    :param login_fix: set if the host is unknown because the operator's SSH login failed.
+    :param missed_revocations: how the host's list of revoked certificates is behind.
+    :param unenforced_revocations: why the service may not enforce that list.
     """
 
     name: str
@@ -51,6 +55,9 @@ class HostStatus:
     size_problems: Sequence[str] = ()
     reencrypting: Sequence[str] = ()
     unrotated_keys: Sequence[str] = ()
+    login_fix: str = ""
+    missed_revocations: Sequence[str] = ()
+    unenforced_revocations: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -78,6 +85,7 @@ class ClusterStatus:
     :param rotating_cas: the CAs with an unfinished rotation.
     :param unfinished: a migration or takeover, as a description and a command.
     :param missed_renewal: the hosts that were skipped in ``rotate=leaf``, and have not caught up.
+    :param revocation_problems: refused CRLs and entries of the folder, and stale CRLs.
     """
 
     name: str
@@ -90,6 +98,8 @@ class ClusterStatus:
     rotating_cas: Sequence[str] = ()
     unfinished: Sequence[tuple[str, str]] = ()
     missed_renewal: Sequence[str] = ()
+    in_use: Sequence[CertificateInUse] = ()
+    revocation_problems: Sequence[str] = ()
 
     @property
     def has_one_broker(self) -> bool:
@@ -128,7 +138,8 @@ def list_findings(status: ClusterStatus) -> list[Finding]:
     causes = _merge_hosts([*_find_host_faults(status), *_find_expired_certificates(status)])
     causes += _merge_hosts([*_find_stopped_services(status, causes)])
     effects = [*_find_cluster_faults(status, bool(causes))]
-    return [*causes, *effects, *_merge_hosts([*_find_pending_work(status)])]
+    pending = [*_find_client_certificate_faults(status), *_find_pending_work(status)]
+    return [*causes, *effects, *_merge_hosts(pending)]
 
 
 def _merge_hosts(findings: Sequence[Finding]) -> list[Finding]:
@@ -202,7 +213,7 @@ def _find_stopped_services(status: ClusterStatus, causes: Sequence[Finding]) -> 
     """Yield the services that do not work, unless an earlier finding explains that."""
     explained = {name for item in causes for name in item.hosts}
     unlock = _without_dead_hosts(status, UNLOCK)
-    has_quorum = all(quorum.leader for quorum in status.quorums)
+    has_quorum = all(quorum.leader or not quorum.is_known for quorum in status.quorums)
     voters = {(name, quorum.unit) for quorum in status.quorums for name in quorum.members}
     is_quorum_explained = not has_quorum and any(
         host.name in explained or host.service != "running"
@@ -217,7 +228,7 @@ def _find_stopped_services(status: ClusterStatus, causes: Sequence[Finding]) -> 
             f"-u {host.unit} -n 50"
         )
         if host.unknown:
-            yield Finding("host.unknown", "unknown", [host.name], host.unknown)
+            yield Finding("host.unknown", "unknown", [host.name], host.unknown, host.login_fix)
         elif host.service == "not installed":
             problem = f"{host.unit} is not installed"
             yield Finding(
@@ -260,6 +271,24 @@ def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[
             yield Finding(f"partitions.{state.split()[0]}", severity, [], problem, fix)
 
 
+def _find_client_certificate_faults(status: ClusterStatus) -> Iterator[Finding]:
+    site = _without_dead_hosts(status, SITE)
+    for host in status.hosts:
+        for problem in host.missed_revocations:
+            yield Finding("revocation.missed", "warning", [host.name], problem, site)
+        for problem in host.unenforced_revocations if host.service == "running" else ():
+            yield Finding("revocation.unenforced", "critical", [host.name], problem)
+    for problem in status.revocation_problems:
+        yield Finding("revocation.source", "warning", [], problem)
+    for item in status.in_use:
+        if item.problem:
+            problem = (
+                f"{item.name} still uses the {item.problem} certificate {item.serial}: "
+                f"{item.activity}"
+            )
+            yield Finding("certificate.in_use", "warning", [], problem, item.remedy)
+
+
 def _find_unfinished_key_changes(status: ClusterStatus, host: HostStatus) -> Iterator[Finding]:
     for volume in host.reencrypting:
         problem = f"the re-encryption of volume {volume.partition('/')[2]} is not finished"
@@ -295,7 +324,7 @@ def _find_pending_work(status: ClusterStatus) -> Iterator[Finding]:
     for problem, fix in status.unfinished:
         yield Finding("migration.unfinished", "warning", [], problem, fix)
     for host in status.hosts:
-        if host.has_old_keystores:
+        if host.has_old_keystores and host.service == "running":
             problem = "has not loaded its new certificates"
             yield Finding("rotation.unloaded", "warning", [host.name], problem, renew)
         for problem in host.key_problems:

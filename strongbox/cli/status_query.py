@@ -27,8 +27,14 @@ from strongbox.roles.migration import plan as migration
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport
+from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.missed_renewals import has_missed_renewal, parse_missed_renewals
 from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
+from strongbox.roles.tls.revocation_plan import (
+    RevocationPlan,
+    describe_unenforced_revocations,
+    plan_revocations,
+)
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.host.volume_setup import is_substituted
@@ -47,8 +53,10 @@ from strongbox.runtime.cli_host_queries import (
     NoResponseError,
     open_inventory_connections,
 )
+from strongbox.runtime.ssh.login_failures import advise_on_login_failure
 from strongbox.services.host.service_state import ServiceState, measure_disk_usage
 from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
 from strongbox.wiring.host_context import CONTROLLER, KAFKA
 
 _LIMIT_S = 30
@@ -69,22 +77,25 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     """
     with open_inventory_connections(inventory, connect_s) as hosts:
         connected = hosts.query_all(hosts.cluster.nodes, lambda _: None)
-        dead = {name: str(error) for name, error in connected.items() if error}
-        cluster, unfinished = _read_migration(hosts, dead)
+        failed = {name: str(error) for name, error in connected.items() if error}
+        dead = {name for name, reason in failed.items() if not advise_on_login_failure(reason)}
+        cluster, unfinished = _read_migration(hosts, failed)
         contexts = {name: get_host_context(cluster, name) for name in cluster.nodes}
         dead_names = {contexts[name].node.common.hostname for name in dead}
         replies = hosts.query_all(
-            cluster.nodes.keys() - dead, lambda it: _observe(it, contexts[it.name], dead_names)
+            cluster.nodes.keys() - failed, lambda it: _observe(it, contexts[it.name], dead_names)
         )
         observed = {name: it for name, it in replies.items() if isinstance(it, _Observed)}
         states = [
             _describe_host(here, observed[name])
             if name in observed
-            else HostStatus(name, here.node.unit, dead.get(name, ""), str(replies.get(name, "")))
+            else _describe_unread_host(here, failed.get(name, ""), str(replies.get(name, "")))
             for name, context in contexts.items()
             for here in context.services
         ]
-        quorums = _describe_quorums(cluster, observed, replies.keys() - observed)
+        # If no host answers, the fault may as well be in the operator's network.
+        unread = cluster.nodes.keys() - observed - (dead if observed else set())
+        quorums = _describe_quorums(cluster, observed, unread)
         report = ClusterReport(None)
         if all(quorum.leader or not quorum.is_known for quorum in quorums):
             report = _read_partitions(hosts, contexts, states)
@@ -106,11 +117,35 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     roles = {(name, it.unit): "follower" for it in quorums for name in it.in_sync}
     roles |= {(it.leader, it.unit): "leader" for it in quorums}
     states = [replace(it, role=roles.get((it.name, it.unit), "")) for it in states]
+    lists = {name: item.stores.revocations for name, item in observed.items()}
+    revocations = plan_revocations(build_revocation_scope(cluster), lists, now)
+    states = [_add_revocation_state(it, revocations, lists.get(it.name)) for it in states]
+    uses = {name: item.stores.uses for name, item in observed.items()}
     return ClusterStatus(
         cluster.name, now, states, quorums,
         report.partitions, report.problem, certificates,
         [str(name) for name in cas.generations if cas.is_rotating(name)], unfinished, outdated,
+        list_certificates_in_use(cluster, uses, now), [*revocations.problems, *revocations.stale],
     )  # fmt: skip
+
+
+def _describe_unread_host(here: HostContext, ssh_error: str, probe_error: str) -> HostStatus:
+    if fix := advise_on_login_failure(ssh_error):
+        problem = f"the SSH login failed: {ssh_error}"
+        return HostStatus(here.name, here.node.unit, unknown=problem, login_fix=fix)
+    return HostStatus(here.name, here.node.unit, ssh_error, probe_error)
+
+
+def _add_revocation_state(
+    host: HostStatus, plan: RevocationPlan, seen: HostRevocations | None
+) -> HostStatus:
+    if not seen or host.name not in plan.scope.hosts:
+        return host
+    return replace(
+        host,
+        missed_revocations=plan.plan_host(host.name, seen)[0],
+        unenforced_revocations=describe_unenforced_revocations(seen, [host.unit]),
+    )
 
 
 def _is_mounted_and_installed(host: HostStatus) -> bool:
@@ -133,6 +168,8 @@ def _read_migration(
         return [migration.node_migration_phase(item) for item in found.values() if item]
 
     controllers, brokers = read_phases(cluster.controllers), read_phases(cluster.brokers)
+    if cluster.nodes.keys() <= {*dead}:
+        return cluster, unfinished
     phase = migration.cluster_migration_phase(controllers, brokers)
     reached = migration.describe_configured_phase(phase, brokers)
     problem = f"the migration to KRaft is not finished: {reached}"
@@ -229,7 +266,7 @@ def _describe_quorums(
 ) -> list[QuorumStatus]:
     """Return the state of each quorum.
 
-    :param unread: hosts that accept SSH, but could not be inspected.
+    :param unread: hosts that may be up, but could not be inspected.
     """
     services = [(name, it) for name, host in observed.items() for it in host.services.values()]
     quorums = []
@@ -269,14 +306,15 @@ def _read_partitions(
     hosts: HostConnections, contexts: Mapping[str, HostContext], states: Collection[HostStatus]
 ) -> ClusterReport:
     def list_failed(unit: str) -> set[str]:
-        down = (it.name for it in states if it.unit == unit and it.service != "running")
+        known = (it for it in states if it.unit == unit and not it.unknown)
+        down = (it.name for it in known if it.service != "running")
         return {contexts[name].node.common.hostname for name in down}
 
-    failed = list_failed(KAFKA.unit)
+    failed, unread = list_failed(KAFKA.unit), {it.name for it in states if it.unknown}
     brokers = {
         name: here.broker
         for name, here in contexts.items()
-        if here.broker and here.node.common.hostname not in failed
+        if here.broker and here.node.common.hostname not in failed and name not in unread
     }
 
     def read(host: Any) -> ClusterReport:

@@ -2,7 +2,8 @@
 
 By default, renews the certificates that are due. `rotate=leaf` renews all certificates, and
 `rotate=ca` replaces the CAs; neither restarts a service. `rotate=recover` recovers a cluster whose
-certificates have expired, with restarts. See `strongbox help certificate-rotation`.
+certificates have expired, with restarts. Each run also copies the listeners' CRLs to the brokers.
+See `strongbox help certificate-rotation`.
 
 Examples:
     pyinfra INVENTORY deploys/rotate_certs.py
@@ -19,6 +20,10 @@ from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
+from strongbox.roles.tls.revocation_sync import (
+    fail_on_refused_revocations,
+    sync_revoked_certificates,
+)
 from strongbox.roles.tls.rotation import deploy as rotation
 from strongbox.roles.tls.rotation import expiry_recovery
 from strongbox.roles.tls.rotation.participants import RotationHosts
@@ -26,6 +31,7 @@ from strongbox.roles.tls.rotation.plan import RotationStep
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
+from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.host_context import CONNECT, CONTROLLER, KAFKA, ZOOKEEPER
 
 NEEDS = DeployNeeds(no_limit=True)
@@ -36,10 +42,13 @@ def rotate_certs() -> None:
     host_site, hosts = get_host_context(cluster, host.name), build_rotation_hosts(cluster)
     if not all(map(is_host_in_limit, hosts.hosts)):
         raise host_error("a rotation works on all hosts, so --limit and --exclude cannot be used")
+    refused = sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
     if hosts.is_expiry_recovery:
         _replace_expired_certificates(host_site, hosts)
     else:
         _rotate_without_restart(host_site, hosts)
+    if refused and host.name == min(hosts.hosts):  # last, so that a bad CRL delays no renewal
+        fail_on_refused_revocations(name="TLS: every revocation was accepted", problems=refused)
 
 
 def _replace_expired_certificates(here: HostContext, hosts: RotationHosts) -> None:

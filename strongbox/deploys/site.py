@@ -33,6 +33,7 @@ from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.redaction import deploy as redaction
 from strongbox.roles.tls.deploy import clean_up_stores_and_check_csrs, deploy_key_and_trust_stores
+from strongbox.roles.tls.revocation_sync import sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.keys import deploy as keys
@@ -46,6 +47,7 @@ from strongbox.wiring.access import (
     connect_worker_acls,
     load_cluster_revocations,
 )
+from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.departed_services import remove_departed_services, stop_departed_services
 from strongbox.wiring.host_context import CONNECT, CONTROLLER, KAFKA, ZOOKEEPER
 from strongbox.wiring.host_self_test import self_test_new_host
@@ -92,6 +94,9 @@ def site(cluster: Cluster | None = None) -> None:
     hardening.record_software_checksums(host_site.hardening)
     barrier(name="wait for all hosts: hosts are prepared", label="hosts are prepared")
 
+    sync_revoked_certificates(
+        build_revocation_scope(cluster), host_site.certificates, configures_services=True
+    )
     deploy_key_and_trust_stores(host_site.certificates, host_site.list_certificates_of_all_hosts)
     for role in host.loop(host_site.roles):  # type: ignore[no-untyped-call]
         role.start()

@@ -20,12 +20,14 @@ from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.kafka import deploy as kafka
+from strongbox.roles.tls.revocation_sync import sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.operations import has_volume_to_set_up
 from strongbox.roles.volumes.plan import format_wipe_option
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.replaced_hosts import find_replaced_hosts
 
 NEEDS = DeployNeeds()
@@ -57,6 +59,7 @@ def unlock() -> None:
             "format the disk and start the services: pyinfra INVENTORY deploys/site.py "
             f"{format_wipe_option(wipe)}"
         )
+    sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
     volumes.unlock_volumes(host_site.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     if not_installed or awaits_wipe:

@@ -75,6 +75,12 @@ FIRES = {
     "CertificateDue": (
         1440, {f'strongbox_certificate_renewal_timestamp_seconds{{name="c",{OF}}}': "0x3000"}
     ),
+    "OutdatedCertificateInUse": (
+        60, {f'strongbox_client_certificate_outdated{{subject="app",{OF}}}': "1x600",
+             f'strongbox_client_certificate_outdated{{subject="connector",{OF}}}': "1x600",
+             f'strongbox_certificate_reloadable{{subject="connector",{OF}}}': "1x600"},
+    ),
+    "CrlStale": (15, {f'strongbox_crl_next_update_timestamp_seconds{{{OF}}}': "0x600"}),
     "KeyRotationDue": (
         1440, {f'strongbox_key_rotation_timestamp_seconds{{kind="machine",{OF}}}': "0x3000"}
     ),

@@ -176,7 +176,7 @@ def served_serials(cluster):
 
 
 def rest_status(cluster, name):
-    """Return the worker's HTTP status for that client, or 000 if the connection fails."""
+    """Return the worker's HTTP status for a client or bundle folder; 000 without a connection."""
     clients = cluster.lab.clients
     return cluster.within(
         "curl", "-sS", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}",

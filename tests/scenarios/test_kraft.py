@@ -10,12 +10,17 @@ import sys
 
 from lab import encrypted_message
 from lab.state import READER, WRITER
+from strongbox.roles.tls.host import revocation_file
+from strongbox.roles.tls.pki import revoked_certificates
 from tests.lab.conftest import KRAFT, hosts_of
 from tests.lab.restarts_support import restarted_since
 from tests.lab.verify_support import answers, reports
 from tests.machine.workers import NUMBERS
 from tests.scenarios import kraft_support as support
+from tests.scenarios import revocation_support as revocation
+from tests.scenarios.steady_producers import steady_producers
 from tests.speed import until
+from tests.tls_connections import ALL
 
 _ORDERS = 25  # records from each application
 _PARTITIONS = 12  # of the topic that is reassigned
@@ -37,6 +42,12 @@ def test_declare_topics_and_acls(cluster):
         cluster,
         access_topics={name: {"partitions": 1} for name in ("orders", encrypted_message.TOPIC)},
         access_acls=dict.fromkeys((WRITER, "partner", "shop"), uses_orders),
+    )
+    demo = cluster.state["declared"]["all"]["access_acls"]["demo"]
+    support.declare_more(
+        cluster,
+        access_topics={"leaks": {"partitions": 1}},
+        access_acls={"demo": demo | {"produces": sorted({*demo["produces"], "leaks"})}},
     )
     cluster.deploy("access")
     support.issue(cluster, WRITER)
@@ -156,6 +167,62 @@ def test_find_the_applications_in_the_audit_log_and_metrics(cluster):
     until(lambda: support.samples(cluster, *running) == {1}, "the connector's state", 3)
 
 
+def test_replace_the_leaked_keys_of_an_application_and_an_administrator(cluster):
+    app, admin = (revocation.leak(cluster, name) for name in ("demo", "admin"))
+    serials = [revocation.read_serial(it / "keystore.pem") for it in (app, admin)]
+    ports = [(host, *it) for host in cluster.brokers for it in ((9094, app), (9093, admin))]
+    ports.append(("controller1", 9096, admin))
+    held = [revocation.hold(cluster, host, port, it / "keystore.pem") for host, port, it in ports]
+    processes = support.processes(cluster)
+    with steady_producers(cluster, app, "leaks") as send:
+        assert send() == [True, True]
+        support.issue(cluster, "demo")
+        support.issue(cluster, "admin", "--operator")
+        assert support.rest_status(cluster, admin) == "200"
+        listed = cluster.python("-m", "strongbox", "certs", "--json")
+        outdated = {it["serial"] for it in json.loads(listed.stdout)["in_use"] if it["problem"]}
+        assert (listed.returncode, outdated) == (2, {*serials})
+        stored = support.records(cluster, "leaks")
+        renewed = revocation.hold(
+            cluster, "kafka1", 9094, cluster.lab.clients / "demo/keystore.pem"
+        )
+        with cluster.loses_nothing():
+            cluster.strongbox("revoke", "demo", "--superseded")
+            assert send(3) == [False, False]
+            cluster.strongbox("revoke", "admin", "--operator", "--serial", serials[1])
+            assert [it.close_and_list_served() for it in held] == [set()] * len(held)
+    assert renewed.close_and_list_served() == ALL
+    assert support.records(cluster, "leaks") == stored
+    assert [support.rest_status(cluster, it) for it in (admin, "admin")] == ["403", "200"]
+    assert support.processes(cluster) == processes
+    event = f"certificate {serials[0]} is revoked"
+    until(lambda: event in cluster.strongbox("audit", "--who", "demo", "--json"), "the event", 2)
+    needed = cluster.python("-m", "strongbox", "revoke", "numbers", "--superseded")
+    assert "the cluster itself needs" in needed.stderr
+
+
+def test_an_old_clone_restores_the_revocations_that_a_host_lacks(cluster):
+    listed = cluster.lab.authority_dir / "lab" / revoked_certificates.FILE
+    entries = sorted(listed.read_text().splitlines())
+    listed.unlink()
+    cluster.ssh("kafka1", f"rm {revocation_file.FILE}")
+    assert ("revocation.missed", ["kafka1"]) in [it[:2] for it in revocation.list_findings(cluster)]
+    drift = cluster.drift()
+    assert drift.returncode == 2 and "revoked certificates" in drift.stdout
+    cluster.deploy("unlock")
+    assert sorted(listed.read_text().splitlines()) == entries
+    assert len({*cluster.everywhere(f"cat {revocation_file.FILE}").values()}) == 1
+
+
+def test_status_is_unknown_without_the_hosts_ssh_keys(cluster):
+    (cluster.lab.folder / "no_hosts").touch()
+    cluster.declare(ssh_known_hosts_file=str(cluster.lab.folder / "no_hosts"))
+    result = cluster.python("-m", "strongbox", "status")
+    cluster.declare(ssh_known_hosts_file=None)
+    assert result.returncode == 1, result.stdout
+    assert "KRaft: unknown" in result.stdout and "add it to known_hosts" in result.stdout
+
+
 def test_heap_dump_is_private_and_expires(cluster):
     host, folder, unit = "kafka3", "/srv/strongbox/kafka/heap-dump", "strongbox-heap-dump"
     cluster.deploy("heap_dump", hardening_heap_dump=f"{host}.lab.test")
@@ -178,6 +245,9 @@ def test_reboot_a_broker(cluster):
         support.wait_until_healthy(cluster)
     assert restarted_since(cluster, before) == {"kafka1"}
     assert support.served_serials(cluster) == serials
+    leaked = revocation.locate_leak(cluster, "demo")
+    assert not revocation.can_connect(cluster, "kafka1", 9094, leaked / "keystore.pem")
+    revocation.assert_check_names_revocation(cluster, leaked)
     support.assert_connector_continues(cluster)
     cluster.assert_in_step()
 

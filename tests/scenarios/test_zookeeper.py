@@ -14,6 +14,7 @@ from tests.lab.conftest import INVENTORY, ZOOKEEPER, hosts_of
 from tests.lab.kraft_support import followers
 from tests.lab.restarts_support import restarted_since
 from tests.lab.verify_support import answers
+from tests.scenarios import revocation_support as revocation
 from tests.scenarios.scenario_support import ACCESS, LEDGER
 from tests.scenarios.zookeeper_support import (
     list_clients_of_port,
@@ -26,6 +27,7 @@ from tests.scenarios.zookeeper_support import (
     up_with_release,
 )
 from tests.speed import until
+from tests.tls_connections import ALL
 
 _LAST_RELEASE = "f72c95e8"
 _BROKER, _CONTROLLER = "kafka1", "controller1"
@@ -44,6 +46,8 @@ def _deploy(cluster, name, **data):
 def test_last_release_installs_the_cluster(cluster):
     release = up_with_release(cluster, _LAST_RELEASE, *hosts_of(ZOOKEEPER))
     release.install()
+    revocation.leak(cluster, "demo")  # that release keeps no record of a superseded certificate
+    release.strongbox("clients", "renew", "demo", "--out", str(cluster.lab.clients))
     release.assert_verified()  # later verifications continue from this report's checkpoints
     assert f"+g{_LAST_RELEASE[:7]}" in read_strongbox_version(cluster)
     cluster.check_ledger("consumed")
@@ -57,11 +61,16 @@ def test_upgrade_strongbox(cluster):
     assert "*.hprof" not in ignored.read_text()
     cluster.strongbox("new", ".")
     assert "*.hprof" in ignored.read_text()
+    early = cluster.python("-m", "strongbox", "revoke", "demo", "--superseded")
+    assert early.returncode == 1 and "classes of an earlier release" in early.stderr, early.stderr
+    leaked = (_BROKER, 9094, revocation.locate_leak(cluster, "demo") / "keystore.pem")
+    assert revocation.can_connect(cluster, *leaked)
     before = cluster.pids(), read_strongbox_version(cluster)
     cluster.deploy("site", "--dry", "--diff")
     assert (cluster.pids(), read_strongbox_version(cluster)) == before
     assert _deploy(cluster, "site") == {*cluster.hosts}
     assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()
+    assert not revocation.can_connect(cluster, *leaked)
     # The folder has kept the release's files. Later steps must run the ones that count as tested.
     shutil.copytree(PROJECT / "deploys", cluster.folder / "deploys", dirs_exist_ok=True)
 
@@ -78,8 +87,12 @@ def test_add_a_scram_user_and_revoke_a_client(cluster):
     password.touch(0o600)
     password.write_text(secrets.token_hex(24))
     readers = {name: {"consumes": [LEDGER]} for name in ("billing", "leaked")}
+    revocation.create_company_pki(cluster)
     cluster.declare(
-        kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
+        kafka_listeners={
+            "PARTNERS": {"port": 9095, "auth": "certificate+scram"},
+            "COMPANY": revocation.COMPANY,
+        },
         kafka_users={"billing": {"sha512_file": "secrets/billing"}},
         access_acls=ACCESS["access_acls"] | readers,
         zookeeper_heap=read_heap(cluster, "zk1"),  # as the short tests left it, to save restarts
@@ -97,10 +110,46 @@ def test_add_a_scram_user_and_revoke_a_client(cluster):
     cluster.state["clients"] = seen
 
 
+def test_revoke_the_old_certificate_of_a_scram_user(cluster):
+    leaked = revocation.leak(cluster, "billing")
+    cluster.strongbox(
+        "clients", "renew", "billing", "--listener", "PARTNERS", "--out", str(cluster.lab.clients)
+    )
+    held = revocation.hold(cluster, _BROKER, 9095, leaked / "keystore.pem")
+    assert "billing still uses the superseded certificate" in str(revocation.list_findings(cluster))
+    cluster.strongbox("revoke", "billing", "--superseded")
+    assert held.close_and_list_served() == set()
+    assert observe_clients(cluster) == cluster.state["clients"]
+
+
+def test_the_companys_crl_blocks_its_client(cluster):
+    kept, leaked = (
+        (_BROKER, revocation.COMPANY_PORT, cluster.lab.folder / f"{name}.pem")
+        for name in ("kept", "leaked")
+    )
+    held = [revocation.hold(cluster, *it) for it in (kept, leaked)]
+    assert f"in use: branch, serial {revocation.read_serial(kept[2])}" in cluster.strongbox("certs")
+    file, before = cluster.folder / "pki/current.crl", cluster.pids()
+    older, newer = file.read_bytes(), file.with_stem("next").read_bytes()
+    file.write_bytes(newer)
+    cluster.deploy("rotate_certs")
+    assert [it.close_and_list_served() for it in held] == [ALL, set()]
+    file.write_bytes(older)
+    assert "is older than the one" in cluster.refused("rotate_certs")
+    file.write_bytes(newer[:-1] + bytes([newer[-1] ^ 1]))
+    assert "has no valid signature" in cluster.refused("site")
+    file.write_bytes(newer)
+    assert not revocation.can_connect(cluster, *leaked)
+    cluster.strongbox("revoke", "branch", "--serial", revocation.read_serial(kept[2]))
+    assert not revocation.can_connect(cluster, *kept)
+    assert cluster.pids() == before
+
+
 def test_migration_starts_the_controller(cluster):
     cluster.resize("--zookeepers", "3", *_KRAFT_HOSTS)
     assert _deploy(cluster, "migrate_to_kraft") == {_CONTROLLER}
     assert cluster.ssh(_CONTROLLER, "ss -Hltn sport = :9096")
+    assert "CN=billing" in cluster.ssh(_CONTROLLER, "cat /etc/strongbox/revoked-certificates")
     assert read_znode(cluster, "/controller")["brokerid"] == 1
 
 

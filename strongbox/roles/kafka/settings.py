@@ -168,6 +168,12 @@ def _validate_super_users(values: tuple[str, ...]) -> tuple[str, ...]:
     return values
 
 
+def _list_crl_files(value: object) -> object:
+    if "://" in str(value):
+        raise ValueError("must name files, as nothing is fetched: download the CRL with a timer")
+    return (value,) if isinstance(value, str) else value
+
+
 def _reject_sasl_plain(value: object) -> object:
     if "plain" in str(value).lower():
         raise ValueError(
@@ -221,6 +227,13 @@ class ListenerSettings(Settings):
         description="Weaker: the listener trusts client certificates from the external CAs in "
         "this file, so anyone who can sign with these CAs can impersonate each of its "
         "applications.",
+    )
+    crl: Annotated[tuple[str, ...], BeforeValidator(_list_crl_files)] = Field(
+        default=(),
+        strict=False,
+        description="Files on this machine with a CRL of each CA in `issuers`, in DER or PEM. "
+        "deploys/site.py and deploys/rotate_certs.py verify them, and copy their serials to the "
+        "brokers.",
     )
     provider: OidcProvider | None = Field(
         default=None, description="The OIDC identity provider. Required if `auth` is `oidc`."
@@ -284,6 +297,11 @@ class ListenerSettings(Settings):
             raise ValueError(
                 "'applications' maps certificates from an external CA to principals: set 'issuers' "
                 "to the file with that CA's certificates"
+            )
+        if self.crl and not self.issuers:
+            raise ValueError(
+                "'crl' is for certificates from an external CA: set 'issuers' too. Revoke the "
+                "cluster's own with `strongbox revoke`"
             )
         if self.issuers and self.auth != "certificate":
             raise ValueError(
@@ -530,8 +548,9 @@ class KafkaSettings(ServiceSettings):
         for name, item in self.listeners.items():
             if not re.fullmatch(r"[A-Z][A-Z0-9]{0,30}", name) or name in _RESERVED:
                 raise ValueError(
-                    f"kafka_listeners: {name[:40]!r} cannot be a listener's name: use capital "
-                    f"letters and digits, such as PARTNERS, and none of {', '.join(_RESERVED)}"
+                    f"kafka_listeners: {name[:40]!r} cannot be a listener's name: use up to 31 "
+                    "capital letters and digits, such as PARTNERS, and none of "
+                    f"{', '.join(_RESERVED)}"
                 )
             if item.port in ports:
                 raise ValueError(
@@ -734,6 +753,7 @@ class KafkaSettings(ServiceSettings):
                 item.auth,
                 item.key_exchange,
                 item.issuers,
+                item.crl,
                 item.provider,
                 item.people,
                 frozenset(item.applications.items()),

@@ -10,6 +10,7 @@ from enum import StrEnum
 from cryptography import x509
 
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by, renewal_due_time
 from strongbox.roles.tls.pki.certificate_profiles import get_common_name
@@ -68,6 +69,7 @@ class CertificateReport:
     at: datetime.datetime
     entries: tuple[CertificateStatus, ...] = ()
     unknown: Mapping[str, str] = field(default_factory=dict)
+    in_use: Sequence[CertificateInUse] = ()
 
     @property
     def entries_with_problems(self) -> list[CertificateStatus]:

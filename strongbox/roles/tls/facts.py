@@ -25,6 +25,7 @@ from strongbox.engine.operations import require_fact
 from strongbox.engine.probes import Probe, ProbeFact
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol.polling import poll
+from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.keystore_probe import (
     HostStoresReport,
     StoreQuery,
@@ -53,12 +54,13 @@ class ObservedHostStores:
     files.
 
     Each pair is identified by its base path, the file path without a suffix. ``unused`` lists pairs
-    in the same directories that are no longer declared.
+    in the same directories that are no longer declared. ``uses`` are the clients' certificates.
     """
 
     stores: Mapping[str, ObservedStore]
     files: Mapping[str, PathState]
     unused: Sequence[str] = ()
+    uses: tuple[CertificateUse, ...] = ()
 
 
 def parse_host_keystore_report(there: HostStoresReport) -> ObservedHostStores:
@@ -78,7 +80,7 @@ def parse_host_keystore_report(there: HostStoresReport) -> ObservedHostStores:
         for base, report in there.stores.items()
     }
     return ObservedHostStores(
-        observed, there.files, [base for base in there.all if base not in observed]
+        observed, there.files, [base for base in there.all if base not in observed], there.uses
     )
 
 

@@ -9,6 +9,7 @@ from strongbox.cli.status import build_status_json, format_status
 from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus, list_findings
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateStatus
+from strongbox.runtime.ssh.login_failures import advise_on_login_failure
 
 VOTERS = ["zk1", "zk2", "zk3"]
 HOSTS = [
@@ -165,3 +166,34 @@ def test_a_sole_broker_is_healthy_but_has_no_redundancy():
     status = replace(HEALTHY, hosts=HOSTS[1:])
     healthy, note, *_ = format_status(status, list_findings(status))
     assert (healthy, "has no redundancy" in note) == ("pay: healthy", True)
+
+
+@pytest.mark.parametrize(
+    ("error", "fix"),
+    [
+        ("SSH error (No host key for k1 found in known_hosts)", "add it to known_hosts"),
+        ("SSH host key error (Host key for k1 does not match.)", "verify its new SSH key"),
+        ("SSH error (hosts:1 has only a @cert-authority entry for k1)", "correct known_hosts"),
+        ("Authentication error (username=anna) (Authentication failed.)", "ssh_key"),
+        ("SSH error (No authentication methods available)", "ssh-agent"),
+        ("No such private key file: id", "ssh_key"),
+        ("Could not resolve hostname ([Errno -2] Name or service not known)", "DNS"),
+        ("through the jump host or proxy: anna@b: Permission denied (publickey)", "ssh_key"),
+        ("through the jump host or proxy: ssh: connect to host b port 22: timed out", "jump host"),
+        ("through the jump host or proxy: channel 0: open failed: connect failed", ""),
+        ("Could not connect (timed out)", ""),
+    ],
+)
+def test_failed_login_is_told_from_a_host_that_is_down(error, fix):
+    advice = advise_on_login_failure(error)
+    assert fix in advice and bool(advice) == bool(fix)
+
+
+def test_unloaded_certificates_and_revocations_are_reported_only_once_a_service_responds():
+    behind = {"has_old_keystores": True, "unenforced_revocations": ["has not loaded the list"]}
+    hosts = {"kafka1": behind | {"service": "not responding"}, "kafka2": behind}
+    assert summary(cluster(hosts)) == [
+        ("service.failing", "kafka1"),
+        ("revocation.unenforced", "kafka2"),
+        ("rotation.unloaded", "kafka2"),
+    ]

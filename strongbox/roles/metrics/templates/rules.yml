@@ -112,6 +112,20 @@ groups:
     annotations:
       summary: 'Certificate {{ $labels.name }} of {{ $labels.service }} on {{ $labels.instance }} is past its renewal date'
       description: Connections fail once it expires. Run deploys/rotate_certs.py, which renews all due certificates without downtime.
+  - alert: OutdatedCertificateInUse
+    expr: max by (cluster, subject) (strongbox_client_certificate_outdated{job="kafka-strongbox"}) unless on (cluster, subject) strongbox_certificate_reloadable{job="kafka-strongbox"}
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: 'The client {{ $labels.subject }} still uses an expiring or superseded certificate'
+      description: It cannot reconnect once that expires. Run strongbox certs for its address, and restart it with its newest certificate.
+  - alert: CrlStale
+    expr: time() > min by (cluster, listener, issuer) (strongbox_crl_next_update_timestamp_seconds{job="kafka-strongbox"})
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The CRL of {{ $labels.issuer }} on the listener {{ $labels.listener }} is past its next update'
+      description: Brokers still enforce it, but accept certificates that were revoked since. Download the current CRL, and run deploys/rotate_certs.py.
   - alert: KeyRotationDue
     expr: time() > min by (cluster, kind) (strongbox_key_rotation_timestamp_seconds{job="kafka-strongbox"})
     for: 1d

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import subprocess
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.path_probes import read_path_state
 from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
+from strongbox.roles.tls.host.revocation_file import HostRevocations, read_host_revocations
 
 #: A file beside the stores, which records that the cluster's CA directory is signed.
 CA_SIGNED = "ca-signed"
@@ -66,12 +68,15 @@ class HostStoresReport:
     :param files: the owner and mode of each of their files that exists.
     :param all: the base paths of all stores that have a truststore in the same folders.
     :param missed_renewals: the lines of `MISSED_RENEWALS`.
+    :param uses: the certificates of the clients of the host's services.
     """
 
     stores: dict[str, StoreReport]
     files: dict[str, PathState]
     all: list[str]
     missed_renewals: tuple[str, ...] = ()
+    revocations: HostRevocations = field(default_factory=HostRevocations)
+    uses: tuple[CertificateUse, ...] = ()
 
 
 def probe_stores(asked: dict[str, dict[str, Any]]) -> HostStoresReport:
@@ -101,6 +106,8 @@ def probe_stores(asked: dict[str, dict[str, Any]]) -> HostStoresReport:
             if path.suffix in (".pem", ".p12")
         ),
         tuple(read_file_lines(MISSED_RENEWALS)),
+        read_host_revocations(),
+        read_certificate_uses(),
     )
 
 

@@ -143,8 +143,9 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     announces = frozenset(_select_cas_to_rotate(fleet, authorities))
     confirmed = fleet.settings.siem_trusts
     _validate_siem_trusted_ca_exists(confirmed, authorities)
+    uses = [use for it in fleet.hosts.values() for use in get_cached_keystore_plan(it).seen.uses]
     ca_states = build_ca_rotation_states(
-        authorities, fleet.hosts, observed, issued, get_renewal_reference_time(), confirmed
+        authorities, fleet.hosts, observed, issued, get_renewal_reference_time(), confirmed, uses
     )
     forecasts = {
         name: simulate_ca_rotation(item, renew, name in announces, trust_updates)

@@ -21,7 +21,7 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
-from strongbox.roles.tls.rotation.plan import SIEM, CaRotationState
+from strongbox.roles.tls.rotation.plan import SIEM, STILL_CONNECTED, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.services.systemd_commands import ServiceState
@@ -184,7 +184,15 @@ def report_rotation_blockers(
             *behind,
         ]
     waiting = [name for item in rotations.values() for name in item.clients_blocking_rotation()]
-    if renew_commands := [command for command in waiting if command != SIEM]:
+    if connected := [name for name in waiting if name.startswith(STILL_CONNECTED)]:
+        problems += [
+            "a CA that is being replaced is still needed by clients that were renewed, but use "
+            "their old bundles. Restart each with its new bundle, then run this again without "
+            "rotate=ca:",
+            *(f"    {name}" for name in connected),
+            "    To cut one off: strongbox revoke -i INVENTORY NAME --superseded",
+        ]
+    if renew_commands := [command for command in waiting if command not in (SIEM, *connected)]:
         problems += [
             "a CA that is being replaced is still needed by clients that have not been renewed. "
             "Renew each and deliver its bundle; when all use their new bundles, run this again "
@@ -214,8 +222,10 @@ def _fetch_rotations_in_progress(
     names = [name for name in authorities.generations if authorities.is_rotating(name)]
     if not names:
         return {}
-    observed = {name: fetch_keystores_uncached(item).stores for name, item in hosts.items()}
+    seen = {name: fetch_keystores_uncached(item) for name, item in hosts.items()}
+    observed = {name: item.stores for name, item in seen.items()}
+    uses = [use for item in seen.values() for use in item.uses]
     states = build_ca_rotation_states(
-        authorities, hosts, observed, issued, get_renewal_reference_time(), siem_trusts
+        authorities, hosts, observed, issued, get_renewal_reference_time(), siem_trusts, uses
     )
     return {name: states[name] for name in names}

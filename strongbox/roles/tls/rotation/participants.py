@@ -8,15 +8,21 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
+from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
-from strongbox.roles.tls.pki.certificate_profiles import CaName, audit_forwarder_cert_spec
+from strongbox.roles.tls.pki.certificate_profiles import (
+    CaName,
+    audit_forwarder_cert_spec,
+    get_common_name,
+)
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.rotation.plan import (
     EXTERNAL_GENERATION,
     SIEM,
+    STILL_CONNECTED,
     CaRotationState,
     RotationParticipant,
     StoreRef,
@@ -123,11 +129,13 @@ def build_ca_rotation_states(
     identities: Sequence[ClientIdentity],
     now: datetime.datetime,
     siem_trusts: str = "",
+    uses: Sequence[CertificateUse] = (),
 ) -> dict[CaName, CaRotationState]:
     """Return each CA's rotation state: its generations, and the stores and clients that rely on
     them.
 
     :param siem_trusts: the value of ``rotate_siem_trusts``.
+    :param uses: the client certificates that the hosts have seen.
     """
     stores: dict[CaName, dict[StoreRef, RotationParticipant]] = {name: {} for name in CaName}
     for host, certificates in hosts.items():
@@ -153,9 +161,34 @@ def build_ca_rotation_states(
                 for identity in identities
                 if identity.ca_name is name and not identity.is_expired(now)
             }
+            | _find_unswitched_clients(uses, identities, generations)
             | _find_siem_ca_generations(hosts, name, generations, siem_trusts),
         )
         for name, generations in authorities.generations.items()
+    }
+
+
+def _find_unswitched_clients(
+    uses: Sequence[CertificateUse],
+    identities: Sequence[ClientIdentity],
+    generations: Sequence[CertificateAuthority],
+) -> dict[str, RotationParticipant]:
+    """Return the recorded clients that have a connection open with a superseded certificate.
+
+    Its bundle is assumed to trust only the generation that issued it.
+    """
+    principals = {it.certificate.subject.rfc4514_string(): it.principal for it in identities}
+    current = {f"{it.certificate.serial_number:x}" for it in identities}
+    return {
+        f"{STILL_CONNECTED}{principals[use.subject]} from {use.address} (g{ca.generation})": (
+            RotationParticipant(ca.generation, frozenset({ca.generation}))
+        )
+        for use in uses
+        if use.connections and use.subject in principals and use.serial not in current
+        for ca in generations
+        # Java and Python format other attributes differently.
+        if f"CN={get_common_name(ca.certificate.subject)}" in use.issuer.split(",")
+        and ca.stage is not RotationStage.RETIRED
     }
 
 

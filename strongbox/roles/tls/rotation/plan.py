@@ -35,6 +35,9 @@ of ours does not touch it."""
 SIEM = "the SIEM"
 """Among the identities: the receiver that verifies the audit forwarders' certificates."""
 
+STILL_CONNECTED = "still connected: "
+"""Begins the name of an identity that stands for the connections with a superseded certificate."""
+
 
 class RotationStep(StrEnum):
     TRUST = "trust"

@@ -55,6 +55,8 @@ def test_invalid_external_ca_listener_is_refused_with_the_reason(changes, reason
         ({"auth": "scram", "applications": {}}, "'provider' require each other"),
         ({"provider": None}, "'provider' require each other"),
         ({"issuers": "company.pem"}, "'issuers' requires auth 'certificate'"),
+        ({"crl": "company.crl"}, "set 'issuers' too"),
+        ({"crl": ["http://pki.test/company.crl"]}, "nothing is fetched"),
         ({"people": "operators"}, "'operators' is not an e-mail domain"),
         ({"people": "cluster"}, "'cluster' is not an e-mail domain"),
         ({"people": "Example.com"}, "is not an e-mail domain: .* in lower case"),

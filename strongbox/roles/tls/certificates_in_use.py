@@ -1,0 +1,119 @@
+"""Judges the client certificates that the servers have seen in use. Pure."""
+
+from __future__ import annotations
+
+import datetime
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.roles.tls.host.certificate_uses import CertificateUse
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.pki.revoked_certificates import identify_certificate, infer_issue_time
+
+_EXPIRING = 0.1  # the part of the lifetime that is left, as in CertificatesInUse.java
+_LAST_TIME = 253402300799
+
+
+@dataclass(frozen=True)
+class CertificateInUse:
+    """One client certificate, over all hosts. ``problem`` is empty if it is in order.
+
+    :param name: its principal, or its subject if the folder knows none.
+    """
+
+    name: str
+    subject: str
+    issuer: str
+    serial: str
+    not_after: datetime.datetime
+    last_used: datetime.datetime
+    connections: int
+    addresses: Sequence[str]
+    hosts: Sequence[str]
+    problem: str = ""
+    remedy: str = ""
+
+    @property
+    def activity(self) -> str:
+        when = f"last used {self.last_used:%Y-%m-%d %H:%M} UTC"
+        what = count_with_noun(self.connections, "connection") if self.connections else when
+        return f"{what} from {abbreviate(self.addresses, 3)}" if self.addresses else what
+
+
+def judge_certificates_in_use(
+    uses: Mapping[str, Sequence[CertificateUse]],
+    issued: Sequence[ClientIdentity],
+    external: Mapping[str, str],
+    own_subjects: Collection[str],
+    now: datetime.datetime,
+) -> list[CertificateInUse]:
+    """Return the certificates that clients still use.
+
+    One without open connections is left out once its client has switched: a later certificate was
+    used after it, or it has not been used since its renewal.
+
+    :param uses: by host.
+    :param external: the principals of external certificates, by subject.
+    :param own_subjects: those of the hosts' keystores, which are renewed without their users.
+    """
+    by_subject: dict[str, list[tuple[str, CertificateUse]]] = defaultdict(list)
+    for host, use in ((host, use) for host, items in uses.items() for use in items):
+        by_subject[use.subject].append((host, use))
+    records: dict[str, list[ClientIdentity]] = defaultdict(list)
+    for item in issued:
+        records[item.certificate.subject.rfc4514_string()].append(item)
+    judged = (
+        _judge(serial, by_subject[subject], records[subject], external.get(subject, ""), now)
+        for subject in sorted(by_subject.keys() - own_subjects)
+        for serial in sorted({use.serial for _, use in by_subject[subject]})
+    )
+    return [*filter(None, judged)]
+
+
+def _judge(
+    serial: str,
+    of_subject: Sequence[tuple[str, CertificateUse]],
+    records: Sequence[ClientIdentity],
+    external_name: str,
+    now: datetime.datetime,
+) -> CertificateInUse | None:
+    own = [(host, use) for host, use in of_subject if use.serial == serial]
+    last = max((use for _, use in own), key=lambda use: use.last_used_ms)
+    connections, issued_at = sum(use.connections for _, use in own), _infer_issue_time(last)
+    current = {it[1]: it[2] for it in (identify_certificate(one.certificate) for one in records)}
+    renewals = [] if serial in current else [it for it in current.values() if it >= issued_at]
+    has_switched = any(time * 1000 > last.last_used_ms for time in renewals) or any(
+        _infer_issue_time(use) > issued_at and use.last_used_ms >= last.last_used_ms
+        for _, use in of_subject
+    )
+    if has_switched and not connections and serial not in current:
+        return None
+    name = records[0].principal if records else external_name or last.subject
+    left, problems = last.not_after - now.timestamp(), ["superseded"] if renewals else []
+    if left < (last.not_after - last.not_before) * _EXPIRING:
+        problems.append("expired" if left < 0 else "expiring")
+    if renewals:
+        remedy = (
+            f"restart {name} with its newest bundle, or cut the old one off: strongbox revoke -i "
+            f"INVENTORY {name} --superseded"
+        )
+    elif records:
+        remedy = f"{records[0].command}, and restart {name} with the new bundle"
+    else:
+        remedy = f"restart {name} with a new certificate from its CA"
+    return CertificateInUse(
+        name, last.subject, last.issuer, serial, _to_time(last.not_after),
+        now if connections else _to_time(last.last_used_ms // 1000), connections,
+        sorted({use.address for _, use in own} - {""}), sorted({host for host, _ in own}),
+        " and ".join(problems), remedy if problems else "",
+    )  # fmt: skip
+
+
+def _infer_issue_time(use: CertificateUse) -> int:
+    return infer_issue_time(use.not_before, use.not_after)
+
+
+def _to_time(seconds: int) -> datetime.datetime:
+    return datetime.datetime.fromtimestamp(min(max(seconds, 0), _LAST_TIME), datetime.UTC)

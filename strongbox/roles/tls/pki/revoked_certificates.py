@@ -1,0 +1,89 @@
+"""The cluster folder's copy of the revoked certificates, in ``revoked-certificates.txt``.
+
+Hosts have the same entries (`host.revocation_file`), and each copy restores the others. The file
+needs no signature, as writing to it grants no access.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from cryptography import x509
+
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import decode_text
+from strongbox.roles.tls.host.revocation_file import RevocationEntry, parse_revocation_entry
+from strongbox.roles.tls.pki.certificate_profiles import BACKDATED
+
+FILE = "revoked-certificates.txt"
+_HEADER = "# Revoked client certificates. Commit this file. Deleting a line lifts nothing.\n"
+_MAX_MIB = 8
+# Both sides of a merge conflict count.
+_IGNORED = re.compile(r"$|#|[<=>|]{7}")
+
+
+class RevokedCertificatesError(OperatorError):
+    """The list of revoked certificates cannot be read or written."""
+
+
+def infer_issue_time(not_before: int, not_after: int) -> int:
+    """Return when the cluster issued a client certificate, as ClientCertificate.java does.
+
+    The start of validity does not order certificates: all that a CA issues in its first hour have
+    the same. But a lifetime is whole days, so the rest is the backdating.
+    """
+    return not_before + min((not_after - not_before) % 86400, BACKDATED.seconds)
+
+
+def identify_certificate(certificate: x509.Certificate) -> tuple[str, str, int]:
+    """Return the subject, serial and issue time, which are `RevocationEntry.revokes`' arguments."""
+    validity = (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+    issued = infer_issue_time(*(int(time.timestamp()) for time in validity))
+    return certificate.subject.rfc4514_string(), f"{certificate.serial_number:x}", issued
+
+
+def is_certificate_revoked(
+    certificate: x509.Certificate, entries: Iterable[RevocationEntry | None]
+) -> bool:
+    """Whether an entry revokes this certificate from one of the cluster's CAs."""
+    identity = identify_certificate(certificate)
+    return any(entry and entry.revokes(*identity) for entry in entries)
+
+
+def load_revoked_certificates(folder: Path) -> dict[int, RevocationEntry | None]:
+    """Return the entries in a CA folder's list by line number, with None for an invalid line."""
+    lines = enumerate(map(str.strip, _read_text(folder / FILE).split("\n")), 1)
+    return {at: parse_revocation_entry(line) for at, line in lines if not _IGNORED.match(line)}
+
+
+def add_revoked_certificates(folder: Path, entries: Iterable[RevocationEntry]) -> None:
+    """Append the entries that the list lacks."""
+    path = folder / FILE
+    if new := {*entries}.difference(load_revoked_certificates(folder).values()):
+        text = "\n".join([_read_text(path).rstrip(), *sorted(map(str, new)), ""])
+        try:
+            atomic_write.write_atomically(path, text.encode(), 0o644)
+        except OSError as error:
+            raise RevokedCertificatesError(
+                f"{path} cannot be written ({error.strerror}): make its folder writable, then run "
+                "again"
+            ) from None
+
+
+def _read_text(path: Path) -> str:
+    try:
+        if path.is_symlink():  # one to a secret would have it copied and committed
+            raise ValueError("it is a symbolic link")
+        if path.stat().st_size > _MAX_MIB << 20:
+            raise ValueError(f"it is larger than {_MAX_MIB} MiB")
+        return decode_text(path.read_bytes())
+    except FileNotFoundError:
+        return _HEADER
+    except (OSError, ValueError) as error:
+        raise RevokedCertificatesError(
+            f"{path}: {getattr(error, 'strerror', None) or error}: restore it from Git, or remove "
+            "it, and deploys/site.py restores it from the hosts"
+        ) from None

@@ -1,0 +1,117 @@
+"""The deploy step that brings revoked certificates and CRLs to the hosts, and to the folder."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from pyinfra import host, inventory, logger, state
+from pyinfra.api.command import FunctionCommand
+from pyinfra.api.exceptions import OperationError, PyinfraError
+from pyinfra.api.operation import operation
+
+from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.host_calls import HostCall, HostCallError
+from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.operations import (
+    Commands,
+    fail_operation,
+    is_host_in_limit,
+    once_per_run,
+    report_change,
+)
+from strongbox.roles.tls.facts import make_keystores_probe
+from strongbox.roles.tls.host.revocation_file import HostRevocations
+from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
+from strongbox.roles.tls.pki import revoked_certificates
+from strongbox.roles.tls.revocation_plan import RevocationPlan, RevocationScope, plan_revocations
+from strongbox.roles.tls.store_specs import HostCertificates
+
+
+def sync_revoked_certificates(
+    scope: RevocationScope, certificates: HostCertificates, configures_services: bool = False
+) -> Sequence[str]:
+    """Give the current host the revocations that it lacks. Call it before services start.
+
+    :param configures_services: the run may install a broker or a listener, which must not start
+        without its revocations. So a refused input stops it, while other runs only warn. Only such
+        a run removes a CRL that is no longer declared.
+    :return: a line for each refused input.
+    """
+
+    def make_plan() -> RevocationPlan:
+        seen = {it.name: _read(it) for it in certificates.all_hosts() if it.name in scope.hosts}
+        made = plan_revocations(scope, seen, get_renewal_reference_time())
+        for line in made.stale if configures_services else (*made.problems, *made.stale):
+            logger.warning(line)
+        return made
+
+    own = _read(certificates) if host.name in scope.hosts else None
+    plan = once_per_run("revoked certificates", make_plan)
+    if plan.problems and configures_services:
+        raise OperationError("\n    ".join([*plan.problems, "Nothing was changed."]))
+    if own:
+        differences, call = plan.plan_host(host.name, own, configures_services)
+        if differences:
+            _change(
+                name="TLS: revoked certificates",
+                what="; ".join(differences),
+                work=_update_host,
+                argument=call,
+            )
+    in_run = (it.name for it in certificates.all_hosts() if is_host_in_limit(it.name))
+    if plan.unlisted and host.name == min(in_run):
+        _change(
+            name="TLS: revoked certificates in the cluster folder",
+            what=f"add the hosts' entries to {scope.folder / revoked_certificates.FILE}",
+            work=_update_folder,
+            argument=plan,
+        )
+    return plan.problems
+
+
+def _read(certificates: HostCertificates) -> HostRevocations:
+    """Return a host's list. One that cannot be read counts as empty, and so gets all entries."""
+    with suppress(PyinfraError):
+        if inventory.get_host(certificates.name).connected and (
+            report := get_cached_or_query(make_keystores_probe(certificates), certificates.name)
+        ):
+            return report.revocations
+    return HostRevocations()
+
+
+@operation()
+def _change(what: str, work: Callable[..., bool], argument: object) -> Commands:
+    report_change(what)
+    yield FunctionCommand(work, (argument,), {})
+
+
+def _update_host(state: Any, host: Any, call: HostCall[HostRevocations]) -> bool:
+    try:
+        lagging = call.run_on(host).lagging
+    except HostCallError as error:
+        return fail_operation(state, host, error.reason)
+    for unit in lagging:  # no failure, as this run may be the one that restarts it
+        add_next_step(
+            f"{unit} on {host.name} had not loaded the revoked certificates: check that with "
+            "strongbox status INVENTORY"
+        )
+    return True
+
+
+def _update_folder(plan: RevocationPlan) -> bool:
+    try:
+        revoked_certificates.add_revoked_certificates(plan.scope.folder, plan.unlisted)
+        add_next_step(f"commit {plan.scope.folder / revoked_certificates.FILE}")
+    except revoked_certificates.RevokedCertificatesError as error:
+        add_next_step(str(error))
+    return True
+
+
+@operation()
+def fail_on_refused_revocations(problems: Sequence[str]) -> Commands:
+    """Fail a run that has done its other work, so that a timer reports the refused input."""
+    if state.is_executing:
+        raise OperationError("\n".join([*problems, "The hosts keep their previous revocations."]))
+    yield from ()

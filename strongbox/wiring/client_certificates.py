@@ -1,0 +1,54 @@
+"""Builds the input for revoking client certificates, and for reporting those in use."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Mapping
+
+from strongbox.inventory.cluster import Cluster
+from strongbox.roles.connect.files import PRINCIPAL
+from strongbox.roles.tls.certificates_in_use import CertificateInUse, judge_certificates_in_use
+from strongbox.roles.tls.host.certificate_uses import CertificateUse
+from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs
+from strongbox.roles.tls.revocation_plan import RevocationScope
+from strongbox.wiring.host_context import get_host_context
+from strongbox.wiring.shared_role_inputs import external_auth_apps_by_listener
+
+
+def build_revocation_scope(cluster: Cluster) -> RevocationScope:
+    servers = {*cluster.brokers, *cluster.controllers}
+    listeners = cluster.kafka.listeners if cluster.kafka else {}
+    worker = certificate_profiles.client(cluster.name, PRINCIPAL).subject.rfc4514_string()
+    return RevocationScope(
+        cluster.name, cluster.ca_folder, sorted({*servers, *cluster.connect_workers}), servers,
+        cluster.brokers.keys(),
+        {name: (item.issuers, item.crl) for name, item in listeners.items() if item.crl},
+        worker if cluster.connect_workers else "",
+    )  # fmt: skip
+
+
+def list_host_subjects(cluster: Cluster) -> set[str]:
+    """Return the subjects in the hosts' keystores, which include those of connectors."""
+    return {
+        store.spec.subject.rfc4514_string()
+        for name in cluster.nodes
+        for store in get_host_context(cluster, name).certificates.stores.values()
+    }
+
+
+def list_external_subjects(cluster: Cluster) -> list[tuple[str, str]]:
+    """Return each subject that a listener with ``issuers`` accepts, with its principal."""
+    return [
+        (subject, name)
+        for applications in external_auth_apps_by_listener(cluster).values()
+        for name, application in applications.items()
+        for subject in application.subject
+    ]
+
+
+def list_certificates_in_use(
+    cluster: Cluster, uses: Mapping[str, tuple[CertificateUse, ...]], now: datetime.datetime
+) -> list[CertificateInUse]:
+    issued = issued_client_certs.load_issued_cert_records(cluster.ca_folder)
+    external = dict(list_external_subjects(cluster))
+    return judge_certificates_in_use(uses, issued, external, list_host_subjects(cluster), now)

@@ -1,0 +1,153 @@
+"""Revoking certificates, and reporting those in use, on recorded hosts."""
+
+import json
+from dataclasses import replace
+
+import pytest
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.roles.tls.certificates_in_use import judge_certificates_in_use
+from strongbox.roles.tls.host.certificate_uses import CertificateUse
+from strongbox.roles.tls.host.revocation_file import HostRevocations
+from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.roles.tls.rotation import operations
+from strongbox.roles.tls.rotation.deploy import advance_cas_and_update_anchor, check_old_cas_unused
+from strongbox.roles.tls.rotation.settings import RotateSettings
+from tests.answers import answer
+from tests.crls import DAY
+from tests.fake.conftest import ended
+from tests.fake.recorded_certificates import NOW
+from tests.fake.rotation_support import Replaced
+from tests.unit.tls_support import CLUSTER
+
+_SUBJECT = f"CN=orders,OU=clients,O={CLUSTER}"
+_ENTRY = f"serial a1 {_SUBJECT}"
+_SECONDS = int(NOW.timestamp())
+
+
+@pytest.fixture
+def recorded(inventory, tmp_path):
+    made = Replaced(inventory, tmp_path / "ca")
+    made.give("orders")
+    return made
+
+
+def _get_record(recorded):
+    return issued_client_certs.load_issued_cert_records(recorded.authorities.folder)[0]
+
+
+def _use(serial="a1", age=10, connections=1, idle_s=0):
+    """Return a use of a certificate that lasts 100 days."""
+    start = int((NOW - age * DAY).timestamp())
+    return CertificateUse(
+        "CLIENT", _SUBJECT, f"CN={CLUSTER} clients CA g1,O={CLUSTER}", serial, "10.0.0.7", start,
+        start + 100 * 86400, (_SECONDS - idle_s) * 1000, connections,
+    )  # fmt: skip
+
+
+@pytest.fixture
+def revoke(recorded, pyinfra):
+    def run(*words, age=10, entries=(_ENTRY,), **state):
+        for _, data in recorded.inventory.groups["brokers"]:
+            data["fake_responses"] = {
+                ".read_host_revocations": answer(HostRevocations())[:1] + answer([_use(age=age)]),
+                ".extend_host_revocations": answer(HostRevocations(entries, **state)),
+            }
+        return pyinfra(recorded.inventory, *words, before=("-m", "strongbox", "revoke", "-i"))
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        ("orders --serial xyz", "is not a hexadecimal serial"),
+        ("orders --serial b2", "add --unrecorded"),
+        ("orders --unrecorded", "add --serial"),
+        ("orders --superseded --lift", "cannot be lifted"),
+        ("ordres --superseded", "did you mean orders?"),
+        ("kafka1.fake.test --serial 1 --unrecorded", "the cluster itself needs"),
+        ("prometheus@metrics --superseded", "node_exporter checks no revocations"),
+    ],
+)
+def test_refused_revocation_records_nothing(recorded, revoke, words, reason):
+    ended(revoke(*words.split()), 1, reason)
+    assert not revoked_certificates.load_revoked_certificates(recorded.authorities.folder)
+
+
+def test_newest_certificate_must_be_recorded_genuine_and_delivered(recorded, revoke):
+    folder, record = recorded.authorities.folder, _get_record(recorded)
+    ended(revoke("orders", "--superseded", "--dry"), 0, "would be revoked: certificate a1 ")
+    ended(revoke("orders", "--superseded", "--dry", age=0), 1, "newer than this folder's record")
+    for reason, change in {
+        "has not issued to it": {"certificate": next(iter(recorded.leaves.values())).certificate},
+        "was not delivered": {"told": replace(record.told, delivery="pending")},
+        "no current certificate": {"certificate": record.trusts[0]},
+    }.items():
+        issued_client_certs.save_issued_cert_record(folder, replace(record, **change))
+        ended(revoke("orders", "--superseded"), 1, reason)
+    assert not revoked_certificates.load_revoked_certificates(folder)
+
+
+def test_revocation_is_recorded_but_fails_until_every_server_confirms(recorded, revoke):
+    words = ("orders", "--serial", "00:A1")
+    ended(revoke(*words, silent=("kafka",)), 1, "kafka2: kafka is starting, or runs the classes")
+    assert _ENTRY in (recorded.authorities.folder / revoked_certificates.FILE).read_text()
+    ended(revoke(*words, lagging=("kafka",)), 1, "has not loaded the current list")
+    ended(revoke(*words, entries=()), 1, "lacks 1 certificate revocation")
+    recorded.inventory.move("kafka1", ssh_hostname="127.0.0.1", ssh_port=1)
+    ended(revoke(*words), 1, "--skip-hosts kafka1")
+    ended(revoke(*words, "--skip-hosts", "kafka1"), 0, "revoked: certificate a1", "stays valid")
+
+
+def test_status_does_not_blame_the_quorum_if_no_host_answers(recorded, pyinfra):
+    for name in recorded.hosts:
+        recorded.inventory.move(name.removeprefix("@fake/"), ssh_hostname="127.0.0.1", ssh_port=1)
+    result = pyinfra(recorded.inventory, "--json", before=("-m", "strongbox", "status"))
+    ended(result, 2)
+    assert {it["id"] for it in json.loads(result.stdout)["findings"]} == {"host.unreachable"}
+
+
+def test_renewed_client_is_reported_until_it_switches(recorded):
+    record = _get_record(recorded)  # issued a minute ago
+    newest = f"{record.certificate.serial_number:x}"
+
+    def list_problems(*uses, issued=(record,), own=()):
+        found = judge_certificates_in_use({"b": uses}, issued, {}, own, NOW)
+        return [it.problem for it in found if it.problem]
+
+    closed = _use(connections=0, idle_s=9)
+    assert list_problems(_use(), _use(newest, 0)) == list_problems(closed) == ["superseded"]
+    assert list_problems(closed, _use(newest, 0)) == []
+    assert list_problems(_use(connections=0, idle_s=600)) == []
+    assert list_problems(_use(age=95)) == ["superseded and expiring"]
+    assert list_problems(_use(age=95), own=[_SUBJECT]) == []
+    assert list_problems(_use(age=101), _use("b2"), _use("c3", 1), issued=()) == ["expired"]
+
+
+@pytest.mark.parametrize("cut_off", ["", "orders"])
+def test_ca_rotation_waits_for_a_connection_with_an_old_bundle(recorded, monkeypatch, cut_off):
+    def advance(use, **data):
+        monkeypatch.setattr(
+            operations,
+            "fetch_keystores_uncached",
+            lambda it: replace(recorded.look(it), uses=[use]),
+        )
+        recorded.run(
+            advance_cas_and_update_anchor,
+            service=recorded.services.__getitem__,
+            settings=RotateSettings.load(data),
+        )
+        return recorded.stages()[-1]
+
+    recorded.succeed(RotationStage.OFFERED)
+    cas = recorded.load()[0].generations[CaName.CLIENTS]
+    renewed = replace(_get_record(recorded), trusts=[it.certificate for it in cas])
+    issued_client_certs.save_issued_cert_record(recorded.authorities.folder, renewed)
+    assert advance(_use()) is RotationStage.OFFERED
+    with pytest.raises(OperationError, match=r"still connected: orders from 10\.0\.0\.7"):
+        recorded.run(check_old_cas_unused)
+    last = _use(connections=1 if cut_off else 0)
+    assert advance(last, rotate_cut_off=cut_off) is RotationStage.ISSUING

@@ -1,0 +1,204 @@
+"""A real broker refuses expired and revoked client certificates, and reports those in use."""
+
+import datetime
+import ssl
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from strongbox.engine.host.path_probes import sha256_of_file
+from strongbox.roles.tls.host.certificate_uses import parse_certificate_uses
+from strongbox.roles.tls.host.revocation_file import RevocationEntry, extend_host_revocations
+from strongbox.roles.tls.pki import certificate_profiles as profiles
+from strongbox.roles.tls.pki.external_crls import convert_listener_crls
+from strongbox.roles.tls.pki.keystores import encode_pem_keystore
+from strongbox.roles.tls.pki.revoked_certificates import identify_certificate
+from strongbox.services.host.hybrid_support_probe import probe_clients_for_hybrid_kex
+from tests.crls import CrlIssuer
+from tests.examples import takes_long
+from tests.machine.access_support import NAME, Java, libs, ours, stored
+from tests.machine.conftest import free_ports
+from tests.speed import HANGS_S, JAVA, until
+from tests.tls_connections import ALL, HeldConnection
+from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+
+__all__ = ["libs", "ours"]
+_DAY = datetime.timedelta(days=1)
+_VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
+
+
+def _now():
+    return datetime.datetime.now(datetime.UTC)
+
+
+class _Broker:
+    """Has the listener CLIENT for the cluster's certificates, and COMPANY for external ones."""
+
+    def __init__(self, java, factory="RenewedTls"):
+        self.java, self.folder = java, java.folder
+        self.list, self.config = self.folder / "revoked", self.folder / "server.properties"
+        self.cas = make_cluster(_now() - 100 * _DAY)
+        names = ("CLIENT", "COMPANY", "INTERNAL", "CONTROLLER")
+        self.ports = dict(zip(names, free_ports(4), strict=True))
+        text = f"""
+process.roles=broker,controller
+node.id=1
+log.dirs={self.folder}/data
+log.cleaner.enable=false
+num.network.threads=1
+controller.quorum.voters=1@{NAME}:{self.ports["CONTROLLER"]}
+controller.listener.names=CONTROLLER
+inter.broker.listener.name=INTERNAL
+listeners={",".join(f"{name}://{NAME}:{port}" for name, port in self.ports.items())}
+listener.security.protocol.map=CLIENT:SSL,COMPANY:SSL,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT
+initial.broker.registration.timeout.ms=600000
+metric.reporters=strongbox.Metrics
+strongbox.metrics={self.folder}/metrics
+ssl.client.auth=required
+ssl.engine.factory.class=strongbox.{factory}
+"""
+        for name in ("client", "company-outside"):
+            spec = profiles.broker_client_listener(CLUSTER, NAME)
+            store = stored(str(self.folder / name), spec, self.cas)
+            for kind in ("keystore", "truststore"):
+                prefix = f"listener.name.{name.partition('-')[0]}.ssl.{kind}"
+                text += f"{prefix}.type=PEM\n{prefix}.location={getattr(store, kind)}\n"
+        self.config.write_text(text)
+        java.command.insert(1, f"-Dstrongbox.revoked={self.list}")
+        formatting = ["kafka.tools.StorageTool", "format", "-t", "A" * 21 + "Q", "-c", self.config]
+        subprocess.run([*java.command, *formatting], check=True, timeout=HANGS_S)
+        java.kafka(self.config, text)
+
+    def issue(self, name, lifetime=YEAR, age=0 * _DAY):
+        (cas, keyring), spec = self.cas, profiles.client(CLUSTER, name)
+        issuer = cas.get_host_cert_issuer(spec.authority, _now())
+        leaf = keyring.issue_certificate(spec, issuer, lifetime, _now() - age)
+        serial = f"{leaf.certificate.serial_number:x}"
+        (self.folder / serial).write_bytes(encode_pem_keystore(leaf))
+        return SimpleNamespace(
+            file=self.folder / serial, serial=serial, subject=spec.subject.rfc4514_string(),
+            start=identify_certificate(leaf.certificate)[2],
+            end=leaf.certificate.not_valid_after_utc,
+        )  # fmt: skip
+
+    def hold(self, keystore, version=_VERSIONS[1], listener="CLIENT"):
+        return HeldConnection(("127.0.0.1", self.ports[listener]), keystore, version)
+
+    def read(self, name):
+        file = self.java.run / name
+        return file.read_text() if file.exists() else ""
+
+    def revoke(self, *entries, crls=()):
+        extend_host_revocations([*map(str, entries)], [*crls], [], str(self.list))
+        until(lambda: self.read("revocations") == sha256_of_file(self.list), "the new list")
+
+    def count_connections(self, subject):
+        uses = parse_certificate_uses(self.read("certificates-in-use"))
+        return {use.serial: use.connections for use in uses if use.subject == subject}
+
+
+@pytest.fixture(scope="module")
+def server(ours, tmp_path_factory):
+    with Java(tmp_path_factory.mktemp("revoked"), ours) as java:
+        yield _Broker(java)
+
+
+@pytest.mark.parametrize("version", _VERSIONS)
+def test_revoked_serial_is_refused_on_open_resumed_and_new_connections(server, version):
+    leaked, other = server.issue("orders"), server.issue("orders")
+    held = [server.hold(it.file, version) for it in (leaked, other)]
+    server.revoke(RevocationEntry(leaked.subject, leaked.serial))
+    assert leaked.serial not in server.count_connections(leaked.subject)
+    assert [it.close_and_list_served() for it in held] == [set(), ALL]
+
+
+def test_expired_certificate_keeps_its_connection_but_resumes_no_session(server):
+    short = server.issue("short", datetime.timedelta(seconds=15))
+    held = [server.hold(short.file, version) for version in _VERSIONS]
+    until(lambda: (_now() - short.end).total_seconds() > 1, "the certificate's expiry")
+    server.revoke(RevocationEntry("CN=another", "1"))
+    assert [it.close_and_list_served() for it in held] == [{"open"}, {"open"}]
+
+
+def test_cutoff_revokes_only_the_earlier_certificates_of_its_subject(server):
+    old, kept, newest, later = (server.issue("billing", age=it * _DAY) for it in (3, 2, 1, 0))
+    other = server.issue("other", age=3 * _DAY)
+    held = [server.hold(it.file) for it in (old, kept, newest, later, other)]
+    server.revoke(RevocationEntry(old.subject, "", newest.start, (kept.serial, newest.serial)))
+    assert [it.close_and_list_served() for it in held] == [set(), ALL, ALL, ALL, ALL]
+
+
+def test_crl_applies_to_its_listener_until_a_newer_one_releases_the_hold(server):
+    def install(ca, *serials, age):
+        file.write_bytes(ca.crl(*serials, age=age))
+        server.revoke(crls=convert_listener_crls("COMPANY", [file], [ca.certificate], _now()))
+
+    file, (cas, keyring), ca = server.folder / "crl", server.cas, CrlIssuer()
+    own = cas.generations[profiles.CaName.CLIENTS][0]
+    ca.key, ca.name, ca.certificate = (
+        keyring.get_private_key(own),
+        own.certificate.subject,
+        own.certificate,
+    )
+    leaked, other = server.issue("branch"), server.issue("branch")
+    held = [server.hold(it.file, listener="COMPANY") for it in (leaked, other)]
+    held.append(server.hold(leaked.file))
+    install(CrlIssuer(), age=9)
+    assert not held[1].can_connect(), "its CA has no CRL"
+    install(ca, *(3**it for it in range(100)), int(leaked.serial, 16), age=9)  # a stale one
+    assert [it.close_and_list_served() for it in held] == [set(), ALL, ALL]
+    install(ca, age=0)
+    assert held[0].can_connect()
+
+
+def test_certificates_in_use_are_bounded_per_subject_and_open_ones_stay(server):
+    first, *others = (server.issue("many") for _ in range(20))
+    with server.hold(first.file).open:
+        for item in others:
+            server.hold(item.file).open.close()
+        until(lambda: others[-1].serial in server.count_connections(first.subject), "the last")
+        counts = server.count_connections(first.subject)
+        assert (len(counts), counts[first.serial]) == (16, 1)
+    until(lambda: not any(server.count_connections(first.subject).values()), "no connections")
+
+
+def test_metric_names_the_subjects_with_expiring_or_superseded_certificates(server):
+    ages = [("fine", 80), ("renewed", 9), ("renewed", 0), ("both", 9), ("both", 2), ("ending", 95)]
+    for name, age in ages:
+        server.hold(server.issue(name, 100 * _DAY, age * _DAY).file).open.close()
+    sample = 'strongbox_client_certificate_outdated{{subject="CN={},'.format
+    until(lambda: sample("ending") in server.read("../metrics"), "the metric")
+    metrics = server.read("../metrics")
+    assert {name for name, _ in ages if sample(name) in metrics} == {"both", "ending"}
+    assert f'strongbox_certificate_reloadable{{subject="CN={NAME},' in metrics
+
+
+@takes_long
+def test_hybrid_only_listener_refuses_a_revoked_certificate(ours, tmp_path):
+    if ssl.OPENSSL_VERSION_INFO < (3, 5) or not probe_clients_for_hybrid_kex(JAVA[0]).java:
+        pytest.skip("needs a Java and an OpenSSL with hybrid key exchange, as Debian 13 has")
+    with Java(tmp_path, ours) as java:
+        hybrid = _Broker(java, "HybridTls")
+        leaked, other = hybrid.issue("orders"), hybrid.issue("orders")
+        held = [hybrid.hold(it.file) for it in (leaked, other)]
+        hybrid.revoke(RevocationEntry(leaked.subject, leaked.serial))
+        assert [it.close_and_list_served() for it in held] == [set(), ALL]
+        held[1].tls.set_ecdh_curve("prime256v1")
+        assert not held[1].can_connect()
+
+
+def test_damaged_list_lifts_nothing_and_prevents_a_start(server):
+    """This ends the broker, so it comes last."""
+    leaked, java = server.issue("damaged"), server.java
+    held = server.hold(leaked.file)
+    server.revoke(RevocationEntry(leaked.subject, leaked.serial))
+    server.list.write_text("")
+    until(lambda: "previous revocations stay in force" in java.log.read_text(), "the error")
+    assert held.close_and_list_served() == set()
+    java.processes[0].kill()
+    java.processes[0].wait()
+    java.log.write_text("")
+    java.start(*java.main, str(server.config))
+    assert java.processes[1].wait(HANGS_S) == 1
+    assert f"{server.list} cannot be used" in java.log.read_text()
