@@ -155,7 +155,9 @@ def test_new_state_is_pushed_despite_ignore_rules_but_no_other_file(ci):
     assert list_pushed(ci, "ca", "custody") == ["ca/new.pem", "custody/site"]
 
 
-@pytest.mark.parametrize("name", ["certs/issuers.pem", "ca-trust/payments/roots.txt"])
+@pytest.mark.parametrize(
+    "name", ["certs/issuers.pem", "ca-trust/payments/roots.txt", "ca/payments/external/trusted.pem"]
+)
 def test_renewal_runs_only_with_approved_settings(ci, name):
     assert "no deploy was approved yet" in ci.run("gitlab", "renew", 1)
     ci.run("gitlab", "deploy")
@@ -213,3 +215,36 @@ def test_unusable_ssh_key_is_named(ci):
 def test_old_python_is_named(ci):
     (ci.root / "python3").symlink_to("/bin/false")
     assert "Python 3.11" in ci.run("gitlab", "plan", 1, STRONGBOX_INSTALLED="")
+
+
+def test_state_is_pushed_after_a_kill_during_the_rebase(ci):
+    job = start_and_wait(ci, "github", "deploy")
+    merge(ci, {"README.md": "merged meanwhile"})
+    (hook := ci.clone / ".git/hooks/post-checkout").parent.mkdir(exist_ok=True)
+    hook.touch(0o755)
+    hook.write_text(f'#!/bin/bash\nrm "$0"; touch .git/index.lock; kill -KILL -- -{job.pid}')
+    job.terminate()
+    ci.finish(job, -signal.SIGKILL)
+    ci.clean_up()
+    assert list_pushed(ci, "custody", "README.md") == ["README.md", "custody/site"]
+
+
+def test_state_behind_a_link_within_the_repository_is_pushed(ci):
+    (ci.root / "payments/custody").symlink_to("keys")
+    merge(ci, {"keys/first": ""})
+    for job in ("deploy", "renew"):
+        ci.run("gitlab", job)
+    assert list_pushed(ci, "keys") == ["keys/first", "keys/rotate-certs", "keys/site"]
+
+
+def test_report_in_another_folder_fails_the_job(ci):
+    said = ci.run("gitlab", "verify", 1, THEN="mv evidence/payments elsewhere")
+    assert "no report was pushed" in said
+
+
+def test_killed_delivery_leaves_no_bundle_on_the_runner(ci):
+    git(ci.root / "origin.git", "branch", "strongbox-approved")
+    script = '#!/bin/bash\nif [ "$1" = clients ]; then mktemp -d; kill -KILL $$; fi'
+    (ci.root / "strongbox").write_text(script)
+    ci.run("gitlab", "renew", 137)
+    assert not [*(ci.root / "tmp").iterdir()]
