@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -42,6 +42,10 @@ from strongbox.roles.tls.pki.issued_client_certs import (
     DeliveryState,
     load_issued_cert_records,
     load_superseded_certificates,
+)
+from strongbox.roles.tls.pki.revoked_certificates import (
+    is_certificate_revoked,
+    load_revoked_certificates,
 )
 
 
@@ -110,7 +114,7 @@ def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
       strongbox clients list --json
     """
     cluster = load_cluster_for_cli(inventory)
-    now, revoked = datetime.datetime.now(datetime.UTC), _list_revoked(cluster)
+    now, is_revoked = datetime.datetime.now(datetime.UTC), _load_revocations(cluster)
     described = []
     bundles = [(it, False) for it in load_issued_cert_records(cluster.ca_folder)]
     if with_superseded:
@@ -132,7 +136,7 @@ def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
                 "not_before": ends and item.certificate.not_valid_before_utc.isoformat(),
                 "not_after": ends and ends.isoformat(),
                 "days_left": ends and (ends - now).days,
-                "revoked": item.principal in revoked,
+                "revoked": is_revoked(item),
                 "delivered": item.told.delivery == DeliveryState.DONE,
                 "undelivered": item.told.undelivered,
                 "out": item.told.out or None,
@@ -243,15 +247,22 @@ def _list_revoked(cluster: Cluster) -> frozenset[str]:
     return revocation_list.load(cluster.ca_folder).principals
 
 
+def _load_revocations(cluster: Cluster) -> Callable[[ClientIdentity], bool]:
+    """Return a test of whether a client's principal or its certificate is revoked."""
+    principals = _list_revoked(cluster)
+    entries = load_revoked_certificates(cluster.ca_folder).values()
+    return lambda it: it.principal in principals or is_certificate_revoked(it.certificate, entries)
+
+
 def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
-    revoked = _list_revoked(cluster)
+    is_revoked = _load_revocations(cluster)
     selected, failures = [], []
     cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
     for item in load_issued_cert_records(cluster.ca_folder):
         if item.is_prometheus:
             command = replace_inventory_placeholder(item.command)
             click.echo(f"{item.principal}: is no bundle: renew it with `{command}`")
-        elif item.principal in revoked:
+        elif is_revoked(item):
             click.echo(f"{item.principal}: is revoked, so it is not renewed")
         elif item.has_certificate and (problem := find_record_problem(item, cas)):
             # Records are not signed, so anyone who can write to ca/ could add one.
@@ -275,11 +286,11 @@ def _renew_due(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
         for name in settings.client_delivery
         if name not in records and name.partition("/")[0] not in revoked
     ]
-    selected = []
+    selected, is_revoked = [], _load_revocations(cluster)
     for name, item in records.items():
         declared = settings.client_delivery.get(name)
         location = resolve_bundle_install_path(Path(), declared.location) if declared else None
-        if item.principal in revoked:
+        if is_revoked(item):
             click.echo(f"{name}: is revoked, so it is not renewed")
         elif reason := find_renewal_reason(item, issuer, settings.renew_fraction, location):
             if declared:

@@ -11,7 +11,8 @@ from cryptography import x509
 
 from strongbox.operator_io.atomic_write import lock_folder
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
-from strongbox.roles.tls.pki import issued_client_certs
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
 from tests.unit.cli.client_support import site as site
 from tests.unit.roles.messages import bundles_support
 from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
@@ -193,3 +194,17 @@ def test_passphrase_file_replaces_the_declared_source(site):
     Path("on-a-runner").touch(0o600)
     Path("on-a-runner").write_text("correct horse battery staple")
     assert "1 bundle renewed" in run(site, "renew", "--due", "--passphrase-file", "on-a-runner")
+
+
+def test_revoked_certificate_is_replaced_only_by_name(site):
+    """The place to which it is delivered may be how its key leaked."""
+    run(site, "issue", "a")
+    site.write(tls_client_delivery={"a": entry()})
+    revoked = RevocationEntry("CN=a,OU=clients,O=payments", f"{serials(site)[0]:x}")
+    revoked_certificates.add_revoked_certificates(CA, [revoked])
+    for flag in ("--due", "--all"):
+        assert "a: is revoked" in run(site, "renew", flag)
+    assert not Path("store").exists()
+    run(site, "renew", "a")
+    listed = json.loads(run(site, "list", "--superseded", "--json"))
+    assert [it["revoked"] for it in listed] == [False, True]

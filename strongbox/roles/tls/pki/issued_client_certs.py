@@ -233,7 +233,7 @@ def load_superseded_certificates(folder: Path, now: datetime.datetime) -> list[C
     kept = (_read_issued_cert_record(*found) for found in _find_superseded_files(folder))
     return sorted(
         (it for it in kept if it.certificate not in current and not it.is_expired(now)),
-        key=lambda it: it.certificate.not_valid_before_utc,
+        key=lambda it: (it.certificate.not_valid_before_utc, it.certificate.not_valid_after_utc),
     )
 
 
