@@ -152,8 +152,19 @@ class ProtectionSummary:
             answers = self.select_answers(protection)
             verdict = self.judge(protection, answers)
             text = fact or (protection.exposure if verdict.text == protection.absent else "")
-            lines.append(SummaryLine(protection.title, verdict, text, self._list_reasons(answers)))
+            reasons = self._list_reasons(answers)
+            if self._is_takeover and protection in (_IN_TRANSIT, AT_REST, _DUMPS):
+                reasons.append("kafka_joins: hosts of the old cluster were not inspected")
+                if verdict.outcome is CheckOutcome.HOLDS:
+                    verdict = Verdict(CheckOutcome.OFF, _PARTLY_CHECKED)
+            lines.append(SummaryLine(protection.title, verdict, text, reasons))
         return lines
+
+    @property
+    def _is_takeover(self) -> bool:
+        """Whether hosts outside the inventory may still hold the cluster's data."""
+        weaker = (line for it in self.declared.values() for line in it.weaker)
+        return any(line.startswith("kafka_joins:") for line in weaker)
 
     def _list_reasons(self, answers: Sequence[CheckAnswer]) -> list[str]:
         reasons = [] if answers else ["no check ran"]

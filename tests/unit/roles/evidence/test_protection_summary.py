@@ -133,6 +133,14 @@ def test_plaintext_port_of_a_takeover_is_named_and_drawn(luks):
     assert re.search("Takeover: kafka_joins . Not encrypted", text)
 
 
+def test_takeover_unticks_the_lines_that_depend_on_the_old_hosts(luks):
+    joined = replace(luks.declared["brokers1"], weaker=["kafka_joins: port 9092 is open"])
+    report = replace(luks, declared={**luks.declared, "brokers1": joined})
+    assert unticked(report) == {TRANSIT, REST, DUMPS}
+    assert re.search("At rest . Partly checked kafka_joins: hosts of the old", screen(report))
+    assert "At rest ✗ Failed" in screen(change(report, "volumes.keys", FINDING))
+
+
 def test_accepted_unencrypted_disks_are_not_encrypted_whatever_else_is_unknown(tmp_path):
     accepted = {"volumes_unencrypted": {"reason": "the disks are late", "until": "2099-01-01"}}
     declared = hosts(
