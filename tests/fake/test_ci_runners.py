@@ -165,7 +165,7 @@ def test_renewal_runs_only_with_approved_settings(ci, name):
     assert f"{name} changed since the last approval" in ci.run("gitlab", "renew", 1)
     assert list_pushed(ci, "custody") == ["custody/site"]
     ci.run("gitlab", "deploy")
-    merge(ci, {"README.md": "", "ca/payments/issued/orders.pem": ""})
+    merge(ci, {"README.md": "", "ca/payments/issued/orders.pem": "", "certs/company.crl": ""})
     ci.run("gitlab", "renew")
 
 
