@@ -71,6 +71,7 @@ nav:
   - Certificates:
       - certificates.md
       - certificate-rotation.md
+      - company-root.md
       - external-ca.md
       - ca-keys.md
       - revocation.md

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 from rich.console import Console
 
+from strongbox.cli.ca_chain_commands import ca_import, ca_request
 from strongbox.cli.ca_policy import ca_policy
 from strongbox.cli.ca_sign import ca_sign
 from strongbox.cli.common import (
@@ -18,6 +19,7 @@ from strongbox.cli.common import (
     print_json,
 )
 from strongbox.inventory.cluster import Cluster
+from strongbox.roles.tls.keystore_diff import summarize_chain
 from strongbox.roles.tls.pki import (
     ca_lifecycle,
     ca_passphrase,
@@ -50,7 +52,9 @@ def ca() -> None:
     """
 
 
+ca.add_command(ca_import)
 ca.add_command(ca_policy)
+ca.add_command(ca_request)
 ca.add_command(ca_sign)
 
 
@@ -177,6 +181,7 @@ def _describe_cas(
             "key": f"{ref.name} in {ref.describe_location(settings.ca_key_services)}"
             if (ref := entry.reference)
             else None,
+            **({"chain": summarize_chain(entry.chain)} if entry.chain else {}),
         }
         for entry in cas.all_generations()
     ]
@@ -192,3 +197,5 @@ def _print_ca_table(cas: cluster_cas.ClusterCas, settings: TlsSettings) -> None:
     for item in described:
         if item["key"]:
             click.echo(f"{item['id']}: key {item['key']}")
+        if "chain" in item:
+            click.echo(f"{item['id']}: {item['chain']}")

@@ -27,6 +27,7 @@ PAGE_ALIASES = {
     "certificates": "ca cas certs pki renewal",
     "client-setup": "bundles client clients",
     "commands": "cli deploys",
+    "company-root": "chain intermediate-ca subordinate-ca",
     "comparison": "cp-ansible strimzi",
     "connect": "connectors kafka-connect",
     "controllers": "kraft",

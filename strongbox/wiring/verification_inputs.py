@@ -218,6 +218,7 @@ def _build_expected_host(
         installed=host_site.software_folders,
         switched_off=_find_switched_off_checks(cluster, node, host_site),
         external_roots=_load_external_root_cas(cluster, node),
+        company_roots=_load_company_roots(cluster, node),
         short_of=_find_compliance_shortfalls(node),
         assets=lambda: host_site.crypto_assets,
         cryptoperiods=host_site.cryptoperiods,
@@ -297,6 +298,20 @@ def _load_external_root_cas(cluster: Cluster, node: DeclaredHost) -> dict[str, s
                 cluster.ca_folder, datetime.datetime.now(datetime.UTC)
             )
     return dict.fromkeys(signed, encode_pem_certificates(roots).decode())
+
+
+def _load_company_roots(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
+    """Return the root in PEM of each CA whose servers present a chain to one."""
+    try:
+        cas = cluster_cas.load_cluster_cas(node.tls.authority_dir, cluster.name)
+    except CaError:  # `wire.issuer` is then unknown
+        return {}
+    stage = cluster_cas.RotationStage.ISSUING
+    return {
+        str(name): encode_pem_certificates(chain[-1:]).decode()
+        for name in filter(node.tls.uses_ca_chain, cas.generations)
+        if (chain := cas.get_newest_at_rotation_stage(name, stage).chain)
+    }
 
 
 def _find_switched_off_checks(

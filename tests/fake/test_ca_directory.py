@@ -9,11 +9,13 @@ from typing import Any
 
 import pyrage
 import pytest
+from cryptography import x509
 
 from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import ca_lifecycle, keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaMissingError, RotationStage
+from tests.company_ca import ISSUING
 from tests.fake.ca_directory_support import ANNOUNCE, DEPLOY, SITE
 from tests.fake.conftest import ended, forked_run
 from tests.unit import ca_directory
@@ -46,6 +48,25 @@ RENEW = ANNOUNCE.replace('{"rotate": "ca", "rotate_ca": "cluster,clients"}', "{}
     "deploy.operations.advance_ca_rotation_stages = lambda *_: None\n"
     "deploy.run_advance_ca_stages_step(fleet, deploy.RotationStep.TRUST)\n"
 )
+# A whole run of deploys/rotate_certs.py with the given settings, while the service is stopped.
+_ROTATE = """
+from strongbox.roles.tls.rotation import deploy
+from strongbox.roles.tls.rotation.settings import RotateSettings
+from strongbox.services.systemd_commands import ServiceState
+
+stopped = ServiceState(running=False, enabled=True, started_with=dict(), stores="")
+settings = RotateSettings.load({})
+hosts = deploy.RotationHosts({{"@local": host}}, dict(), settings, lambda _: stopped, lambda _: 0)
+plan = deploy.plan_cert_rotation(hosts)
+deploy.run_create_cas_step(hosts, plan)
+deploy.run_update_truststores_step(hosts, plan, deploy.RotationStep.TRUST)
+deploy.run_advance_ca_stages_step(hosts, deploy.RotationStep.TRUST)
+deploy.run_issue_certificates_step(hosts, plan)
+deploy.run_advance_ca_stages_step(hosts, deploy.RotationStep.ISSUE)
+deploy.run_update_truststores_step(hosts, plan, deploy.RotationStep.DROP)
+deploy.check_rotation_complete(hosts)
+"""
+_REPLACE = "from dataclasses import replace\nhost = replace"
 
 
 @dataclass
@@ -274,3 +295,72 @@ def test_rotation_refuses_an_expired_successor_ca(host):
         ca_directory.load(host.ca), NAME, PASSPHRASE, long_ago, days=1
     )
     host.changes_nothing(1, "has expired: remove it and", passphrase=WORDS, steps=ANNOUNCE)
+
+
+def _chain_to_root(host, *changes, generation=1, **options):
+    ca = ca_directory.load(host.ca).get_generation(NAME, generation)
+    chain = ISSUING.sign(ca.certificate, *changes, **options)
+    ca_directory.store_chain(host.ca, ca, chain)
+    return chain[:-1]
+
+
+def _intermediates(host):
+    return keystores.parse_pem_certificates((host.tls / "internal.pem").read_bytes())[1:]
+
+
+def test_outdated_clone_neither_removes_nor_replaces_the_chain_to_a_company_root(host):
+    host.run(0, passphrase=WORDS)
+    trusted = host.trusted()
+    for name in ("unchained", "former"):
+        clone = Host(host.folder, host.folder / name / CLUSTER, host.ready)
+        shutil.copytree(host.ca, clone.ca)
+        shutil.copytree(anchor_of(host.ca), anchor_of(clone.ca))
+        chain = _chain_to_root(host)
+        host.run(0, "new chain to CN=Bank root", passphrase=WORDS)
+        assert (_intermediates(host), host.trusted()) == (chain, trusted)
+        clone.changes_nothing(1, "has a chain from cluster-g1", "newest copy", passphrase=WORDS)
+    host.changes_nothing(0)
+    off = "settings.model_copy(update={'ca_chains': False})"
+    host.run(0, passphrase=WORDS, steps=f"{_REPLACE}(host, settings={off})\n{SITE}")
+    assert _intermediates(host) == ()
+
+
+def test_host_of_another_cluster_is_refused_although_it_has_a_chain(host):
+    _chain_to_root(host)
+    host.run(0, passphrase=WORDS)
+    ca_lifecycle.create_initial_cas(host.ca.parent, "other", PASSPHRASE, NOW)
+    steps = f"{_REPLACE}(host, cluster='other')\n{SITE}"
+    host.changes_nothing(1, "was issued by CN=payments cluster", steps=steps, passphrase=WORDS)
+
+
+@pytest.mark.parametrize("generation", [1, 2])
+def test_new_host_outside_the_name_constraints_is_refused(host, generation):
+    ca_directory.rotate(host.ca, NAME, RotationStage.OFFERED)
+    _chain_to_root(host, x509.NameConstraints([x509.DNSName("bank")], None), generation=generation)
+    for how in ("-y", "--dry"):
+        host.changes_nothing(1, "do not permit DNS:kafka1.test", "Nothing was changed", how=how)
+
+
+def test_listener_that_would_trust_a_ca_above_ours_is_refused(host):
+    (file := host.folder / "issuers").write_bytes(pem(_chain_to_root(host)[1]))
+    stores = f"{{base: replace(it, issuers={str(file)!r}) for base, it in stores.items()}}"
+    host.changes_nothing(1, "above this CA", steps=f"{_REPLACE}(host, stores={stores})\n{SITE}")
+
+
+@pytest.mark.parametrize("is_urgent", [False, True])
+def test_ca_rotation_waits_for_the_new_chain_unless_it_is_urgent(host, is_urgent):
+    _chain_to_root(host)
+    host.run(0, passphrase=WORDS)
+    host.run(
+        1,
+        "would reject cluster-g2",
+        steps=_ROTATE.format({"rotate": "ca", "rotate_ca": "cluster"}),
+        passphrase=WORDS,
+    )
+    assert ca_directory.load(host.ca).get_pending_successor(NAME).stage is RotationStage.OFFERED
+    chain = () if is_urgent else _chain_to_root(host, generation=2)
+    host.run(0, steps=_ROTATE.format({"rotate_without_chain": is_urgent}), passphrase=WORDS)
+    assert host.trusted() == (ca_directory.load(host.ca).get_generation(NAME, 2).certificate,)
+    assert _intermediates(host) == chain
+    check = "from strongbox.roles.tls import checks\nprint(checks._find_chain_problems(host))"
+    assert ("g2 chain: there is none" in host.run(0, steps=check)) == is_urgent

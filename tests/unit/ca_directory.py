@@ -4,6 +4,7 @@ import datetime
 import shutil
 from dataclasses import replace
 
+from strongbox.cli.ca_chain_commands import _store_chains
 from strongbox.roles.tls.pki import (
     ca_lifecycle,
     cluster_cas,
@@ -14,6 +15,7 @@ from strongbox.roles.tls.pki import (
 from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, RotationStage
+from strongbox.roles.tls.settings import TlsSettings
 
 from .tls_support import CLUSTER, FastAge, make_authority, pem
 
@@ -92,3 +94,11 @@ def rotate(folder, name, stage):
 
 def snapshot(folder):
     return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+def store_chain(folder, ca, chain):
+    """Store a chain without validating it, as if it had been imported while it was valid."""
+    settings = TlsSettings.load({"tls_ca_dir": str(folder.parent)})
+    directory = CaDirectory.load(settings, folder.name, NOW)
+    current = directory.cas.get_generation(ca.name, ca.generation)
+    _store_chains(directory, {current: chain}, settings)

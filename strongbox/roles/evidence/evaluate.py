@@ -58,12 +58,13 @@ def list_ports_to_scan(declared: Mapping[str, ExpectedHost], asking: str) -> lis
     result, nearer = [], 0  # nearer: hosts of the same service that come earlier for this port
     others = (*names[position + 1 :], *names[:position])
     for name in (asking,) if declared[asking].is_only_host else others:
+        roots = {**declared[name].company_roots, **declared[name].external_roots}
         for port in declared[name].listeners:
             only_13, refusals = port.protocols == ("TLSv1.3",), nearer < REJECTION_TESTERS
             plaintext = nearer < (1 if port.protocol == "quorum" else REJECTION_TESTERS)
             result.append(ScanTarget(
                 name, declared[name].hostname, port.port, port.protocol, port.authority, only_13,
-                refusals, plaintext, declared[name].external_roots.get(port.authority, ""),
+                refusals, plaintext, roots.get(port.authority, ""),
             ))  # fmt: skip
         nearer += declared[name].unit == declared[asking].unit
     return result

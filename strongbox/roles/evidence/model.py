@@ -115,6 +115,7 @@ class ExpectedHost:
     :param short_of: by requirement code, the settings that fall short of the requirement.
     :param external_roots: root certificates in PEM, by the name of the CA that an external CA
         replaces; empty if they cannot be read.
+    :param company_roots: root certificates in PEM, by the name of the CA that chains to them.
     :param assets: returns the entries of the host's roles in the cryptographic inventory.
     :param ebs_only_volumes: the IDs of the volumes that EBS encrypts without LUKS.
     :param further: the other services of a shared host. Only their fields that describe a service
@@ -157,6 +158,7 @@ class ExpectedHost:
     further: Sequence[ExpectedHost] = ()
     is_only_host: bool = False
     scanner: LibraryScanner | None = None
+    company_roots: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def services(self) -> list[ExpectedHost]:

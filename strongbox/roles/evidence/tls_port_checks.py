@@ -296,8 +296,12 @@ def _check_certificate_issuer(at: PortObservation) -> Iterator[str]:
     for issuer in issuers:
         with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
             leaf.verify_directly_issued_by(issuer)
-            return
-    yield f"presents a certificate issued by {leaf.issuer.rfc4514_string()}"
+            break
+    else:
+        yield f"presents a certificate issued by {leaf.issuer.rfc4514_string()}"
+        return
+    if at.port.listener.authority in at.declared.company_roots:
+        yield from _check_chain_validates(at, "the company's root")
 
 
 def _check_external_ca_chain(at: PortObservation) -> Iterator[str]:
@@ -310,6 +314,10 @@ def _check_external_ca_chain(at: PortObservation) -> Iterator[str]:
             "external/trusted.pem in the CA directory has no valid root certificate: restore it "
             "from version control, or see `strongbox help external-ca`"
         )
+    yield from _check_chain_validates(at, "external/trusted.pem")
+
+
+def _check_chain_validates(at: PortObservation, roots: str) -> Iterator[str]:
     issuer, reason = (
         _parse_presented_certificate(at.answer).issuer.rfc4514_string(),
         at.answer.untrusted,
@@ -322,7 +330,7 @@ def _check_external_ca_chain(at: PortObservation) -> Iterator[str]:
     if reason:
         yield (
             f"presents a certificate issued by {issuer}, whose chain does not validate against "
-            f"external/trusted.pem: {reason}"
+            f"{roots}: {reason}"
         )
 
 

@@ -15,12 +15,15 @@ from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.tls import ca_directory_authentication
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
 from strongbox.roles.tls.clock_offset import get_clock_offset
+from strongbox.roles.tls.expiry_report import report_ca_chains
+from strongbox.roles.tls.keystore_diff import summarize_chain
 from strongbox.roles.tls.keystore_planning import (
     get_cached_keystore_plan,
     get_renewal_reference_time,
 )
 from strongbox.roles.tls.operations import MODE
 from strongbox.roles.tls.pki.ca_directory import HOW_TO_CONVERT, CaDirectory
+from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import SIGN
 from strongbox.roles.tls.store_specs import HostCertificates
 
@@ -60,7 +63,7 @@ def find_unauthenticated_ca_files(
         *(
             f"{path} lists `{entry}`, which {cas.folder} no longer has: run `{SIGN}`"
             for entry in sorted(gone)
-            if entry.startswith(("trusted ", "writer "))
+            if entry.startswith(("trusted ", "chain ", "writer "))
         ),
     ]
 
@@ -75,10 +78,28 @@ def check_certificates(host: HostCertificates) -> CheckResult:
     unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
     due = [f"{base}: {it}" for base, it in plan.decisions.items() if not it.is_up_to_date]
     count = len(plan.decisions)
-    return CheckResult(
-        find_unauthenticated_ca_files(host, plan.seen.stores) + due + unused,
-        PassEvidence(count, count_with_noun(count, "keystore")),
+    chains = filter(
+        None, (it.wanted.chains.get(it.wanted.issuer) for it in plan.decisions.values())
     )
+    examined = [count_with_noun(count, "keystore"), *dict.fromkeys(map(summarize_chain, chains))]
+    return CheckResult(
+        find_unauthenticated_ca_files(host, plan.seen.stores)
+        + due
+        + unused
+        + _find_chain_problems(host),
+        PassEvidence(count, "; ".join(examined)),
+    )
+
+
+def _find_chain_problems(host: HostCertificates) -> list[str]:
+    cas = load_cluster_cas(host.settings.authority_dir, host.cluster)
+    names = {it.spec.authority for base, it in host.stores.items() if host.presents_ca_chain(base)}
+    return [
+        f"CA {entry.name}: {entry.problem}: {entry.remedy}"
+        for name in sorted(names)
+        for entry in report_ca_chains(cas, name, host.settings, get_renewal_reference_time())
+        if entry.problem
+    ]
 
 
 @define_check(

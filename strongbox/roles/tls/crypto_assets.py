@@ -106,6 +106,12 @@ def list_keystore_inventory_entries(
     :raises InspectionError: after the last entry, if a keystore could not be read.
     """
     own_cas, unreadable = authorities.all_certificates(), []
+    chained = {
+        it
+        for ca in authorities.all_generations()
+        if ca.stage is not RotationStage.RETIRED
+        for it in ca.chain
+    }
     for base, store in certificates.stores.items():
         observed, name = seen.stores[base], base.rpartition("/")[2]
         if observed.leaf_certificate is None:
@@ -122,7 +128,7 @@ def list_keystore_inventory_entries(
             rotation=f"{RENEW} --data rotate=leaf --data rotate_ca={store.spec.authority}",
         )
         for ca in (*observed.chain[1:], *observed.trusted):
-            if ca not in own_cas:
+            if ca not in own_cas and (ca in observed.trusted or ca not in chained):
                 label = f"external CA {get_common_name(ca.subject)}"
                 use = "trusted CA" if ca in observed.trusted else "intermediate CA"
                 asset = make_cert_inventory_entry(ca, label, use, f"store {name}", "its owner")
@@ -134,7 +140,8 @@ def list_keystore_inventory_entries(
 def list_ca_inventory_entries(
     authorities: ClusterCas, services: Sequence[KeyServiceSettings] = ()
 ) -> Iterator[CertificateAsset]:
-    """Yield an inventory entry for each CA generation that is not retired."""
+    """Yield an inventory entry for each CA generation that is not retired, and its chain."""
+    listed = set()
     for ca in authorities.all_generations():
         if ca.stage is not RotationStage.RETIRED:
             asset = make_cert_inventory_entry(
@@ -147,6 +154,14 @@ def list_ca_inventory_entries(
             ):  # with rotate=ca, a repeated run would start another
                 rotation = f"run `{RENEW}`, which finishes its rotation or lists what it waits for"
             yield replace(asset, is_on_host=False, kind=KeyKind.CA, rotation=rotation)
+            for item in (it for it in ca.chain if it not in listed):
+                listed.add(item)
+                use = "company's root" if item == ca.chain[-1] else "chain to the company's root"
+                asset = make_cert_inventory_entry(
+                    item, f"CA certificate {get_common_name(item.subject)}", use,
+                    f"CA directory, {cluster_cas.CHAINS_FOLDER}", "the trust anchor",
+                )  # fmt: skip
+                yield replace(asset, is_on_host=False, material="public-key")
 
 
 def list_client_cert_inventory_entries(authorities: ClusterCas) -> Iterator[CertificateAsset]:

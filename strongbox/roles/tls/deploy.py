@@ -161,7 +161,7 @@ def prepare_anchor_update(certificates: HostCertificates) -> None:
 def reject_unusable_external_certs(
     certificates: HostCertificates | str, due: Mapping[str, StoreDecision]
 ) -> None:
-    """Raise CertificateError if a certificate returned by an external CA cannot be used."""
+    """Raise CertificateError for an external CA's unusable certificate, or a forbidden name."""
     name = certificates if isinstance(certificates, str) else certificates.name
     for base, decision in due.items():
         if decision.refused:

@@ -6,14 +6,16 @@ import datetime
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import partial
 
 from cryptography import x509
 
 from strongbox.engine.tls_port_spec import Listener
+from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.facts import PortHandshake, describe_served_cert_mismatch
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by, renewal_due_time
-from strongbox.roles.tls.pki.certificate_profiles import get_common_name
+from strongbox.roles.tls.pki.certificate_profiles import CaName, get_common_name
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.settings import TlsSettings
@@ -23,6 +25,7 @@ RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"
 RECOVER = f"{RENEW} --data rotate=recover"
 # Restarting one broker needs a health check, which fails if all the others have expired too.
 EXPIRED = f"{RENEW}, or when all have expired: --data rotate=recover"
+_CHAIN_RENEWAL_PERIOD = datetime.timedelta(days=90)  # as in the hosts' cert_expiry_metrics.py
 
 
 class CertificateLocation(StrEnum):
@@ -168,7 +171,9 @@ def find_unresponsive_ports(
 def report_ca_certificates(
     authorities: ClusterCas, settings: TlsSettings, now: datetime.datetime
 ) -> Iterator[CertificateStatus]:
-    """Yield a report entry for each generation of the cluster's CAs that is not retired."""
+    """Yield a report entry for each generation of the cluster's CAs that is not retired, and for
+    their chains to a company's root.
+    """
     for authority in authorities.all_generations():
         if authority.stage is RotationStage.RETIRED:
             continue
@@ -191,6 +196,38 @@ def report_ca_certificates(
             problem,
             remedy if problem else "",
         )
+    for name in authorities.generations:
+        yield from report_ca_chains(authorities, name, settings, now)
+
+
+def report_ca_chains(
+    cas: ClusterCas, name: CaName, settings: TlsSettings, now: datetime.datetime
+) -> Iterator[CertificateStatus]:
+    """Yield an entry for the first certificate to expire in each chain, and for its root.
+
+    Once a CA has had a chain, it is a problem if the generation that issues has none.
+    """
+    if not settings.uses_ca_chain(name):
+        return
+    issuing = cas.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
+    entry = partial(CertificateStatus, CertificateLocation.AUTHORITY, "")
+    remedy = f"{REQUEST_AND_IMPORT}, then {RENEW}"
+    former = [ca for ca in cas.generations[name] if ca.generation < issuing.generation]
+    if not issuing.chain and any(ca.chain for ca in former):
+        since = issuing.certificate.not_valid_before_utc
+        problem = "there is none, so clients that trust only the company's root cannot connect"
+        yield entry(f"{name} g{issuing.generation} chain", None, since, problem, remedy)
+    for ca in (it for it in cas.generations[name] if it.chain and it not in former):
+        # In reverse, so that the company's certificate is shown and not a link with its dates.
+        first = min(reversed(ca.chain[:-1]), key=lambda it: it.not_valid_after_utc)
+        for part, certificate in (("chain", first), ("root", ca.chain[-1])):
+            due = max(
+                renewal_due_time(certificate, settings.renew_fraction),
+                certificate.not_valid_after_utc - _CHAIN_RENEWAL_PERIOD,
+            )
+            problem = _describe_validity_problem(certificate, due, now)
+            label = f"{name} g{ca.generation} {part}"
+            yield entry(label, certificate, due, problem, remedy if problem else "")
 
 
 def report_trusted_external_cas(

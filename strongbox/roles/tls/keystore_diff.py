@@ -6,8 +6,8 @@ A private key appears here only as the SHA-256 digest of its public key.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import TypeVar
 
@@ -125,6 +125,7 @@ class DesiredStore:
         as issuing yet.
     :param renew_before: certificates issued before this time are renewed even if they are in order.
     :param external: set if an external CA issues the certificate, instead of ``issuer``.
+    :param chains: by CA certificate, its chain to a company's root, with that root.
     """
 
     spec: LeafSpec
@@ -136,6 +137,11 @@ class DesiredStore:
     successors: tuple[x509.Certificate, ...] = ()
     renew_before: datetime.datetime | None = None
     external: ExternalCaExchange | None = None
+    chains: Mapping[x509.Certificate, Chain] = field(default_factory=dict, hash=False)
+
+    def get_intermediates(self, issuer: x509.Certificate) -> Chain:
+        """Return what follows a certificate from that CA in the keystore."""
+        return self.chains.get(issuer, ())[:-1]
 
     @property
     def trusts_external_cas(self) -> bool:
@@ -171,7 +177,8 @@ def _compare_certificate(
         yield from _compare_external_certificate(leaf, chain, wanted, wanted.external, now)
         return
     spec, issuer = wanted.spec, wanted.issuer
-    if not any(is_issued_by(leaf, item) for item in (issuer, *wanted.successors)):
+    signer = next((it for it in (issuer, *wanted.successors) if is_issued_by(leaf, it)), None)
+    if not signer:
         # Only an externally signed certificate comes with a chain of CAs that are not in the CA
         # directory.
         if any(is_issued_by(leaf, item) for item in (*wanted.known, *chain)):
@@ -180,8 +187,12 @@ def _compare_certificate(
             )
         else:
             yield StoreDifference(StoreChangeReason.FOREIGN, leaf.issuer.rfc4514_string())
-    if chain:
-        yield StoreDifference(StoreChangeReason.CHAIN_CHANGED, f"{len(chain)} more than expected")
+    if tuple(chain) != wanted.get_intermediates(signer or issuer):
+        path = wanted.chains.get(signer or issuer)
+        yield StoreDifference(
+            StoreChangeReason.CHAIN_CHANGED,
+            f"new {summarize_chain(path)}" if path else f"{len(chain)} more than expected",
+        )
     if leaf.subject != spec.subject:
         yield StoreDifference(
             StoreChangeReason.SUBJECT_CHANGED, _format_dn_change(leaf.subject, spec.subject)
@@ -317,7 +328,7 @@ def is_issued_by(leaf: x509.Certificate, issuer: x509.Certificate) -> bool:
     return True
 
 
-def _find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+def find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
@@ -328,23 +339,23 @@ def _has_leaf_constraints(leaf: x509.Certificate, spec: LeafSpec) -> bool:
     """Return whether the certificate is CA:FALSE and has exactly the key usage that strongbox
     issues.
     """
-    basic = _find_extension(leaf, x509.BasicConstraints)
+    basic = find_extension(leaf, x509.BasicConstraints)
     # A wrong key type is reported separately, so compare with the usage for the actual key type.
     own_type = private_keys.detect_key_type(leaf.public_key()) or spec.key_type
     plain = basic is not None and not basic.ca
-    return plain and _find_extension(leaf, x509.KeyUsage) == build_key_usage(own_type)
+    return plain and find_extension(leaf, x509.KeyUsage) == build_key_usage(own_type)
 
 
 def _allows_digital_signature(leaf: x509.Certificate) -> bool:
     """Return whether the key usage allows signatures, as TLS 1.3 requires. No extension allows
     everything.
     """
-    usage = _find_extension(leaf, x509.KeyUsage)
+    usage = find_extension(leaf, x509.KeyUsage)
     return usage is None or usage.digital_signature
 
 
 def _extended_key_usages(certificate: x509.Certificate) -> set[x509.ObjectIdentifier]:
-    return set(_find_extension(certificate, x509.ExtendedKeyUsage) or ())
+    return set(find_extension(certificate, x509.ExtendedKeyUsage) or ())
 
 
 def list_undeclared_sans(certificate: x509.Certificate, spec: LeafSpec) -> list[str]:
@@ -354,7 +365,7 @@ def list_undeclared_sans(certificate: x509.Certificate, spec: LeafSpec) -> list[
 
 def _formatted_sans(certificate: x509.Certificate) -> set[str]:
     return {
-        format_san(item) for item in _find_extension(certificate, x509.SubjectAlternativeName) or ()
+        format_san(item) for item in find_extension(certificate, x509.SubjectAlternativeName) or ()
     }
 
 
@@ -422,6 +433,12 @@ def summarize_desired_certificate(wanted: DesiredStore, now: datetime.datetime) 
         "serial (new)",
         "sha256 (new)",
     ]
+
+
+def summarize_chain(chain: Chain) -> str:
+    """Name a chain's root and earliest expiry."""
+    root, end = chain[-1].subject.rfc4514_string(), min(it.not_valid_after_utc for it in chain)
+    return f"chain to {escape_unprintable(root)} until {format_certificate_time(end)}"
 
 
 def summarize_truststore(certificates: Sequence[x509.Certificate]) -> list[str]:

@@ -16,6 +16,7 @@ from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.tls.ca_chain import describe_trusted_superior, is_cross_certificate
 from strongbox.roles.tls.clock_offset import get_clock_offset
 from strongbox.roles.tls.facts import (
     ObservedHostStores,
@@ -27,7 +28,7 @@ from strongbox.roles.tls.missed_renewals import get_missed_renewals
 from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
 from strongbox.roles.tls.pki import external_ca as pki_external_ca
 from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW, CaName
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
 from strongbox.roles.tls.plan import (
     StoreDecision,
@@ -173,6 +174,7 @@ def build_desired_stores(
         *authorities.all_certificates(),
         *(() if external_ca else pki_external_ca.read_external_roots(folder, now)),
     )
+    chains = {ca.certificate: ca.chain for ca in authorities.all_generations() if ca.chain}
     desired = {}
     for base, store in certificates.stores.items():
         spec, exchange = replace(store.spec, key_type=settings.key_type), None
@@ -189,6 +191,7 @@ def build_desired_stores(
             successors=authorities.get_successor_certificates(store.spec.authority),
             renew_before=(renew_before or {}).get(store.spec.authority),
             external=exchange,
+            chains=chains if certificates.presents_ca_chain(base) else {},
         )
     return desired
 
@@ -214,6 +217,11 @@ def _desired_trusted_cas(
             f"{store.issuers}: {own[0].subject.rfc4514_string()} is this cluster's own CA, whose "
             "certificates other listeners accept: remove its certificate from that file"
         )
+    for ca in authorities.all_generations():
+        if ca.stage is not RotationStage.RETIRED and (
+            problem := describe_trusted_superior(store.issuers, external_cas, ca.chain)
+        ):
+            raise ExternalCaError(f"{ca.id}: {problem}")
     # If all have expired, keep them: a late replacement must not block every other renewal.
     return tuple(ca for ca in external_cas if now <= ca.not_valid_after_utc) or external_cas
 
@@ -270,5 +278,22 @@ def find_ca_directory_mismatches(
             certificates.is_externally_signed(base)
             or any(is_issued_by(leaf, root) for leaf in seen[base].chain[:1] for root in roots),
         )
+        or (
+            _describe_unknown_chain(seen[base], authorities)
+            if certificates.presents_ca_chain(base)
+            else ""
+        )
         for base, store in certificates.stores.items()
     }
+
+
+def _describe_unknown_chain(store: ObservedStore, cas: ClusterCas) -> str:
+    """Name a host's chain to a company's root if an outdated clone would remove or replace it."""
+    for ca in cas.all_generations() if len(store.chain) > 1 else ():
+        if (
+            ca.stage is not RotationStage.RETIRED
+            and is_cross_certificate(store.chain[1], ca.certificate)
+            and not any({*store.chain[1:]} <= {*chain} for chain in ca.chains.values())
+        ):
+            return f"has a chain from {ca.id} to a company's root, which is not in the CA directory"
+    return ""

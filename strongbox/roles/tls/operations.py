@@ -121,8 +121,8 @@ def write_key_and_trust_stores(
 def _authenticate_newly_trusted_cas(
     certificates: HostCertificates, reading: HostStorePlan, authorities: ClusterCas
 ) -> None:
-    """Authenticate the CAs that are added to truststores, as the CA directory may have changed
-    during the run.
+    """Authenticate the CAs that are added to truststores and chains, as the CA directory may have
+    changed during the run.
     """
     gained = [
         ca
@@ -130,14 +130,22 @@ def _authenticate_newly_trusted_cas(
         for ca in decision.wanted.trusted
         if ca not in decision.seen.trusted and not certificates.stores[base].issuers
     ]
-    if not gained:
+    chains = {
+        it
+        for item in reading.decisions.values()
+        if item.issue
+        for it in item.wanted.chains.values()
+    }
+    if not gained and not chains:
         return
     # The external roots are covered by the manifest, which is authenticated below.
     known_cas = (
         *authorities.all_certificates(),
         *external_ca.read_external_roots(authorities.folder, get_renewal_reference_time()),
     )
-    if any(ca not in known_cas or ca in authorities.retired_certificates() for ca in gained):
+    if chains - {ca.chain for ca in authorities.all_generations()} or any(
+        ca not in known_cas or ca in authorities.retired_certificates() for ca in gained
+    ):
         raise CaError(
             f"{authorities.folder} changed during the run: find out who changed this CA directory "
             "(git status), then run again"
@@ -258,7 +266,7 @@ def _write_keystore_or_csr(
         )
         content = keystores.encode_pem_keystore(
             keys.issue_certificate(spec, issuer, desired.lifetime, get_renewal_reference_time())
-        )
+        ) + keystores.encode_pem_certificates(desired.get_intermediates(issuer.certificate))
         convert = partial(keystores.pem_to_pkcs12_command, paths.password)
         yield _build_store_write_command(
             certificates, paths.keystore, content, convert if paths.password else None

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 
 from strongbox.operator_io.text import abbreviate
+from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.keystore_diff import (
     EARLY_RENEWAL_REASONS,
     DesiredStore,
@@ -25,7 +26,9 @@ from strongbox.roles.tls.keystore_diff import (
     is_issued_by,
     list_undeclared_sans,
 )
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError, ExternalCaExchange
+from strongbox.roles.tls.pki.name_constraints import describe_forbidden_names
 
 # These reasons need no new key or certificate.
 _KEEPS_KEY = {
@@ -53,7 +56,8 @@ class StoreDecision:
     :param signed: the certificate from the external CA, and its intermediates.
     :param request: whether to write a new CSR.
     :param waits: what the operator must do first; the keystore stays unchanged until then.
-    :param refused: whether the reason for waiting is an unusable response from the external CA.
+    :param refused: whether the reason for waiting is an unusable response from the external CA, or
+        a name that the chain to a company's root forbids.
     """
 
     seen: ObservedStore
@@ -141,6 +145,15 @@ def decide_keystore_action(
     decision = StoreDecision(seen, wanted, tuple(findings), issue)
     if wanted.external:
         return _decide_with_external_ca(decision, wanted.external, now)
+    for ca in (wanted.issuer, *wanted.successors):
+        if forbidden := describe_forbidden_names(wanted.chains.get(ca, ()), [wanted.spec]):
+            return replace(
+                decision,
+                findings=(*findings, StoreDifference(StoreChangeReason.UNTRUSTED, forbidden)),
+                issue=False,
+                waits=f"{forbidden}: choose a permitted name, or {REQUEST_AND_IMPORT}",
+                refused=True,
+            )
     return decision
 
 
@@ -257,7 +270,10 @@ def describe_ca_directory_mismatch(
     :param outside: whether an external CA issues the keystore's certificate.
     """
     elsewhere = "which is not in the CA directory"
-    issuers = (*known, *store.chain[1:])
+    # A chain identifies an external CA, unless it is that of another cluster's CA.
+    is_strongbox_ca = re.compile(rf"CN=\S+ ({'|'.join(CaName)}) CA g\d+,").match
+    external = (ca for ca in store.chain[1:] if not is_strongbox_ca(ca.subject.rfc4514_string()))
+    issuers = (*known, *external)
     if (
         store.leaf_certificate
         and not outside

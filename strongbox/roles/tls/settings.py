@@ -243,6 +243,11 @@ class TlsSettings(RoleSettings):
             "password that could leak, or PKCS#12, with a random password for each host.",
         )
     )
+    ca_chains: bool = Field(
+        default=True,
+        description="Whether servers present the chains to a company's root that `strongbox ca "
+        "import` has stored. False removes them from the hosts. See `strongbox help company-root`.",
+    )
     client_issuer: Literal["own", "external"] = Field(
         default="own",
         description="Which CA signs the brokers' certificates on client listeners: the cluster's "
@@ -310,6 +315,10 @@ class TlsSettings(RoleSettings):
         """Return whether an external CA issues host certificates in place of the named CA."""
         return authority is CaName.CLIENTS and self.client_issuer == "external"
 
+    def uses_ca_chain(self, name: CaName) -> bool:
+        """Return whether servers present the named CA's chain to a company's root, if any."""
+        return self.ca_chains and not self.uses_external_ca(name)
+
     @property
     def ca_key_services(self) -> tuple[KeyServiceSettings, ...]:
         """Every declared key service, the current one first."""
@@ -338,6 +347,7 @@ _CLUSTER_WIDE = (
     "ca_key_service",
     "ca_old_key_services",
     "ca_old_key_files",
+    "ca_chains",
     "client_issuer",
     "external_signer",
     "client_delivery",

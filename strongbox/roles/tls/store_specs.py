@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.tls.pki import keystores
-from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
+from strongbox.roles.tls.pki.certificate_profiles import SERVER_AUTH, LeafSpec
 from strongbox.roles.tls.pki.keystores import StorePaths, StoreType
 from strongbox.roles.tls.settings import TlsSettings
 
@@ -86,6 +86,11 @@ class HostCertificates:
         """Whether an external CA issues the store's certificate."""
         store = self.stores[base]
         return self.settings.uses_external_ca(store.spec.authority) and not store.kafka_client
+
+    def presents_ca_chain(self, base: str) -> bool:
+        """Whether the store is a server's, and so gets its CA's chain to a company's root."""
+        spec = self.stores[base].spec
+        return SERVER_AUTH in spec.usages and self.settings.uses_ca_chain(spec.authority)
 
     def get_store_paths(self, base: str) -> StorePaths:
         return keystores.build_store_paths(base, self.get_store_type(base))

@@ -111,7 +111,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: 'Certificate {{ $labels.name }} of {{ $labels.service }} on {{ $labels.instance }} is past its renewal date'
-      description: Connections fail once it expires. Run deploys/rotate_certs.py, which renews all due certificates without downtime.
+      description: Connections fail once it expires. Run deploys/rotate_certs.py, which renews all due certificates without downtime. For a chain, first get a new one from its CA; see `strongbox help company-root`.
   - alert: OutdatedCertificateInUse
     expr: max by (cluster, subject) (strongbox_client_certificate_outdated{job="kafka-strongbox"}) unless on (cluster, subject) strongbox_certificate_reloadable{job="kafka-strongbox"}
     for: 1h

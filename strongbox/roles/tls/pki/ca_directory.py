@@ -61,7 +61,11 @@ class CaDirectory:
             for name in self.cas.generations.keys() & names:
                 signed_directory_manifest.reject_inconsistent_ca_stages(self.cas, name)
             anchor.require_listed(trust_anchor.list_required_entries(self.cas, self.now, names))
-        elif (self.cas.folder / FORMAT_FILE).exists() or _is_in_git_history(self.anchor_path):
+        elif (
+            (self.cas.folder / FORMAT_FILE).exists()
+            or any(ca.chains for ca in self.cas.all_generations())  # no manifest covers them
+            or _is_in_git_history(self.anchor_path)
+        ):
             raise self.make_missing_anchor_error()
         return anchor
 

@@ -6,6 +6,10 @@ in ASCII armour. Both may be committed. A key in an HSM or key service has ``…
 see `key_services.reference`. Reading certificates needs no passphrase; a key is opened only when it
 is needed. Loading does not authenticate the directory: see `ca_directory`.
 
+``chains/<CA>-g<generation>.<number>.crt`` is a chain from that CA to a company's root, in PEM. The
+one with the highest number is current. Earlier ones stay, to tell an outdated host from an outdated
+directory.
+
 During a CA rotation a generation passes through stages (`RotationStage`), recorded in the suffix of
 its certificate's file name. The suffix only follows the state observed on the hosts, so an outdated
 one, as after a restore, catches up in the next run of ``deploys/rotate_certs.py``. The exception is
@@ -19,7 +23,7 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from itertools import chain
 from pathlib import Path
@@ -27,14 +31,14 @@ from threading import RLock
 
 import pyrage
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode_text, strip_invisible
 from strongbox.roles.tls.key_services import ca_key_reference
 from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
 from strongbox.roles.tls.key_services.key_service_base import KeyServiceError
-from strongbox.roles.tls.pki import private_keys
+from strongbox.roles.tls.pki import keystores, private_keys
 from strongbox.roles.tls.pki.ca_passphrase import (
     Passphrase,
     is_passphrase_available,
@@ -51,6 +55,7 @@ from strongbox.roles.tls.pki.certificate_profiles import (
 from strongbox.roles.tls.pki.private_keys import PrivateKey
 from strongbox.roles.tls.settings import TlsSettings
 
+CHAINS_FOLDER = "chains"
 _KEY_SUFFIX = ".key.age"
 _LABEL = "strongbox CA key with manifest: "
 _TOO_SLOW, _ATTEMPTS = "Excessive work", 20
@@ -103,7 +108,10 @@ AuthorityDamaged = AuthorityExpired = AuthorityNotYetValid = KeyDoesNotMatch = C
 
 @dataclass(frozen=True)
 class CertificateAuthority:
-    """One generation of a CA: its certificate, the location of its key, and its rotation stage."""
+    """One generation of a CA: its certificate, the location of its key, and its rotation stage.
+
+    :param chains: the imported chains to a company's root, each with that root, by their number.
+    """
 
     name: CaName
     generation: int
@@ -111,6 +119,15 @@ class CertificateAuthority:
     key_path: Path
     stage: RotationStage = RotationStage.ISSUING
     reference: KeyReference | None = None
+    chains: Mapping[int, tuple[x509.Certificate, ...]] = field(default_factory=dict, compare=False)
+
+    @property
+    def chain(self) -> tuple[x509.Certificate, ...]:
+        """The current chain to a company's root, with that root; empty if there is none."""
+        return self.chains[max(self.chains)] if self.chains else ()
+
+    def get_chain_path(self, number: int) -> Path:
+        return self.key_path.parent / CHAINS_FOLDER / f"{self.id}.{number}.crt"
 
     @property
     def id(self) -> str:
@@ -304,8 +321,9 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str, partial: bool = Fa
             if key_path.suffix == ".json"
             else None
         )
+        chains = _read_chains(folder / CHAINS_FOLDER, f"{name}-g{generation}", certificate)
         by_name[name][generation] = CertificateAuthority(
-            name, generation, certificate, key_path, stage, key_reference
+            name, generation, certificate, key_path, stage, key_reference, chains
         )
     discontinued: tuple[CertificateAuthority, ...] = ()
     stages = {item.stage for item in by_name[CaName.ZOOKEEPER].values()}
@@ -390,6 +408,23 @@ def _read_ca_certificate(
             f"{expected_subject.rfc4514_string()}: restore the right one from a backup"
         )
     return certificate
+
+
+def _read_chains(
+    folder: Path, ca_id: str, own: x509.Certificate
+) -> dict[int, tuple[x509.Certificate, ...]]:
+    chains, path = {}, folder
+    try:
+        for path in folder.iterdir() if folder.exists() else ():
+            if match := re.fullmatch(rf"{ca_id}\.([1-9][0-9]*)\.crt", path.name):
+                found = chains[int(match[1])] = keystores.parse_pem_certificates(path.read_bytes())
+                if len(found) < 2 or found[0].public_key() != own.public_key():
+                    raise CaError(f"{path} is not a chain of {ca_id}: restore it from Git")
+    except OSError as error:
+        raise CaError(f"{path}: {error.strerror}: make it readable") from None
+    except (keystores.StoreError, ValueError, UnsupportedAlgorithm):
+        raise CaError(f"{path} is damaged: restore it from Git or a backup") from None
+    return chains
 
 
 class CaKeyring:

@@ -6,6 +6,7 @@ The anchor is a folder of text files with one entry on each line:
     trusted ID SHA256       it belongs in truststores
     key ID KIND NAME        its key is in a key service
     lost ID                 its key is lost
+    chain ID SHA256         the chain to a company's root that its servers present
     root SHA256             an external root
     writer NAME KEY         a public key with which NAME signs messages
     date NAME KEY_ID DAY    when that key was created
@@ -19,6 +20,7 @@ killed command leaves a valid directory.
 from __future__ import annotations
 
 import datetime
+import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -37,7 +39,7 @@ from strongbox.roles.tls.pki.cluster_cas import (
     RotationStage,
 )
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.pki.keystores import certificate_fingerprint
+from strongbox.roles.tls.pki.keystores import certificate_fingerprint, encode_pem_certificates
 from strongbox.roles.tls.pki.producer_public_keys import signing_key_id
 
 SIGN = "strongbox ca sign -i INVENTORY"
@@ -47,7 +49,7 @@ REMEDY = f"{RESTORE}. If the change is yours, run `{SIGN}`"
 MAIN_FILE = "cas.txt"
 _LOCAL_FILE = "local.txt"
 _CA_KINDS = ("ca ", "trusted ", "key ")
-_KINDS = (*_CA_KINDS, "lost ", "root ", "writer ", "date ", "output ")
+_KINDS = (*_CA_KINDS, "lost ", "chain ", "root ", "writer ", "date ", "output ")
 _HEADER = "# strongbox trusts what this file lists. Review each change like the inventory.\n"
 
 #: Entries, each with a description for the operator.
@@ -99,6 +101,17 @@ def make_ca_entries(ca: CertificateAuthority) -> dict[str, str]:
     return entries
 
 
+def make_chain_entry(ca: CertificateAuthority) -> dict[str, str]:
+    """Return the entry for the CA's current chain to a company's root, if it has one."""
+    if not ca.chain:
+        return {}
+    digest, root = hashlib.sha256(encode_pem_certificates(ca.chain)).hexdigest(), ca.chain[-1]
+    return {
+        f"chain {ca.id} {digest}": f"the chain {ca.get_chain_path(max(ca.chains)).name} to the "
+        f"root {root.subject.rfc4514_string()!r} (sha256 {certificate_fingerprint(root)})"
+    }
+
+
 def format_key_entry(ca_id: str, key: KeyReference) -> str:
     return f"key {ca_id} {key.kind} {key.name}"
 
@@ -143,7 +156,7 @@ def list_required_entries(
     """Return the entries that cover the named CAs' files. Roots and writers go with ``clients``."""
     entries: dict[str, str] = {}
     for ca in cas.all_generations():
-        entries |= make_ca_entries(ca) if ca.name in names else {}
+        entries |= make_ca_entries(ca) | make_chain_entry(ca) if ca.name in names else {}
     if CaName.CLIENTS in names:
         entries |= list_root_and_writer_entries(cas.folder, now)
         issued = cas.folder / issued_client_certs.FOLDER
@@ -222,4 +235,4 @@ def _choose_file(entry: str) -> str:
         return _LOCAL_FILE  # an absolute path means nothing in other clones
     if kind in ("writer", "date", "output"):
         return f"client-{quote(subject.replace('/', '@'), '@')}.txt"
-    return "roots.txt" if kind == "root" else MAIN_FILE
+    return f"{kind}s.txt" if kind in ("root", "chain") else MAIN_FILE

@@ -25,6 +25,14 @@ def explain_unsupported_algorithm(chain: Sequence[x509.Certificate]) -> str:
 
     :param chain: from the leaf up to the root.
     """
+    return find_unsupported_algorithm(chain) or (
+        "its chain has a signature with unusual parameters; have it signed with ECDSA, RSA "
+        "PKCS#1 v1.5, or RSA-PSS with a salt as long as the digest"
+    )
+
+
+def find_unsupported_algorithm(chain: Sequence[x509.Certificate]) -> str:
+    """Describe the first unsupported key type or digest in the chain; empty if there is none."""
     for cert in chain[1:]:
         if key := _describe_unsupported_key(cert):
             return (
@@ -37,10 +45,7 @@ def explain_unsupported_algorithm(chain: Sequence[x509.Certificate]) -> str:
                 f"{cert.subject.rfc4514_string()} is signed with {digest}; have it signed with "
                 "SHA-256, SHA-384 or SHA-512"
             )
-    return (
-        "its chain has a signature with unusual parameters; have it signed with ECDSA, RSA "
-        "PKCS#1 v1.5, or RSA-PSS with a salt as long as the digest"
-    )
+    return ""
 
 
 def _describe_unsupported_key(certificate: x509.Certificate) -> str:

@@ -11,6 +11,7 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands
+from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.key_services.ca_key_creation import format_key_destroy_instructions
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
@@ -21,7 +22,7 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
-from strongbox.roles.tls.rotation.plan import SIEM, STILL_CONNECTED, CaRotationState
+from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, SIEM, STILL_CONNECTED, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.services.systemd_commands import ServiceState
@@ -192,7 +193,9 @@ def report_rotation_blockers(
             *(f"    {name}" for name in connected),
             "    To cut one off: strongbox revoke -i INVENTORY NAME --superseded",
         ]
-    if renew_commands := [command for command in waiting if command not in (SIEM, *connected)]:
+    if renew_commands := [
+        command for command in waiting if command not in (SIEM, COMPANY_ROOT, *connected)
+    ]:
         problems += [
             "a CA that is being replaced is still needed by clients that have not been renewed. "
             "Renew each and deliver its bundle; when all use their new bundles, run this again "
@@ -200,6 +203,16 @@ def report_rotation_blockers(
             *(f"    {command}" for command in renew_commands),
             "    For a client that is no longer used: strongbox clients forget -i INVENTORY NAME",
             "    If a key has leaked and you cannot wait: strongbox help revocation",
+        ]
+    if unsigned := [
+        f"{name}-g{max(item.stages)}"
+        for name, item in rotations.items()
+        if COMPANY_ROOT in item.clients_blocking_rotation()
+    ]:
+        problems += [
+            f"clients that trust only the company's root would reject {', '.join(unsigned)}: "
+            f"{REQUEST_AND_IMPORT}. Then run this again without rotate=ca.",
+            "    If a key has leaked and you cannot wait, add --data rotate_without_chain=true",
         ]
     if SIEM in waiting:
         new = load()[0].generations[CaName.CLUSTER][-1]

@@ -20,6 +20,7 @@ from strongbox.roles.tls.pki.certificate_profiles import (
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.rotation.plan import (
+    COMPANY_ROOT,
     EXTERNAL_GENERATION,
     SIEM,
     STILL_CONNECTED,
@@ -107,13 +108,20 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
     """Read the cluster's CAs and the records of issued client certificates from the CA directory.
 
     Clients named in ``rotate_cut_off`` are left out, so that the rotation does not wait for their
-    renewal. So is a ``zookeeper`` CA that no host uses.
+    renewal. So is a ``zookeeper`` CA that no host uses, and with ``rotate_without_chain`` the
+    CAs' chains.
     """
     authorities = _load_cas(fleet)
     if not fleet.uses_zookeeper_ca:
         used = dict(authorities.generations)
         used.pop(CaName.ZOOKEEPER, None)
         authorities = replace(authorities, generations=used)
+    if fleet.settings.without_chain:
+        unchained = {
+            name: tuple(replace(ca, chains={}) for ca in generations)
+            for name, generations in authorities.generations.items()
+        }
+        authorities = replace(authorities, generations=unchained)
     issued = issued_client_certs.load_issued_cert_records(authorities.folder)
     cut_off = {
         issued_client_certs.get_client_by_principal(issued, name).principal
@@ -162,7 +170,8 @@ def build_ca_rotation_states(
                 if identity.ca_name is name and not identity.is_expired(now)
             }
             | _find_unswitched_clients(uses, identities, generations)
-            | _find_siem_ca_generations(hosts, name, generations, siem_trusts),
+            | _find_siem_ca_generations(hosts, name, generations, siem_trusts)
+            | _find_chained_generations(hosts, authorities, name, now),
         )
         for name, generations in authorities.generations.items()
     }
@@ -190,6 +199,21 @@ def _find_unswitched_clients(
         if f"CN={get_common_name(ca.certificate.subject)}" in use.issuer.split(",")
         and ca.stage is not RotationStage.RETIRED
     }
+
+
+def _find_chained_generations(
+    hosts: Mapping[str, HostCertificates], cas: ClusterCas, name: CaName, now: datetime.datetime
+) -> dict[str, RotationParticipant]:
+    """Return the generations that chain to a company's root; empty if servers present no chain."""
+    issuing = cas.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
+    if not issuing.chain or not any(it.settings.uses_ca_chain(name) for it in hosts.values()):
+        return {}
+    chained = frozenset(
+        ca.generation
+        for ca in cas.generations[name]
+        if ca.chain and all(now <= it.not_valid_after_utc for it in ca.chain)
+    )
+    return {COMPANY_ROOT: RotationParticipant(EXTERNAL_GENERATION, chained)}
 
 
 def forwards_to_siem(hosts: Mapping[str, HostCertificates]) -> bool:

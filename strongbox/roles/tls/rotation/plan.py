@@ -38,6 +38,9 @@ SIEM = "the SIEM"
 STILL_CONNECTED = "still connected: "
 """Begins the name of an identity that stands for the connections with a superseded certificate."""
 
+COMPANY_ROOT = "the company's root"
+"""Among the identities: the clients that trust only that root, and so only CAs with a chain."""
+
 
 class RotationStep(StrEnum):
     TRUST = "trust"

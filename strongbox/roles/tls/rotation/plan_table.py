@@ -14,7 +14,13 @@ from strongbox.engine.run_options import RunOptions, SessionError, get_run_optio
 from strongbox.roles.tls.pki.certificate_profiles import CaName, get_common_name
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.plan import StoreDecision
-from strongbox.roles.tls.rotation.plan import SIEM, CaRotationForecast, RotationStep, StoreRef
+from strongbox.roles.tls.rotation.plan import (
+    COMPANY_ROOT,
+    SIEM,
+    CaRotationForecast,
+    RotationStep,
+    StoreRef,
+)
 
 _COLUMNS = ("step", "host", "store", "current certificate", "then", "why")
 
@@ -71,7 +77,7 @@ def list_client_renew_commands(forecasts: Mapping[CaName, CaRotationForecast]) -
         command.replace("INVENTORY", shlex.quote(options.inventory))
         for forecast in forecasts.values()
         for command in forecast.waits_for
-        if command != SIEM
+        if command not in (SIEM, COMPANY_ROOT)
     ]
 
 
@@ -107,6 +113,10 @@ def print_rotation_plan(
         console.print("the run then stops until these clients are renewed and use their bundles:")
         for line in renew_commands:
             console.print(f"  {line}", markup=False, soft_wrap=True)
+    if any(COMPANY_ROOT in forecast.waits_for for forecast in forecasts.values()):
+        console.print(
+            "the run then stops until the new CAs' chains to the company's root are imported"
+        )
     if any(SIEM in forecast.waits_for for forecast in forecasts.values()):
         console.print(
             "the run then stops until the SIEM (audit_siem) trusts the new cluster CA, and "

@@ -91,6 +91,12 @@ class RotateSettings(RoleSettings):
         description="CA generations whose keys are lost. rotate=ca replaces them without their "
         "signature. For one run: --data rotate_lost_keys=cluster-g2,clients-g2.",
     )
+    without_chain: bool = Field(
+        default=False,
+        description="Lets a CA rotation finish before the company has signed the new CA, as after "
+        "a key compromise. Clients that trust only the company's root cannot connect until its "
+        "chain is imported. For one run: --data rotate_without_chain=true.",
+    )
     siem_trusts: Annotated[str, AfterValidator(_validate_ca_generation_id)] = Field(
         default="",
         description="Confirms that the SIEM in audit_siem trusts this new generation of the "

@@ -9,6 +9,7 @@ from strongbox.engine.tls_port_spec import LOGIN, Listener
 from strongbox.roles.evidence import evaluate
 from strongbox.roles.evidence.model import CheckOutcome, HostInspection, KeyStore
 from strongbox.roles.tls.pki import certificate_profiles
+from tests.company_ca import ROOT
 from tests.unit.roles.evidence.checks_support import declared
 from tests.unit.roles.evidence.wire_support import (
     ANSWERED,
@@ -74,6 +75,25 @@ def test_issuer_check_with_an_external_ca_follows_chain_validation(roots, untrus
         if it.check.id == "wire.issuer"
     ]
     assert [it.outcome for it in found if it.host == "kafka1"] == [outcome]
+
+
+@pytest.mark.parametrize(
+    ("untrusted", "is_own", "outcome"),
+    [
+        ("", True, CheckOutcome.HOLDS),
+        ("certificate has expired", True, CheckOutcome.FINDING),
+        (None, True, CheckOutcome.UNKNOWN),
+        ("", False, CheckOutcome.FINDING),
+    ],
+)
+def test_issuer_check_with_a_company_root_needs_the_chain_and_our_ca(untrusted, is_own, outcome):
+    cluster, name = hosts(), LISTENER.authority
+    issuers = cluster["kafka1"].issuers if is_own else {name: ROOT.chain}
+    cluster["kafka1"] = replace(cluster["kafka1"], company_roots={name: "PEM"}, issuers=issuers)
+    assert [target.roots for target in evaluate.list_ports_to_scan(cluster, "zk1")] == ["PEM"]
+    looked = {"zk1": HostInspection(wire=scans(answer() | {"untrusted": untrusted}))}
+    found = evaluate.evaluate_all_checks(cluster, looked, NOW)
+    assert {(it.check.id, it.host): it.outcome for it in found}["wire.issuer", "kafka1"] is outcome
 
 
 def test_hybrid_key_exchange_group_is_reported_as_offered_in_the_cipher_evidence():

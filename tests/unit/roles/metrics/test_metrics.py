@@ -20,6 +20,7 @@ from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, k
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.wiring import get_host_context, metrics_scrape_targets
 from strongbox.wiring.shared_role_inputs import archive_problems
+from tests.company_ca import ROOT, CompanyCa
 from tests.unit.cli.client_support import site as site
 from tests.unit.roles.access.settings_support import cluster
 from tests.unit.roles.messages.bundles_support import INVENTORY
@@ -232,3 +233,18 @@ def test_certificate_validity_is_exported_as_metrics(tmp_path, kind):
         f'strongbox_certificate_{name}_timestamp_seconds{{name="internal"}} {time.timestamp():.0f}'
         for name, time in times.items()
     ]
+    chain = CompanyCa("CN=Expires first", ROOT, days=400).sign(issuer.certificate)[:-1]
+    source = Path(paths.keystore) if kind is StoreType.PEM else tmp_path / "chained"
+    source.write_bytes(
+        keystores.encode_pem_keystore(made) + keystores.encode_pem_certificates(chain)
+    )
+    if kind is StoreType.PKCS12:
+        subprocess.check_call(
+            keystores.pem_to_pkcs12_command(paths.password, source, paths.keystore)
+        )
+    before, end = {*told.read_text().splitlines()}, int(chain[1].not_valid_after_utc.timestamp())
+    subprocess.run([sys.executable, "-I", program, "0.5", told, tls], check=True)
+    assert {*told.read_text().splitlines()} == before | {
+        f'strongbox_certificate_{name}_timestamp_seconds{{name="internal chain"}} {time}'
+        for name, time in (("not_after", end), ("renewal", end - 90 * 86400))
+    }

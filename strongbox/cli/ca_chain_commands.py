@@ -1,0 +1,331 @@
+"""``strongbox ca request`` and ``ca import``: chain the cluster's CAs to a company's root."""
+
+from __future__ import annotations
+
+import datetime
+import ipaddress
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import click
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io import atomic_write
+from strongbox.operator_io.text import escape_unprintable
+from strongbox.roles.tls import ca_chain
+from strongbox.roles.tls.crypto_assets import describe_ca_key_location, describe_ca_key_protection
+from strongbox.roles.tls.keystore_diff import find_extension, is_issued_by, summarize_chain
+from strongbox.roles.tls.pki import certificate_profiles as profiles
+from strongbox.roles.tls.pki import external_ca, keystores, private_keys, trust_anchor
+from strongbox.roles.tls.pki.ca_directory import HOW_TO_CONVERT, CaDirectory
+from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, RotationStage
+from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
+from strongbox.roles.tls.pki.name_constraints import format_name, propose_name_constraints
+from strongbox.roles.tls.settings import TlsSettings
+from strongbox.roles.tls.store_specs import StoreSpec
+
+_MAX_FILE_BYTES = 1024 * 1024
+_UNCHANGED = "Nothing was imported"
+
+
+@click.command(name="request")
+@inventory_option
+@click.argument("names", metavar="[CA]...", nargs=-1)
+@click.option(
+    "--out",
+    default="ca-requests",
+    show_default=True,
+    type=click.Path(path_type=Path),
+    help="Write the files to a subfolder of this folder, named after the cluster.",
+)
+@click.option(
+    "--permit",
+    multiple=True,
+    metavar="NAME",
+    help="A further domain or network for the name constraints, such as 10.8.0.0/16. Repeatable.",
+)
+def ca_request(inventory: str, names: Sequence[str], out: Path, permit: Sequence[str]) -> None:
+    """Write CSRs with which your company signs the cluster's CAs.
+
+    Each CSR comes with a text for the PKI team: path length, usages, and name constraints that fit
+    the inventory. By default there is one for the newest generation of each CA that signs servers;
+    CA selects one, such as clients or clients-g1. Needs the CA passphrase or key service. Contacts
+    no host. See `strongbox help company-root`.
+
+    \b
+    Example:
+      strongbox ca request --permit 10.8.0.0/16
+    """
+    more = [*map(_parse_permitted_name, permit)]
+    cluster = load_cluster_for_cli(inventory)
+    directory, stores, files = _load_directory(cluster), _list_server_stores(cluster), {}
+    usable = [ca for ca in _list_unretired(directory) if _list_specs(cluster, stores, ca)]
+    newest = {str(ca.name): ca for ca in usable}
+    choices = newest | {ca.id: ca for ca in usable}
+    for name in names or newest:
+        if not (ca := choices.get(name)):
+            raise CliError(
+                f"{name!r} is no CA that signs servers: choose from {', '.join(choices)}"
+            )
+        constraints = propose_name_constraints(_list_specs(cluster, stores, ca), more)
+        key = directory.keyring.get_private_key(ca.require_within_validity(directory.now))
+        request = ca_chain.build_ca_request(ca.certificate, key, constraints)
+        files[f"{ca.id}.csr"] = request.public_bytes(Encoding.PEM)
+        files[f"{ca.id}.txt"] = _describe_request(ca, constraints, cluster.any_host.tls).encode()
+    folder = out / cluster.name
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        for name, content in files.items():
+            atomic_write.write_atomically(folder / name, content, 0o644)
+            click.echo(folder / name)
+    except OSError as error:
+        raise CliError(f"{folder}: {error.strerror}: choose another --out") from None
+    click.echo(
+        "next: send these to your PKI team, then run `strongbox ca import FILE...` with the signed "
+        "certificates, the intermediate CAs and the root",
+        err=True,
+    )
+
+
+def _parse_permitted_name(text: str) -> x509.GeneralName:
+    if re.fullmatch(r"([a-z0-9-]{1,63}\.)*[a-z][a-z0-9-]{0,62}", text.lower()):
+        return x509.DNSName(text.lower())
+    try:
+        return x509.IPAddress(ipaddress.ip_network(text))
+    except ValueError:
+        raise CliError(
+            f"--permit {text!r}: give one domain such as kafka.example.com, which includes its "
+            "subdomains, or one network such as 10.8.0.0/16"
+        ) from None
+
+
+def _describe_request(
+    ca: CertificateAuthority, constraints: x509.NameConstraints, settings: TlsSettings
+) -> str:
+    own = ca.certificate
+    key_id = find_extension(own, x509.SubjectKeyIdentifier)
+    assert key_id is not None
+    protection = describe_ca_key_protection(ca, settings.ca_key_services)
+    return f"""\
+Request for a subordinate CA certificate: {ca.id}.csr
+
+Purpose              Issues TLS certificates within one Apache Kafka cluster
+Subject              {own.subject.rfc4514_string()}
+Key                  {private_keys.detect_key_type(own.public_key())}
+Key SHA-256          {private_keys.spki_sha256(own)}
+Key identifier       {key_id.digest.hex(":")}
+Key storage          {describe_ca_key_location(ca)}; protected by {protection}
+Basic constraints    CA:TRUE, path length 0 (critical)
+Key usage            keyCertSign, cRLSign (critical)
+Extended key usage   serverAuth, clientAuth
+Permitted names      {", ".join(map(format_name, constraints.permitted_subtrees or ()))}
+Excluded names       {", ".join(map(format_name, constraints.excluded_subtrees or ())) or "none"}
+Validity             Any; the key is replaced by {own.not_valid_after_utc:%Y-%m-%d}
+Issued certificates  Valid for {settings.leaf_days} days by default; no CRL or OCSP is published
+
+This CA already exists, so please keep the CSR's key identifier, and its subject with the same
+order and encoding. If the subject must change, allow path length 1: the CA then certifies its
+present subject under the new one. Please return the intermediate CAs and the root too.
+"""
+
+
+@click.command(name="import")
+@inventory_option
+@click.argument(
+    "files", metavar="FILE...", nargs=-1, required=True, type=click.Path(path_type=Path)
+)
+@click.option("-y", "--yes", is_flag=True, help="Accept a new root without confirmation.")
+def ca_import(inventory: str, files: Sequence[Path], yes: bool) -> None:
+    """Store the chains from the cluster's CAs to your company's root.
+
+    The files hold the certificates signed for `strongbox ca request`, the intermediate CAs and the
+    root: PEM, DER or PKCS#7, in any order. If anything is wrong, nothing is stored. The next deploy
+    has the servers present the chains, without a restart. Contacts no host.
+
+    \b
+    Example:
+      strongbox ca import cluster-g1.p7b clients-g1.p7b
+    """
+    delivered = {item: file for file in files for item in _read_certificates(file)}
+    cluster = load_cluster_for_cli(inventory)
+    directory = _load_directory(cluster)
+    paths = _validate_response(cluster, directory, delivered)
+    for ca, path in paths.items():
+        _warn(ca.id, *ca_chain.list_chain_warnings(ca.certificate, path))
+    for item in delivered.keys() - {it for path in paths.values() for it in path}:
+        _warn(delivered[item], f"{item.subject.rfc4514_string()} is in no chain, and ignored")
+    new = {ca: path for ca, path in paths.items() if ca.chain[-len(path) :] != path}
+    if not yes:
+        _confirm_new_roots(directory, new)
+    _store_chains(directory, new, cluster.any_host.tls)
+    for ca, path in paths.items():
+        click.echo(f"{ca.id}: {summarize_chain(path)}{'' if ca in new else ' (already imported)'}")
+    click.echo(
+        f"next: commit {directory.cas.folder} and {directory.anchor_path}, and run "
+        + ("`strongbox run rotate-certs`" if cluster.brokers else "your deploy"),
+        err=True,
+    )
+
+
+def _warn(subject: object, *warnings: str) -> None:
+    for text in warnings:
+        click.echo(escape_unprintable(f"warning: {subject}: {text}"), err=True)
+
+
+def _read_certificates(file: Path) -> Chain:
+    fix = f"name the certificates that your PKI team returned. {_UNCHANGED}"
+    try:
+        with file.open("rb") as opened:
+            data = opened.read(_MAX_FILE_BYTES + 1)
+        if len(data) > _MAX_FILE_BYTES:
+            raise CliError(f"{file} is larger than 1 MiB: {fix}")
+        certificates = keystores.parse_certificates_any_format(data)
+        for item in certificates:
+            _ = item.subject, item.issuer, item.extensions  # they are parsed on first use
+    except OSError as error:
+        raise CliError(f"{file}: {error.strerror}: {fix}") from None
+    except keystores.StoreError as error:
+        raise CliError(f"{file} {error}: {fix}") from None
+    except (
+        ValueError,
+        TypeError,
+        x509.DuplicateExtension,
+        x509.UnsupportedGeneralNameType,
+    ) as error:
+        raise CliError(
+            f"{file} has a certificate with a malformed name or extension ({error}): ask for one "
+            f"that follows RFC 5280. {_UNCHANGED}"
+        ) from None
+    return certificates
+
+
+def _validate_response(
+    cluster: Cluster, directory: CaDirectory, delivered: dict[x509.Certificate, Path]
+) -> dict[CertificateAuthority, Chain]:
+    """Return the path to a root of each CA that was signed, or raise with all problems."""
+    cas, stores, now = (
+        [*directory.cas.all_generations()],
+        _list_server_stores(cluster),
+        directory.now,
+    )
+    issuers = {
+        it.issuers: external_ca.read_external_client_cas(it.issuers) for it in stores if it.issuers
+    }
+    known = [*dict.fromkeys((*delivered, *(it for ca in cas for it in ca.chain)))]
+    paths: dict[CertificateAuthority, Chain] = {}
+    problems: list[str] = []
+    for ca in cas:
+        own, specs = ca.certificate, _list_specs(cluster, stores, ca)
+        signed = [it for it in delivered if ca_chain.is_cross_certificate(it, own)]
+        signed = [
+            it for it in signed if not any(is_issued_by(it, other) for other in signed)
+        ]  # links
+        found = [
+            f"{file} is for another key: have the CSR from `strongbox ca request` signed"
+            for it, file in delivered.items()
+            if it.subject == own.subject and not ca_chain.has_same_key(it, own)
+        ]
+        where = " and ".join(dict.fromkeys(str(delivered[it]) for it in signed))
+        if len(signed) > 1:
+            found.append(f"{len(signed)} certificates in {where} are for this CA: name only one")
+        elif signed and (ca.stage is RotationStage.RETIRED or not specs):
+            found.append(f"this CA is retired or signs no server: leave out {where}")
+        elif signed:
+            try:
+                path = paths[ca] = ca_chain.build_path_to_root(signed[0], known, now)
+                found += ca_chain.list_chain_problems(own, path, specs, now)
+                found += (ca_chain.describe_trusted_superior(*it, path) for it in issuers.items())
+            except ExternalCaError as error:
+                found.append(str(error))
+        problems += [escape_unprintable(f"{ca.id}: {it}") for it in found if it]
+    if problems:
+        raise CliError("\n".join(problems) + f". {_UNCHANGED}")
+    if not paths:
+        raise CliError(
+            f"no certificate in these files was signed for a CA of {cluster.name}: name the "
+            f"responses to `strongbox ca request`, and check the inventory. {_UNCHANGED}"
+        )
+    return paths
+
+
+def _confirm_new_roots(directory: CaDirectory, paths: dict[CertificateAuthority, Chain]) -> None:
+    """Ask about each root that replaces another, or is a CA's first."""
+    roots: dict[x509.Certificate, None] = {}
+    for ca, path in paths.items():
+        issuing = directory.cas.get_newest_at_rotation_stage(ca.name, RotationStage.ISSUING)
+        if path[-1:] != (before := (ca.chain or issuing.chain)[-1:]):
+            roots[path[-1]] = None
+            if before:
+                _warn(ca.id, "its root changes: clients must trust the new one first")
+    for root in roots:
+        name = escape_unprintable(root.subject.rfc4514_string())
+        click.echo(f"root {name}\n  sha256 {keystores.certificate_fingerprint(root)}")
+        if not click.confirm("Is this your company's root?"):
+            raise CliError(f"the root was not confirmed: check its fingerprint. {_UNCHANGED}")
+
+
+def _store_chains(
+    directory: CaDirectory, paths: dict[CertificateAuthority, Chain], settings: TlsSettings
+) -> None:
+    """Add the chains to the trust anchor, write them, and drop their predecessors from it."""
+    chained = []
+    for ca, path in paths.items():
+        link: Chain = ()
+        if ca_chain.needs_link(ca.certificate, path):
+            link = (
+                ca_chain.issue_link(ca.certificate, path, directory.keyring.get_private_key(ca)),
+            )
+        chained.append(replace(ca, chains={max(ca.chains, default=0) + 1: (*link, *path)}))
+
+    def reload() -> CaDirectory:  # another command may have run during the confirmation
+        return CaDirectory.load(settings, directory.cas.cluster, directory.now)
+
+    with directory.lock():
+        entries = (it for ca in chained for it in trust_anchor.make_chain_entry(ca))
+        directory.write_anchor(reload().authenticate().entries.union(entries))
+        for ca in chained:
+            file = ca.get_chain_path(max(ca.chains))
+            file.parent.mkdir(exist_ok=True)
+            atomic_write.create_atomically(file, keystores.encode_pem_certificates(ca.chain), 0o644)
+    reload().update_anchor()
+
+
+def _load_directory(cluster: Cluster) -> CaDirectory:
+    settings = cluster.any_host.tls
+    if not settings.ca_chains:
+        raise CliError("tls_ca_chains is False, so servers present no chain: remove that setting")
+    directory = CaDirectory.load(settings, cluster.name, datetime.datetime.now(datetime.UTC))
+    if not directory.read_anchor():
+        raise CliError(f"{directory.cas.folder} has no trust anchor yet: {HOW_TO_CONVERT}")
+    return directory
+
+
+def _list_unretired(directory: CaDirectory) -> list[CertificateAuthority]:
+    return [ca for ca in directory.cas.all_generations() if ca.stage is not RotationStage.RETIRED]
+
+
+def _list_server_stores(cluster: Cluster) -> list[StoreSpec]:
+    from strongbox.wiring import get_host_context  # slow, and no other `ca` command needs it
+
+    stores: list[StoreSpec] = []
+    for name, node in cluster.nodes.items():
+        if cluster.brokers:
+            stores += get_host_context(cluster, name).certificates.stores.values()
+        else:  # single roles, whose arguments are not in the inventory
+            names = cluster.name, node.common.hostname, node.common.addresses
+            client = profiles.broker_client_listener(*names, node.tls.extra_names)
+            stores += map(StoreSpec, (profiles.broker_internal(*names), client))
+    return [it for it in stores if profiles.SERVER_AUTH in it.spec.usages]
+
+
+def _list_specs(
+    cluster: Cluster, stores: Sequence[StoreSpec], ca: CertificateAuthority
+) -> list[profiles.LeafSpec]:
+    """Return the servers' certificates that would come with the CA's chain."""
+    is_used = cluster.any_host.tls.uses_ca_chain(ca.name)
+    return [it.spec for it in stores if is_used and it.spec.authority is ca.name]
