@@ -16,6 +16,7 @@ from tests.lab.conftest import KRAFT, hosts_of
 from tests.lab.restarts_support import restarted_since
 from tests.lab.verify_support import answers, reports
 from tests.machine.workers import NUMBERS
+from tests.scenarios import company_root_support as company
 from tests.scenarios import kraft_support as support
 from tests.scenarios import revocation_support as revocation
 from tests.scenarios.steady_producers import steady_producers
@@ -250,6 +251,36 @@ def test_reboot_a_broker(cluster):
     revocation.assert_check_names_revocation(cluster, leaked)
     support.assert_connector_continues(cluster)
     cluster.assert_in_step()
+
+
+def test_chain_to_the_company_root(cluster):
+    cluster.state["processes"] = support.processes(cluster)
+    company.import_chains(cluster)
+    with cluster.loses_nothing():
+        cluster.deploy("rotate_certs")
+    company.assert_ports_present_chains(cluster)
+    company.assert_clients_need_only_the_root(cluster)
+    company.assert_siblings_are_refused(cluster)
+
+
+def test_renew_the_chain_and_rotate_the_cas(cluster):
+    """The rotation's first run also installs the renewed chain."""
+    company.import_chains(cluster)
+    with cluster.loses_nothing():
+        assert "company's root would reject" in cluster.refused(
+            "rotate_certs", rotate="ca", rotate_again_after_minutes=0
+        )
+    company.assert_ports_present_chains(cluster)
+    company.import_chains(cluster)
+    cluster.strongbox("clients", "renew", "--all")
+    cluster.strongbox("metrics", "--renew")
+    with cluster.loses_nothing():
+        cluster.deploy("rotate_certs")
+    stages = [ca["stage"] for ca in json.loads(cluster.strongbox("ca", "show", "--json"))]
+    assert stages.count("issuing") == 2 and {*stages} == {"retired", "issuing"}
+    company.assert_ports_present_chains(cluster)
+    assert support.processes(cluster) == cluster.state["processes"]
+    support.assert_connector_continues(cluster)
 
 
 def test_prove(cluster):

@@ -14,6 +14,7 @@ from tests.lab.conftest import INVENTORY, ZOOKEEPER, hosts_of
 from tests.lab.kraft_support import followers
 from tests.lab.restarts_support import restarted_since
 from tests.lab.verify_support import answers
+from tests.scenarios import company_root_support as company
 from tests.scenarios import revocation_support as revocation
 from tests.scenarios.scenario_support import ACCESS, LEDGER
 from tests.scenarios.zookeeper_support import (
@@ -143,6 +144,29 @@ def test_the_companys_crl_blocks_its_client(cluster):
     cluster.strongbox("revoke", "branch", "--serial", revocation.read_serial(kept[2]))
     assert not revocation.can_connect(cluster, *kept)
     assert cluster.pids() == before
+
+
+def test_chain_to_the_company_root(cluster):
+    """The chain stays through the migration, the upgrade and the reboot."""
+    company.import_chains(cluster)
+    with cluster.loses_nothing():
+        assert _deploy(cluster, "site") == set()
+    company.assert_ports_present_chains(cluster)
+    company.assert_siblings_are_refused(cluster)
+
+
+def test_expired_chain_fails_only_verification(cluster):
+    """After the restarts, a voter and the broker need new connections to the others."""
+    company.store_expired_chains(cluster)
+    with cluster.loses_nothing():
+        assert _deploy(cluster, "rotate_certs") == set()
+    for host in ("zk1", _BROKER):
+        cluster.ssh(host, f"systemctl stop {cluster.service(host)}")
+    cluster.deploy("site")
+    company.assert_only_the_expiry_is_reported(cluster)
+    company.import_chains(cluster)
+    assert _deploy(cluster, "rotate_certs") == set()
+    company.assert_ports_present_chains(cluster)
 
 
 def test_migration_starts_the_controller(cluster):
