@@ -15,10 +15,8 @@ ANY_DEPTH = x509.BasicConstraints(True, None)
 _CRITICAL = (x509.BasicConstraints, x509.KeyUsage, x509.NameConstraints, x509.UnrecognizedExtension)
 
 
-def printable(name):
-    return x509.Name(
-        [x509.NameAttribute(it.oid, it.value, _ASN1Type.PrintableString) for it in name]
-    )
+def printable(name, kind="PrintableString"):
+    return x509.Name([x509.NameAttribute(it.oid, it.value, _ASN1Type[kind]) for it in name])
 
 
 def reverse(name):

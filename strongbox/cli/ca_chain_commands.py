@@ -122,7 +122,7 @@ Key identifier       {key_id.digest.hex(":")}
 Key storage          {describe_ca_key_location(ca)}; protected by {protection}
 Basic constraints    CA:TRUE, path length 0 (critical)
 Key usage            keyCertSign, cRLSign (critical)
-Extended key usage   serverAuth, clientAuth
+Extended key usage   serverAuth
 Permitted names      {", ".join(map(format_name, constraints.permitted_subtrees or ()))}
 Excluded names       {", ".join(map(format_name, constraints.excluded_subtrees or ())) or "none"}
 Validity             Any; the key is replaced by {own.not_valid_after_utc:%Y-%m-%d}
@@ -328,4 +328,6 @@ def _list_specs(
 ) -> list[profiles.LeafSpec]:
     """Return the servers' certificates that would come with the CA's chain."""
     is_used = cluster.any_host.tls.uses_ca_chain(ca.name)
-    return [it.spec for it in stores if is_used and it.spec.authority is ca.name]
+    specs = [it.spec for it in stores if is_used and it.spec.authority is ca.name]
+    # Only the hosts know whether their certificates still have an earlier release's names.
+    return [replace(it, dns_names=(*it.dns_names, *it.legacy_names)) for it in specs]

@@ -15,7 +15,7 @@ from strongbox.roles.messages import signing_keys
 from strongbox.roles.tls.pki import ca_lifecycle, keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaMissingError, RotationStage
-from tests.company_ca import ISSUING
+from tests.company_ca import ISSUING, ROOT
 from tests.fake.ca_directory_support import ANNOUNCE, DEPLOY, SITE
 from tests.fake.conftest import ended, forked_run
 from tests.unit import ca_directory
@@ -339,10 +339,22 @@ def test_new_host_outside_the_name_constraints_is_refused(host, generation):
     _chain_to_root(host, x509.NameConstraints([x509.DNSName("bank")], None), generation=generation)
     for how in ("-y", "--dry"):
         host.changes_nothing(1, "do not permit DNS:kafka1.test", "Nothing was changed", how=how)
+    host.changes_nothing(1, "do not permit DNS:kafka1.test", "Nothing was changed", steps=RECOVER)
+
+
+def test_urgent_ca_rotation_finishes_in_one_run_and_keeps_the_anchor_valid(host):
+    _chain_to_root(host)
+    host.run(0, passphrase=WORDS)
+    settings = {"rotate": "ca", "rotate_ca": "cluster", "rotate_without_chain": True}
+    host.run(0, steps=_ROTATE.format(settings), passphrase=WORDS)
+    assert host.trusted() == (ca_directory.load(host.ca).get_generation(NAME, 2).certificate,)
+    host.changes_nothing(0)
 
 
 def test_listener_that_would_trust_a_ca_above_ours_is_refused(host):
     (file := host.folder / "issuers").write_bytes(pem(_chain_to_root(host)[1]))
+    ca = ca_directory.load(host.ca).get_generation(NAME, 1)
+    ca_directory.store_chain(host.ca, ca, ROOT.sign(ca.certificate))  # the first one stays valid
     stores = f"{{base: replace(it, issuers={str(file)!r}) for base, it in stores.items()}}"
     host.changes_nothing(1, "above this CA", steps=f"{_REPLACE}(host, stores={stores})\n{SITE}")
 

@@ -11,14 +11,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from lab import network
 from lab.state import USER
 from tests import entry_point_project as page
+from tests.company_ca import ISSUING
 from tests.examples import takes_long
 from tests.fake.conftest import ended
 from tests.lab.conftest import Cluster, changed, lab_beside
 from tests.speed import HANGS_S, until
+from tests.unit.tls_support import pem
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
@@ -242,3 +245,16 @@ def test_after_a_reboot_kafka_waits_for_the_unlock(project):
     ended(project.pyinfra("deploys/unlock.py", "-y"), 0)
     assert project.served() == project.ssh(f"openssl x509 -in {TLS}/client.pem")
     ended(project.pyinfra(VERIFY, "-y"), 0, "passed host.core-pattern")
+
+
+def test_kafka_presents_the_chain_to_a_company_root(project):
+    ended(project.run("strongbox", "ca", "request", "clients", "-i", "inventory.py"), 0)
+    (request,) = project.folder.glob("ca-requests/*/*.csr")
+    chain = ISSUING.sign(x509.load_pem_x509_csr(request.read_bytes()))
+    (project.folder / "signed").write_bytes(pem(*chain))
+    ended(project.run("strongbox", "ca", "import", "-y", "signed", "-i", "inventory.py"), 0)
+    ended(project.pyinfra("deploys/rotate_certs.py", "-y"), 0, "make it reload them")
+    project.ssh("cat >/tmp/root.pem; systemctl restart kafka", stdin=pem(chain[-1]).decode())
+    project.served()
+    shown = project.ssh("openssl s_client -connect localhost:9093 -CAfile /tmp/root.pem || :")
+    assert "Verification: OK" in shown

@@ -18,7 +18,6 @@ from cryptography.x509.oid import ExtensionOID
 
 from strongbox.roles.tls.keystore_diff import find_extension, is_issued_by
 from strongbox.roles.tls.pki.certificate_profiles import (
-    CLIENT_AUTH,
     SERVER_AUTH,
     LeafSpec,
     make_certificate_builder,
@@ -27,6 +26,8 @@ from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
 from strongbox.roles.tls.pki.name_constraints import (
     describe_forbidden_names,
     get_name_constraints,
+    list_malformed_constraints,
+    list_subtrees,
     normalize_subject,
 )
 from strongbox.roles.tls.pki.private_keys import PrivateKey
@@ -36,6 +37,13 @@ REQUEST_AND_IMPORT = (
     "run `strongbox ca request -i INVENTORY`, have the CSR signed, and run `strongbox ca import -i "
     "INVENTORY FILE`"
 )
+FORBIDDEN_NAME_FIX = (
+    f"choose a permitted name, or {REQUEST_AND_IMPORT}. In an emergency, see `strongbox help "
+    "company-root`"
+)
+# The ASN.1 tags of UTF8String and PrintableString, which Java treats as equal, and of a type that
+# Go cannot parse.
+_INTERCHANGEABLE_STRINGS, _UNIVERSAL_STRING = {12, 19}, 28
 # Java accepts 8 certificates from a client, in a handshake message of 32 KiB.
 _MAX_LENGTH, _MAX_BYTES = 7, 24 * 1024
 _MIN_RSA_BITS = 2048
@@ -57,11 +65,14 @@ _UNDERSTOOD = {
 def build_ca_request(
     own: x509.Certificate, key: PrivateKey, constraints: x509.NameConstraints
 ) -> x509.CertificateSigningRequest:
-    """Request the subject and extensions of a CA's own certificate, restricted to TLS."""
+    """Request the subject and extensions of a CA's own certificate, restricted to TLS servers.
+
+    With clientAuth, its key could issue any client identity for whoever trusts the root.
+    """
     builder = x509.CertificateSigningRequestBuilder().subject_name(own.subject)
     for extension in own.extensions:
         builder = builder.add_extension(extension.value, extension.critical)
-    builder = builder.add_extension(x509.ExtendedKeyUsage([SERVER_AUTH, CLIENT_AUTH]), False)
+    builder = builder.add_extension(x509.ExtendedKeyUsage([SERVER_AUTH]), False)
     return builder.add_extension(constraints, True).sign(key, hashes.SHA256())
 
 
@@ -144,6 +155,17 @@ def list_chain_problems(
                 f"needs path length {below + 1}: ask for that, or for the CSR's subject "
                 f"{own.subject.rfc4514_string()}; {_KEEP_SUBJECT}"
             )
+    for ca in path[:-1]:
+        for what in _list_unparsable_fields(ca):
+            yield (
+                f"{ca.subject.rfc4514_string()} has {what}, so Java or Go could not read the "
+                "servers' certificates: ask for a certificate without it"
+            )
+    if not is_linked and _list_string_types(path[0].subject) - _INTERCHANGEABLE_STRINGS:
+        yield (
+            "the subject has a string type that Java does not match with the CSR's: ask for "
+            "UTF8String or PrintableString"
+        )
     ours, theirs = (find_extension(it, x509.SubjectKeyIdentifier) for it in (own, path[0]))
     if ours and theirs and ours != theirs and not is_linked:
         yield (
@@ -158,6 +180,19 @@ def list_chain_problems(
             f"the chain has {len(path)} certificates with {size} bytes: ask for one with at most "
             f"{_MAX_LENGTH} and {_MAX_BYTES}, as Java limits its size"
         )
+
+
+def _list_string_types(name: x509.Name) -> set[int]:
+    return {it._type.value for it in name}  # cryptography has no public accessor
+
+
+def _list_unparsable_fields(ca: x509.Certificate) -> Iterator[str]:
+    """Yield what would also stop servers and clients with a bundle, as they parse the chain."""
+    if ca.serial_number < 0:
+        yield "a negative serial number"
+    if _UNIVERSAL_STRING in _list_string_types(ca.subject) | _list_string_types(ca.issuer):
+        yield "a name in UniversalString"
+    yield from (f"the name constraint {it!r}" for it in list_malformed_constraints(ca))
 
 
 def _list_ca_problems(ca: x509.Certificate, now: datetime.datetime) -> Iterator[str]:
@@ -204,10 +239,17 @@ def list_chain_warnings(own: x509.Certificate, path: Chain) -> Iterator[str]:
     constraints = filter(None, map(get_name_constraints, path))
     subtrees = [it for item in constraints for it in item.permitted_subtrees or ()]
     domains = [it.value for it in subtrees if isinstance(it, x509.DNSName)]
-    if not domains:
+    kinds = {type(it) for ca in path for it in list_subtrees(ca)}
+    if not any(domains) or x509.IPAddress not in kinds:
         yield (
-            "the chain does not restrict DNS names, so this CA's key can impersonate any server to "
-            "whoever trusts the root: ask for the name constraints in the CSR"
+            f"the chain does not restrict {'IP addresses' if any(domains) else 'DNS names'}, so "
+            "this CA's key can impersonate other servers to whoever trusts the root: ask for the "
+            "name constraints in the CSR"
+        )
+    if kinds & {x509.DirectoryName, x509.OtherName, x509.RegisteredID}:
+        yield (
+            "the chain constrains subjects or other names that Go does not support: if that "
+            "extension is critical, Go clients need a bundle's truststore"
         )
     if dotted := [it for it in domains if it.startswith(".") and it[1:] not in domains]:
         yield (

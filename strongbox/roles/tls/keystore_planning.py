@@ -218,10 +218,10 @@ def _desired_trusted_cas(
             "certificates other listeners accept: remove its certificate from that file"
         )
     for ca in authorities.all_generations():
-        if ca.stage is not RotationStage.RETIRED and (
-            problem := describe_trusted_superior(store.issuers, external_cas, ca.chain)
-        ):
-            raise ExternalCaError(f"{ca.id}: {problem}")
+        for number, chain in ca.chains.items():  # a replaced chain is valid until it expires
+            problem = describe_trusted_superior(store.issuers, external_cas, chain)
+            if problem and now <= chain[0].not_valid_after_utc:
+                raise ExternalCaError(f"{ca.get_chain_path(number)}: {problem}")
     # If all have expired, keep them: a late replacement must not block every other renewal.
     return tuple(ca for ca in external_cas if now <= ca.not_valid_after_utc) or external_cas
 

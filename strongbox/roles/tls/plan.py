@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
+from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.keystore_diff import (
     EARLY_RENEWAL_REASONS,
     DesiredStore,
@@ -151,7 +151,7 @@ def decide_keystore_action(
                 decision,
                 findings=(*findings, StoreDifference(StoreChangeReason.UNTRUSTED, forbidden)),
                 issue=False,
-                waits=f"{forbidden}: choose a permitted name, or {REQUEST_AND_IMPORT}",
+                waits=f"{forbidden}: {FORBIDDEN_NAME_FIX}",
                 refused=True,
             )
     return decision

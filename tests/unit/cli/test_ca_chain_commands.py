@@ -215,6 +215,16 @@ _MISTAKES = {
     ),
     "an Ed25519 key": _below(key=ed25519.Ed25519PrivateKey.generate()),
     "RSA key of 1024 bits": _below(key=rsa.generate_private_key(65537, 1024)),
+    "a string type that Java": lambda csr: _sign(
+        csr, subject=lambda it: printable(it, "BMPString")
+    ),
+    "in UniversalString": lambda csr: _sign(
+        csr, subject=lambda it: printable(it, "UniversalString")
+    ),
+    "constraint 'test.'": _below(_permit(x509.DNSName("test."), x509.DNSName("test"))),
+    "constraint 'https://a'": _below(_permit(x509.UniformResourceIdentifier("https://a"))),
+    "constraint ''": _below(_permit(x509.RFC822Name._init_without_validation(""))),
+    "constraint '@a'": _below(_permit(x509.RFC822Name._init_without_validation("@a"))),
     "the chain has 8 certificates": _deep,
 }
 
@@ -296,6 +306,23 @@ def test_damaged_or_misplaced_chain_is_named(cluster):
     for content, message in ((b"x", "is damaged"), (pem(*ISSUING.chain), "is not a chain of")):
         file.write_bytes(content)
         assert f"{file} {message}" in _refused(cluster, "show")
+
+
+def test_ca_is_not_created_beside_the_chain_of_a_lost_one(cluster):
+    _run(cluster, *_import(*_sign(_csr())))
+    for file in CA.glob("cluster-g1.*"):
+        file.unlink()
+    assert "chain of a CA that is gone" in cluster.run("ca", "init", *INVENTORY).output
+    shutil.rmtree(CA / "chains")
+    _run(cluster, "init")
+
+
+def test_weak_or_unportable_constraints_get_warnings(cluster):
+    constraints = _permit(
+        x509.DNSName(".test"), x509.DNSName("invalid"), _directory_name("O=payments")
+    )
+    output = _run(cluster, *_import(*_sign(_csr(), constraints)))
+    assert all(it in output for it in ("IP addresses", "Go does not support", "leading dot"))
 
 
 def test_reports_show_the_earliest_expiry_the_root_and_a_missing_chain(cluster):

@@ -34,6 +34,7 @@ from strongbox.roles.tls.pki.certificate_profiles import (
     make_certificate_builder,
 )
 from strongbox.roles.tls.pki.cluster_cas import (
+    CHAINS_FOLDER,
     CaError,
     CaExistsError,
     CaKeyring,
@@ -268,6 +269,11 @@ def _create_ca_generation(
         list it: whoever could use the service may have planted it, and signed certificates with it.
     """
     key_path, key_reference = find_ca_key_path(folder, name, generation), None
+    if orphan := next((folder / CHAINS_FOLDER).glob(f"{name}-g{generation}.*.crt"), None):
+        raise CaError(
+            f"{orphan} is the chain of a CA that is gone: restore that CA from Git, or delete its "
+            "chains to create another"
+        )
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if key_path.suffix == ".json":

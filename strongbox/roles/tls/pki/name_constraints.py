@@ -6,6 +6,7 @@ They are evaluated for a certificate that does not exist yet, so a dry run needs
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Iterable, Sequence
 
 from cryptography import x509
@@ -14,6 +15,12 @@ from strongbox.operator_io.text import abbreviate, escape_unprintable
 from strongbox.roles.tls.pki.certificate_profiles import LeafSpec
 
 _PREFIX_LENGTHS = {4: 24, 6: 64}
+_DOMAIN = r"[\w-]+(\.[\w-]+)*"
+_SYNTAX: dict[type, str] = {
+    x509.DNSName: rf"(\.?{_DOMAIN})?",
+    x509.RFC822Name: rf"([\w.+-]+@|\.)?{_DOMAIN}",
+    x509.UniformResourceIdentifier: rf"(?![\d.]+$)\.?{_DOMAIN}",
+}
 _ALL_ADDRESSES = [x509.IPAddress(ipaddress.ip_network(it)) for it in ("0.0.0.0/0", "::/0")]
 
 
@@ -47,6 +54,21 @@ def get_name_constraints(ca: x509.Certificate) -> x509.NameConstraints | None:
         return ca.extensions.get_extension_for_class(x509.NameConstraints).value
     except x509.ExtensionNotFound:
         return None
+
+
+def list_subtrees(ca: x509.Certificate) -> list[x509.GeneralName]:
+    """Return both the permitted and the excluded names."""
+    found = get_name_constraints(ca)
+    return [*(found.permitted_subtrees or ()), *(found.excluded_subtrees or ())] if found else []
+
+
+def list_malformed_constraints(ca: x509.Certificate) -> list[str]:
+    """Return the constraints that are not in the syntax of RFC 5280."""
+    return [
+        it.value
+        for it in list_subtrees(ca)
+        if type(it) in _SYNTAX and not re.fullmatch(_SYNTAX[type(it)], it.value, re.ASCII)
+    ]
 
 
 def describe_forbidden_names(chain: Sequence[x509.Certificate], specs: Iterable[LeafSpec]) -> str:

@@ -47,6 +47,7 @@ from strongbox.roles.tls.rotation.participants import (
     forwards_to_siem,
     list_unused_ca_generations,
     load_cas_and_clients,
+    load_rotation_participants,
 )
 from strongbox.roles.tls.rotation.plan import RotationStep, StoreRef, simulate_ca_rotation
 from strongbox.roles.tls.rotation.settings import CertRotationMode
@@ -104,7 +105,7 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     """Check the rotation's preconditions, forecast and print its steps, and open the CA keys that
     it needs.
     """
-    authorities, issued = load_cas_and_clients(fleet)
+    authorities, issued = load_rotation_participants(fleet)
     observed = {
         name: get_cached_keystore_plan(item).seen.stores for name, item in fleet.hosts.items()
     }
@@ -447,7 +448,10 @@ def recover_expired_cas(fleet: RotationHosts) -> None:
 def advance_cas_and_update_anchor(fleet: RotationHosts) -> None:
     """Move each CA that is ready to its next rotation stage, and update the trust anchor."""
     operations.advance_ca_rotation_stages(
-        fleet.hosts, partial(load_cas_and_clients, fleet), fleet.service, fleet.settings.siem_trusts
+        fleet.hosts,
+        partial(load_rotation_participants, fleet),
+        fleet.service,
+        fleet.settings.siem_trusts,
     )
     sync_anchor(fleet.first)
 
@@ -456,7 +460,7 @@ def check_old_cas_unused(fleet: RotationHosts, replaces: bool = False) -> None:
     """Fail if a host, a client or the SIEM still relies on a CA that is being replaced."""
     operations.report_rotation_blockers(
         fleet.hosts,
-        partial(load_cas_and_clients, fleet),
+        partial(load_rotation_participants, fleet),
         fleet.absent,
         fleet.settings.siem_trusts,
         replaces,

@@ -13,6 +13,7 @@ import click
 from pyinfra import host
 
 from strongbox.engine.operations import barrier, once_per_run
+from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.deploy import preload_ca_private_keys, require_ca_dir_matches_host
 from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
 from strongbox.roles.tls.keystore_planning import (
@@ -22,8 +23,11 @@ from strongbox.roles.tls.keystore_planning import (
     plan_host_keystore_actions,
 )
 from strongbox.roles.tls.operations import write_key_and_trust_stores
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.tls.pki.name_constraints import describe_forbidden_names
 from strongbox.roles.tls.rotation.deploy import recover_expired_cas, run_once_on_operator_machine
 from strongbox.roles.tls.rotation.participants import RotationHosts, load_cas_and_clients
+from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import update_trust_anchor
 
 
@@ -49,6 +53,8 @@ def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bo
         for name in ca_names
         if authorities.is_issuer_expired(name, get_renewal_reference_time())
     )
+    for item in fleet.hosts.values():
+        _reject_forbidden_names(item, authorities)
     expired_lines = [
         line for name in fleet.hosts for line in _get_cached_expired_cert_lines(name, fleet)
     ]
@@ -81,6 +87,23 @@ def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bo
     ]
     click.echo("\n".join(["", *lines]), err=True)
     preload_ca_private_keys(fleet.first, ca_names - expired)
+
+
+def _reject_forbidden_names(certificates: HostCertificates, cas: ClusterCas) -> None:
+    now, seen = get_renewal_reference_time(), get_keystores_at_run_start(certificates).stores
+    for base in filter(certificates.presents_ca_chain, seen):
+        spec = certificates.stores[base].spec.make_renewal_spec(seen[base].leaf_certificate)
+        if cas.is_issuer_expired(spec.authority, now):
+            continue
+        for ca in (
+            cas.get_host_cert_issuer(spec.authority, now),
+            cas.get_pending_successor(spec.authority),
+        ):
+            if ca and (forbidden := describe_forbidden_names(ca.chain, [spec])):
+                raise CertificateError(
+                    f"{certificates.name}: {base}: {forbidden}: {FORBIDDEN_NAME_FIX}. Nothing was "
+                    "changed on any host"
+                )
 
 
 def _get_cached_expired_cert_lines(name: str, fleet: RotationHosts) -> list[str]:

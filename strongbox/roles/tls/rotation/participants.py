@@ -108,26 +108,34 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
     """Read the cluster's CAs and the records of issued client certificates from the CA directory.
 
     Clients named in ``rotate_cut_off`` are left out, so that the rotation does not wait for their
-    renewal. So is a ``zookeeper`` CA that no host uses, and with ``rotate_without_chain`` the
-    CAs' chains.
+    renewal. So is a ``zookeeper`` CA that no host uses.
     """
     authorities = _load_cas(fleet)
     if not fleet.uses_zookeeper_ca:
         used = dict(authorities.generations)
         used.pop(CaName.ZOOKEEPER, None)
         authorities = replace(authorities, generations=used)
-    if fleet.settings.without_chain:
-        unchained = {
-            name: tuple(replace(ca, chains={}) for ca in generations)
-            for name, generations in authorities.generations.items()
-        }
-        authorities = replace(authorities, generations=unchained)
     issued = issued_client_certs.load_issued_cert_records(authorities.folder)
     cut_off = {
         issued_client_certs.get_client_by_principal(issued, name).principal
         for name in fleet.settings.cut_off
     }
     return authorities, [item for item in issued if item.principal not in cut_off]
+
+
+def load_rotation_participants(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
+    """Like `load_cas_and_clients`, without the chains that ``rotate_without_chain`` gives up.
+
+    The result only decides stages: a trust anchor written from it would lose those chains.
+    """
+    authorities, issued = load_cas_and_clients(fleet)
+    if fleet.settings.without_chain:
+        unchained = {
+            name: tuple(replace(ca, chains={}) for ca in generations)
+            for name, generations in authorities.generations.items()
+        }
+        authorities = replace(authorities, generations=unchained)
+    return authorities, issued
 
 
 def build_ca_rotation_states(

@@ -9,6 +9,7 @@ import pytest
 
 from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import aws_kms
+from strongbox.roles.tls.ca_chain import build_ca_request
 from strongbox.roles.tls.key_services import ca_key_reference
 from strongbox.roles.tls.key_services.key_service_base import make_remote_signing_key
 from strongbox.roles.tls.pki import (
@@ -21,6 +22,7 @@ from strongbox.roles.tls.pki import (
 from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.roles.tls.pki.name_constraints import propose_name_constraints
 from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings
 from tests import softhsm, vault
@@ -48,6 +50,9 @@ from tests.unit.tls_support import CLUSTER, YEAR
 def test_key_service_ca_issues_without_a_key_file_in_the_directory(tmp_path, service, key_type):
     ca = Ca(tmp_path, service).init(key_type=key_type)
     ca.issue()
+    own, key = ca.current.certificate, ca.keyring().get_private_key(ca.current)
+    request = build_ca_request(own, key, propose_name_constraints([SPEC]))
+    assert request.is_signature_valid and request.public_key() == own.public_key()
     ca.authenticate()
     ca.as_format_5().authenticate()
     assert not list(ca.folder.glob("*.age"))
