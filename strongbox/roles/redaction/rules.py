@@ -47,7 +47,11 @@ _REASON = (
     r"|request|timed|timeout|access|permission|file|http|pkix)(?![^\s])"
     r"|(?:[a-z\d]{1,30}+\.){1,9}+[a-z]{1,60}+(?<=exception))"
 )
-_RANDOM_WORD = r"\b(?:(?=\d{0,31}+[a-z_])(?=[a-z_]{0,31}+\d)\w{8}|\w{32})"
+# The start of anything but a plain word, a number, an exception's name or a masked property.
+_RANDOM_WORD = (
+    r"(?<=\s)(?=\S)(?!\(?(?-i:[A-Z]?[a-z]{1,15}+|[A-Z]{2,5}+|\d{1,13}+|[\w.]{1,200}+(?<=Exception)"
+    r"|[\w.]{1,60}+=\*{8})[.,:;)]{0,2}+(?!\S))"
+)
 
 
 class RedactionRuleError(ValueError):

@@ -81,7 +81,7 @@
     - 'Could not validate the access token: the signature is wrong'
 
 # The rule above spares the reason why a token failed. It may quote the token, so it is masked from
-# the first word that is very long, or has eight characters with both letters and digits.
+# the start of the first word that is not plain text or a number.
 - name: tokens-in-reasons
   pattern: '(?i)(: (?=<reason>)(?:(?!<random-word>|: <reason>)[^\n])*+)(?=<random-word>)[^\n]++'
   hides:

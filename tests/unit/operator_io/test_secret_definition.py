@@ -172,7 +172,10 @@ def test_reason_for_a_failed_token_stays_in_logs_and_a_secret_in_it_is_masked(li
 @pytest.mark.parametrize(
     "line",
     ["bad token: kettle is unknown", "bad token: the-kettle", "  token: the kettle",
-     "bad password: the kettle is on", "with credentials: a:kettle"],
+     "bad password: the kettle is on", "with credentials: a:kettle",
+     "bad token: unable to reach https://bob:kettle-staple2024@idp/", "bad token: invalid QkettleZ",
+     "bad token: no user kettle@example2024.com", "bad credentials: unknown bob:kettle",
+     "bad credentials: invalid password kettle2", "bad token: expired kettle-4bbb-1234567890ab"],
 )  # fmt: skip
 def test_secret_that_resembles_a_reason_is_masked_in_logs(line):
     assert "kettle" not in redact_log_text(line, RULES)
