@@ -22,13 +22,13 @@ echo SHA256: $(sha256sum <java.deb | cut -c1-64); } >Packages
 rm -rf /etc/apt/sources.list.d/*; echo "deb [trusted=yes] file:/srv/mirror ./" >/etc/apt/sources.list"""  # noqa: E501
 
 
-def fetch(archives: Path) -> Path:
-    """Return the package, downloaded once from this machine's Debian mirror."""
-    kept = archives / f"{PACKAGE}.deb"
+def fetch(archives: Path, package: str = PACKAGE) -> Path:
+    """Return a package of Debian 13, downloaded once from this machine's Debian mirror."""
+    kept = archives / f"{package}.deb"
     if not kept.exists():
         with tempfile.TemporaryDirectory(dir=archives) as folder:
             apt = kernel.apt_of(image.SUITES["13"], Path(folder))
-            subprocess.run([*apt, "download", PACKAGE], cwd=folder, check=True)
+            subprocess.run([*apt, "download", package], cwd=folder, check=True)
             shutil.move(next(Path(folder).glob("*.deb")), kept)
     return kept
 

@@ -91,6 +91,10 @@ def read_recordings(cluster, host):
 
 def in_recordings(cluster, host, secrets):
     """Return the names of the secrets in the host's sudo recordings."""
+    if "sudo-rs" in cluster.ssh(host, "sudo --version 2>&1"):  # it logs only the commands
+        logged = _read(cluster, host, "journalctl --all --output export _COMM=sudo")
+        assert b"COMMAND=" in logged, "nothing logged"
+        return search(logged, secrets)
     files = read_recordings(cluster, host)
     assert any(data for name, data in files.items() if name.endswith("/stdin")), "nothing recorded"
     return set().union(*(search(data, secrets) for data in {*files.values()}))

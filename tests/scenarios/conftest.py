@@ -15,7 +15,9 @@ import pytest
 from lab.state import Lab
 from tests.fake.conftest import ready
 from tests.lab import server_logs
+from tests.lab.conftest import lab_beside
 from tests.scenarios.scenario_support import Scenario
+from tests.scenarios.variants_support import VARIANTS, VariedScenario
 
 __all__ = ["ready"]
 _STEPS = pytest.StashKey[list[dict]]()
@@ -25,6 +27,7 @@ _STARTED = pytest.StashKey[float]()
 def pytest_addoption(parser):
     parser.addoption("--from", metavar="STEP", help="continue on a kept lab with this step")
     parser.addoption("--steps-file", type=Path, help="write each step's result here, as JSON")
+    parser.addoption("--variant", choices=[*VARIANTS], help="other system software on the hosts")
 
 
 def _name(item):
@@ -48,6 +51,8 @@ def cluster(request, ready):
     """The scenario's lab, which its first step starts. It is named after the file."""
     name = request.path.stem.removeprefix("test_").replace("_", "")
     scenario = Scenario(Lab(f"s{name[:7]}"), ready=ready)
+    if variant := request.config.getoption("variant", None):  # a long test, with its job's lab
+        scenario = VariedScenario(lab_beside("v"), ready=ready, variant=variant)
     continued = request.config.getoption("from", None)
     if not continued:
         scenario.hang_up()

@@ -1,0 +1,53 @@
+"""Runs a scenario on Debian 13 hosts with other system software: ``pytest --variant NAME``."""
+
+from __future__ import annotations
+
+import base64
+import subprocess
+import sys
+from dataclasses import dataclass
+
+from lab import fips, rust_tools
+from lab.state import PROJECT
+from tests.scenarios.scenario_support import Scenario
+
+#: What installs each variant, and a script that succeeds only while it is in effect.
+VARIANTS = {
+    "rust": (
+        rust_tools,
+        f"""sudo --version 2>&1 | grep -x 'sudo-rs {rust_tools.SUDO}'
+        for it in stat stdbuf head install; do
+            $it --version | grep '(uutils coreutils) {rust_tools.COREUTILS}'
+        done""",
+    ),
+    "fips": (
+        fips,
+        """openssl list -providers | grep FIPS; openssl sha256 /dev/null
+        ! openssl md5 /dev/null""",
+    ),
+}
+
+
+@dataclass
+class VariedScenario(Scenario):
+    variant: str = ""
+
+    def up(self, *options, **more):
+        super().up(*options, "--debian", "13", **more)
+        software, _ = VARIANTS[self.variant]
+        packed = base64.b64encode(software.fetch(self.lab.archives).read_bytes()).decode()
+        self.everywhere(f"base64 -d | ({software.INSTALL}\n)", stdin=packed)
+        self._assert_in_effect()
+
+    def check_ledger(self, step):
+        super().check_ledger(step)
+        self._assert_in_effect()
+
+    def _assert_in_effect(self):
+        self.everywhere(f"set -e; {VARIANTS[self.variant][1]}")
+
+
+def run_one_host(variant):
+    """Run every step of the scenario one_host on such a host."""
+    command = [sys.executable, "-m", "pytest", "-v", "--tb=short", f"--variant={variant}"]
+    subprocess.run([*command, "tests/scenarios/test_one_host.py"], cwd=PROJECT, check=True)
