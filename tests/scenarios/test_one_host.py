@@ -2,6 +2,7 @@
 cut. `make test` runs it."""
 
 import json
+import os
 import sys
 
 from tests import delivery_support
@@ -49,7 +50,11 @@ def test_rotate_certificates(cluster):
 
 def test_renewed_bundle_from_vault_connects(cluster, tmp_path):
     installed = tmp_path / "installed"
-    cluster.declare(tls_client_delivery=delivery_support.declare_as_printed(installed))
+    delivery = delivery_support.declare_as_printed(installed)
+    # The inventory enters the lab's network, and Vault listens on this process's loopback.
+    outside = f"nsenter --net=/proc/{os.getpid()}/ns/net"
+    delivery["billing"]["command"] = f"{outside} {delivery['billing']['command']}"
+    cluster.declare(tls_client_delivery=delivery)
     with delivery_support.vault_as_printed(tmp_path, cluster.folder) as variables:
 
         def clients(*words, **changed):
