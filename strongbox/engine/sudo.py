@@ -198,7 +198,7 @@ def _explain_failure(error: NotStartedError, user: str) -> str:
         ("must have a tty", f"allow it with 'Defaults:{user} !requiretty' in /etc/sudoers.d"),
         ("not allowed to execute|afraid I can't",
          f"{allow} (NOPASSWD: is optional), as a rule for single commands is not enough"),
-        ("(?i)not in (the )?sudoers|not (allowed|authorized) (to|on)|may not run sudo", allow),
+        ("not in the sudoers|(is not allowed to|may not) run sudo", allow),
         ("env: .?sh.?: Permission denied",
          f"allow it with '{user} ALL=(ALL) EXEC: ALL' in /etc/sudoers.d, as NOEXEC blocks a shell"),
     ):  # fmt: skip

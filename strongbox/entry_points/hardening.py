@@ -143,8 +143,9 @@ def _explain_shared(ownership: str) -> str:
 def _refuse_foreign_folders(unit: str, seen: ObservedService | None, folders: list[str]) -> None:
     if seen and folders and (not seen.user or (seen.user, seen.group) == ("nobody", "nogroup")):
         raise host_error(
-            f"{unit}.service needs an account of its own to keep its files private: create one, "
-            "give it the folders with chown -R, and set User= in the unit; or pass no folders"
+            f"{unit}.service needs an account of its own to keep its files private: set User= in "
+            "the unit to one that owns the folders, or pass no folders. If its start script "
+            "switches to such an account, starting the service may be enough"
         )
     for folder in folders:
         observed = observe_folder(folder, seen.group if seen else unit)
@@ -217,7 +218,8 @@ def _list_missing_folders(folders: list[str]) -> list[str]:
 def _list_next_steps(unit: str, folders: list[str]) -> Iterator[str]:
     yield from _find_unit_deviations(unit, state.is_executing)
     yield from _list_missing_folders(folders)
-    yield from _scan_files(observe_service(unit), folders).problems
+    scan = _scan_files(observe_service(unit), folders)
+    yield from (*scan.problems, *map(_explain_shared, scan.shared))
 
 
 def _check_unit(unit: str) -> CheckResult:

@@ -3,11 +3,13 @@
 import os
 import pwd
 import subprocess
+import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
 
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.entry_points.host import private_files, service_probe
 from strongbox.entry_points.host.private_files import make_files_private, probe_private_files
 
@@ -25,6 +27,7 @@ def folder_of_root(monkeypatch):
     with TemporaryDirectory(dir="/run") as folder:  # anyone can write to a parent of tmp_path
         Path(folder).chmod(0o755)
         monkeypatch.chdir(folder)
+        monkeypatch.setattr(private_files, "_INSTALLED", (f"{folder}/etc", f"{folder}/kafka2"))
         yield
 
 
@@ -70,6 +73,8 @@ def test_segments_become_private_to_the_user(script, folder):
         "data disk; mkdir kafka2; ln -s ../disk kafka2/further",
         "data disk; ln -s disk/t-0/0.log kafka2",
         "mkdir -m 777 kafka2",
+        "data kafka2; chown -R root kafka2",
+        "mkdir disk; ln -s disk kafka2",
         "ln -s kafka2 kafka2",
         ": the disk is not mounted",
     ],
@@ -114,6 +119,31 @@ def test_file_of_another_service_in_the_group_is_reported_and_kept():
     make_files_private(*arguments)
     shared = probe_private_files(*arguments).shared
     assert shared == [f"{Path.cwd()}/log/connect.log belongs to {PEER}"]
+
+
+@pytest.mark.parametrize(
+    ("owners", "is_private"),
+    [("root:daemon", True), ("root:users", False), ("daemon:users", False)],
+)
+def test_only_the_service_may_write_to_its_folder(owners, is_private):
+    folders, *_ = prepare(f"mkdir -m 775 kafka; chown {owners} kafka", "kafka")
+    scan = probe_private_files(folders, "daemon", "daemon")
+    assert (scan == private_files.FileScan(1)) is is_private
+
+
+def test_bind_mount_keeps_its_owner_and_a_read_only_one_fails_the_repair():
+    arguments = prepare("own kafka kafka/ssl kafka/ro; mkdir ssl; touch ssl/key", "kafka")
+    script = 'mount --bind ssl kafka/ssl; mount --bind -r kafka/ro kafka/ro; exec "$@"'
+    code = f"from {private_files.__name__} import *; make_files_private{arguments}"
+    command = ["unshare", "--mount", "sh", "-ec", script, "sh", sys.executable, "-c", code]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert "kafka/ro could not be made private" in result.stderr
+    assert Path("ssl").owner() == Path("ssl/key").owner() == "root"
+
+
+def test_folders_that_are_nested_too_deeply_are_refused():
+    with pytest.raises(CallError, match="nested over 200 deep"):
+        probe_private_files(*prepare(f"own kafka{'/a' * 200}", "kafka"))
 
 
 def test_folder_that_is_deleted_during_the_walk_is_skipped():
