@@ -283,7 +283,8 @@ def _create_with_examples(
         if folder / f"inventories/{folder.name}.py" in added:
             click.echo(f"the example inventory has {layout}")
     else:
+        files = len(added) + 1  # .gitattributes is written next
         click.echo(
-            f"{name}: {len(added)} files; the example inventory has {layout}; what to do next is "
+            f"{name}: {files} files; the example inventory has {layout}; what to do next is "
             f"in {name}/README.md"
         )
