@@ -229,8 +229,10 @@ class Dialog:
             return replace(host, disks=_find_disks(host, disks, answer))
         listing = "\n".join([f"disks of {host.name}:", *map(_format_disk, disks)])
         has_unused = any(not disk.obstacle for disk in disks)
-        remedies = [f"to use {disk.device}: {disk.remedy}" for disk in disks if disk.remedy]
-        if not has_unused:
+        remedies = [f"for {it.device}, on {host.name}: {it.remedy}" for it in disks if it.remedy]
+        if not has_unused and host.is_container:  # it sees the disks of the machine around it
+            listing = f"{host.name} has no unused disk."
+        elif not has_unused:
             lack = f"{host.name} has no unused disk: attach an empty one, then run again"
             listing = "\n".join([listing, lack, *remedies])
         if not self.can_ask:
@@ -276,7 +278,7 @@ def _report_network(hosts: Sequence[NewHost], network: HostNetwork) -> None:
     for host in hosts:
         key, name = host.target.name, host.hostname
         if problem := network.explain_unresolved(key, name):
-            click.echo(f"warning: {problem}", err=True)
+            click.echo(f"warning: {problem} (--dns-name {key}=NAME sets another)", err=True)
             entries.append(f"  {host.address or 'ADDRESS'} {name}")
         elif host.address and (foreign := network.list_foreign_addresses(key, name)):
             click.echo(
@@ -317,7 +319,7 @@ def _find_disks(host: NewHost, disks: Sequence[Disk], answer: str) -> list[Disk]
             raise CliError(f"{host.name} has no single disk {name!r}: {instead}")
         (disk,) = found
         if disk.obstacle:
-            advice = f"{instead}, or {disk.remedy}" if disk.remedy else instead
+            advice = f"{instead}, or, on {host.name}, {disk.remedy}" if disk.remedy else instead
             raise CliError(
                 f"{host.name}: {name} {disk.obstacle}: {advice} (see `strongbox help volumes`)"
             )

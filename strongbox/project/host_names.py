@@ -36,13 +36,14 @@ def explain_invalid_name(name: str) -> str:
 def list_candidate_names(host: str, hostname: str, reached: Mapping[str, str]) -> list[str]:
     """Return a host's default name, which may be invalid, and then its alternatives.
 
-    :param hostname: what the host calls itself. A full name that the operator uses is preferred.
+    :param hostname: what the host calls itself. It never replaces the operator's full name.
     :param reached: the name or address that ssh connects to, for each host.
     """
     used = reached[host]
     is_own = [*reached.values()].count(used) == 1 and not _TEMPORARY_NAME.fullmatch(used)
-    default = used if is_own and "." in used and is_dns_name(used) else hostname
-    return [*dict.fromkeys((default, hostname, hostname.partition(".")[0], host.lower()))]
+    if is_own and "." in used and is_dns_name(used):
+        return [used, used.partition(".")[0]] if explain_invalid_name(used) else [used]
+    return [*dict.fromkeys((hostname, hostname.partition(".")[0], host.lower()))]
 
 
 def render_lookup_script(names: Iterable[str]) -> str:
@@ -88,6 +89,10 @@ class HostNetwork:
 
     def choose_addresses(self, host: str, name: str) -> list[str]:
         """Return the host's addresses that its name resolves to, or else the likeliest one."""
+        if owner := self._find_other_owner(host, self.chosen.get(host, "")):
+            raise OperatorError(
+                f"--address: {owner} has {self.chosen[host]}: give an address of {host} alone"
+            )
         usable = self._list_usable(host)
         if self.addresses[host] and not usable:
             address = self.addresses[host][0]
@@ -96,11 +101,14 @@ class HostNetwork:
                 f"{address} too: name each machine once, and connect them to a common network (in "
                 f"Vagrant, a private_network); behind NAT, give --address {host}=ADDRESS"
             )
-        resolved = self._resolve(host, name)
-        likeliest = sorted(
-            usable, key=lambda it: (it in _USUALLY_LOCAL, not self._is_common_and_private(it))
+        resolved = [it for it in usable if it in self._resolve(host, name)]
+        options = (
+            [it for it in resolved or usable if it not in _USUALLY_LOCAL] or resolved or usable
         )
-        return [it for it in usable if it in resolved] or likeliest[:1]
+        if resolved:
+            return options
+        private = [*filter(self._is_common_and_private, options)]
+        return private if len(private) == 1 else options[:1]
 
     def explain_unresolved(self, host: str, name: str) -> str:
         """Return why a name does not lead every host to `host`; empty if it may."""
@@ -132,12 +140,11 @@ class HostNetwork:
         return next((it for it, own in self.addresses.items() if it != host and address in own), "")
 
     def _is_common_and_private(self, address: str) -> bool:
-        """Return whether there are several hosts, and all are in this address's private range."""
-        return len(self.addresses) > 1 and any(
-            all(
-                any(ip_address(it) in network for it in self._list_usable(host))
-                for host in self.addresses
-            )
-            for network in _PRIVATE
-            if ip_address(address) in network
+        """Return whether the address is private, and each of several hosts has one in its /16."""
+        if len(self.addresses) == 1 or not any(ip_address(address) in it for it in _PRIVATE):
+            return False
+        network = ip_network(f"{address}/16", strict=False)
+        return all(
+            any(ip_address(it) in network for it in self._list_usable(host))
+            for host in self.addresses
         )

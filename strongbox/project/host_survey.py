@@ -27,9 +27,12 @@ set -- ${SSH_CONNECTION:-}
 for address in ${3:-} $(hostname -I || ip -o address | awk '{print $4}'); do
   echo "address ${address%/*}"
 done
+ip -o address | awk '$2 ~ /^(docker|br-[0-9a-f]+$|virbr|cni|podman|lx[cd]br|flannel)/ {
+  split($4, parts, "/"); print "bridge", parts[1] }'
 systemd-detect-virt --container --quiet && echo container yes
 for link in /dev/disk/by-id/* /dev/disk/by-path/* /dev/disk/by-partuuid/* /dev/mapper/* \
-/dev/disk/azure/resource* /dev/disk/azure/scsi*/* /dev/disk/azure/data/by-lun/*; do
+/dev/disk/azure/resource* /dev/disk/azure/scsi*/* /dev/disk/azure/data/by-lun/* \
+/dev/disk/cloud/azure_resource*; do
   [ -b "$link" ] && echo "link $link $(readlink -f "$link")"
 done
 for device in /sys/class/block/*; do
@@ -49,8 +52,11 @@ _LAST_CHOICE = re.compile(r"/by-id/(wwn-|nvme-(eui|nvme)\.|dm-uuid-|lvm-pv-)")
 _OPTIONAL = re.compile(r"/by-id/scsi-[01S]")
 _PARTITION = re.compile(r"-part\d+$")
 # In the models or links of the local disks of AWS, Azure and Google.
-_TEMPORARY = re.compile(r"NVMe.Instance.Storage|NVMe.Direct.Disk|/azure/resource|/google-local-")
-_SYSTEM_MOUNT = re.compile(r"/|\[SWAP\]|/(var|opt|home|tmp)|/(boot|efi|usr|etc|var/(log|tmp))\b.*")
+_TEMPORARY = re.compile(r"NVMe.Instance.Storage|NVMe.Direct.Disk|/azure.resource|/google-local-")
+_SYSTEM_MOUNT = re.compile(r"/|\[SWAP\]|/(var|home)|/(boot|efi|usr|etc|sysroot)\b.*")
+# What a provider or an installer leaves on a spare disk.
+_SPARE_MOUNT = re.compile(r"|/(mnt|media|data|vol|disk).*")
+_SPARE_CONTENT = ("", "ext2", "ext3", "ext4", "xfs", "ntfs", "vfat")
 
 
 class _BlockDevice(BaseModel):
@@ -122,6 +128,8 @@ def parse_survey(name: str, output: str) -> HostSurvey:
     lines = [words for line in head.split("\n") if len(words := line.split(" ")) > 1]
     hostname = next((it[1].lower() for it in lines if it[0] == "name" and len(it) == 2), "")
     addresses = [*filter(None, (parse_address(it[1]) for it in lines if it[0] == "address"))]
+    # The bridges of containers and guests lead to no other host.
+    addresses[1:] = [it for it in addresses[1:] if ["bridge", it] not in lines]
     udev: dict[str, list[str]] = {}
     for _, kernel, line in (it for it in lines if it[0] == "udev" and len(it) == 3):
         udev.setdefault(kernel, []).append(line)
@@ -178,7 +186,7 @@ def _list_disks(
             ]
             own.sort(key=lambda link: _rank_link(link, found))
             is_temporary = any(map(_TEMPORARY.search, (whole.model or "", *found)))
-            obstacle, remedy = _find_obstacle(item, own)
+            obstacle, remedy = _find_obstacle(item, whole, own)
             yield Disk(
                 device, tuple(own), (item.size or 0) / 2**30,
                 escape_unprintable((item.model or "").strip()[:40]), obstacle,
@@ -219,12 +227,14 @@ def _rank_link(link: str, links: Sequence[str]) -> tuple[list[bool], str]:
     return drawbacks, link
 
 
-def _find_obstacle(item: _BlockDevice, links: Sequence[str]) -> tuple[str, str]:
+def _find_obstacle(
+    item: _BlockDevice, whole: _BlockDevice, links: Sequence[str]
+) -> tuple[str, str]:
     """Return why a device cannot be chosen, and how to change that. Either may be empty."""
     device = links[0] if links else f"/dev/{item.kname}"
     is_small = (item.size or 0) < SMALLEST["xfs"]
     is_hopeless = item.ro or is_small or item.kname.startswith(("zram", "loop"))
-    wipe = _advise_wipe(item, device)
+    wipe = _advise_wipe(item, whole, device)
     obstacles = (
         (item.mountpoint, "is mounted", wipe),
         (item.fstype, "has a file system or other data", wipe),
@@ -250,15 +260,17 @@ def _find_obstacle(item: _BlockDevice, links: Sequence[str]) -> tuple[str, str]:
     return obstacle, "" if is_hopeless else remedy
 
 
-def _advise_wipe(item: _BlockDevice, device: str) -> str:
-    """Return how to empty a device; nothing if the system, LVM, RAID or a pool may need it."""
-    if any(
-        _SYSTEM_MOUNT.fullmatch(it.mountpoint or "")
-        or (it is not item and it.type != "part")
-        or it.fstype in ("zfs_member", "ceph_bluestore", "mpath_member")
-        for it in item.walk()
-    ):
+def _advise_wipe(item: _BlockDevice, whole: _BlockDevice, device: str) -> str:
+    """Return how to empty a device. It has a command only if the whole disk looks like a spare."""
+    if any(_SYSTEM_MOUNT.fullmatch(it.mountpoint or "") for it in whole.walk()):
         return ""
+    if not all(
+        it.type in ("disk", "part")
+        and (it.fstype or "") in _SPARE_CONTENT
+        and _SPARE_MOUNT.fullmatch(it.mountpoint or "")
+        for it in whole.walk()
+    ):
+        return "find out what it holds (`lsblk --fs`), and wipe it only if nothing needs it"
     mounted = " ".join(f"/dev/{it.kname}" for it in item.walk() if it.mountpoint)
     unmount = f"sudo umount {mounted} && " if mounted else ""
     return (

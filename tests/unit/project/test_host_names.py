@@ -8,7 +8,7 @@ import pytest
 from strongbox.cli.common import CliError
 from strongbox.cli.new_dialog import Dialog
 from strongbox.operator_io.errors import OperatorError
-from strongbox.project.host_survey import HostSurvey
+from strongbox.project.host_survey import HostSurvey, parse_survey
 
 LONG = "kafka#.europe-west4-a.c.example-payments-production-123456.internal"
 EC2 = "ec2-203-0-113-#.eu-west-1.compute.amazonaws.com"
@@ -66,7 +66,6 @@ def declare(tmp_path, capsys):
         (TWO, f"10.0.0.# {LONG}\n10.0.0.# kafka#", {"hostname": LONG}, "kafka1 10.0.0.1"),
         (TWO, f"10.0.0.# {EC2}\n10.0.0.# k#.test", {"reached": EC2}, "k1.test 10.0.0.1"),
         (TWO, "10.0.0.# a#.test\n10.0.0.# k#.test", {"reached": "a#.test"}, "a1.test 10.0.0.1"),
-        (TWO, "10.0.0.# k#.test", {"reached": "only-mine#.test"}, "k1.test 10.0.0.1"),
         (TWO, "192.0.2.9 nat.test\n10.0.0.# k#.test", {"reached": "nat.test"}, "k1.test 10.0.0.1"),
         (TWO, "127.0.1.1 debian\n10.0.0.# vm#", {"hostname": "debian"}, "vm1 10.0.0.1"),
         (TWO, "203.0.113.# k#.test\n10.0.0.# k#", {"chosen": {"vm1": "10.0.0.1"}}, "k1 10.0.0.1"),
@@ -89,6 +88,26 @@ def test_name_and_address_are_those_that_the_hosts_resolve(declare, addresses, d
 def test_name_that_does_not_lead_to_its_host_gets_a_warning(declare, dns, own, warning):
     declared, said = declare(TWO, dns, own=own)
     assert declared == "k1.test 10.0.0.1" and warning in said
+
+
+def test_host_cannot_replace_the_full_name_that_the_operator_uses(declare):
+    declared, said = declare(TWO, "10.0.0.# k#.test", reached="mine#.test")
+    assert declared == "mine1.test 10.0.0.1" and "--dns-name vm1=NAME" in said
+
+
+@pytest.mark.parametrize("private", ["172.2#.0.1", "10.19.0.# 10.114.0.#"])
+def test_address_of_ssh_is_kept_without_one_common_private_network(declare, private):
+    assert declare(f"203.0.113.# {private}")[0] == "k1.test 203.0.113.1"
+
+
+def test_address_of_a_container_bridge_is_ignored():
+    output = "address 192.0.2.1\naddress 10.42.0.1\nbridge 10.42.0.1"
+    assert parse_survey("a", output).addresses == ("192.0.2.1",)
+
+
+def test_given_address_of_another_host_is_refused(declare):
+    with pytest.raises(OperatorError, match="--address: vm2 has"):
+        declare(TWO, chosen={"vm1": "203.0.113.2"})
 
 
 def test_long_names_without_an_alternative_are_refused_together(declare):

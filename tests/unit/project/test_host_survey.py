@@ -107,12 +107,17 @@ def test_unusable_disk_is_refused_with_its_remedy(state, links, advice, is_named
         ({"fstype": "LVM2_member", "children": [device("dm-0", type="lvm")]}, PATH),
         ({"fstype": "swap", "mountpoint": "[SWAP]"}, PATH),
         ({"fstype": "iso9660", "size": 1 << 20}, PATH),
+        ({"fstype": "crypto_LUKS"}, PATH),
+        ({"fstype": "linux_raid_member"}, PATH),
+        ({"fstype": "xfs", "mountpoint": "/srv/strongbox"}, PATH),
+        ({"fstype": "btrfs", "mountpoint": "/data"}, PATH),
+        ({"fstype": "ext4", "mountpoint": "/mnt"}, "cloud/azure_resource"),
         ({"size": 200 << 20}, PATH),
         ({"fstype": "ext4", "mountpoint": "/mnt"}, "azure/resource"),
     ],
 )
-def test_no_wipe_is_advised_for_a_disk_that_is_needed_or_useless(state, link):
-    with pytest.raises(CliError, match=r"attach an empty disk \(see"):
+def test_no_wipe_command_is_printed_for_a_disk_that_is_needed_or_useless(state, link):
+    with pytest.raises(CliError, match=r"attach an empty disk(?!.*wipefs)"):
         choose([device("sdb", **state)], [link])
 
 
