@@ -1,4 +1,4 @@
-"""Tests on a new host the programs that the run will rely on, before any disk is formatted.
+"""Tests on a new host the programs and names that the run relies on, before a disk is formatted.
 
 Each test uses the role's own script, template or options, so it cannot differ from the real use.
 """
@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from pyinfra.api.operation import operation
 
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import Commands, barrier, get_path_states, report_change
+from strongbox.engine.run_options import get_run_options
 from strongbox.roles.common.host.os_feature_trials import TRIAL_UNIT, SelfTest
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.role import MetricsHostRole
@@ -41,8 +42,11 @@ def self_test_new_host(here: HostContext) -> None:
     paths = (here.root, f"/etc/systemd/system/{here.node.unit}.service")
     path_states = get_path_states(paths)
     if all(path_states[path].kind is PathKind.ABSENT for path in paths):
+        names = _name_resolution_self_test(here.node.common.hostname, _list_needed_names(here))
         execute_self_tests(
-            name="Host: try its programs", trials=list(list_self_tests(here)), unit=here.node.unit
+            name="Host: try its programs",
+            trials=[*list_self_tests(here), names],
+            unit=here.node.unit,
         )
     barrier(name="wait for all hosts: new hosts are tested", label="new hosts are tried")
 
@@ -74,6 +78,53 @@ def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
             "set metrics_archive to a current release of node_exporter",
             f"{metrics.exporter_command(exporter)} --version",
         )
+
+
+def _list_needed_names(here: HostContext) -> dict[str, Sequence[str]]:
+    """Return the names that the host's services connect to, each with its declared addresses.
+
+    A skipped host may have lost its DNS record, and is left out.
+    """
+    cluster = here.cluster
+    connections = (
+        (cluster.zookeepers, [*cluster.zookeepers]),
+        (cluster.controllers, [*cluster.controllers]),
+        (cluster.brokers, [*cluster.brokers, *cluster.controllers, *cluster.zookeepers]),
+        (cluster.connect_workers, [*cluster.connect_workers, *cluster.brokers]),
+    )
+    peers = {name for group, names in connections if here.node.name in group for name in names}
+    nodes = (cluster.nodes[name] for name in sorted(peers - get_run_options().absent))
+    return {node.common.hostname: node.common.addresses for node in nodes}
+
+
+def _name_resolution_self_test(own: str, names: Mapping[str, Sequence[str]]) -> SelfTest:
+    """Return the self-test that each name resolves, and not to another of the hosts.
+
+    An address that is not declared passes, as hosts may have NAT or several networks. So does a
+    loopback address for the host's `own` name, as services listen on all addresses.
+    """
+    owners = "".join(
+        f"{shlex.quote(address)}) owner={shlex.quote(name)} ;; "
+        for name, addresses in names.items()
+        for address in addresses
+    )
+    script = f"""\
+set -- {shlex.join(names)}; missing= wrong=
+for name; do getent ahosts "$name" | awk '!seen[$1]++ {{print $1}}' >"$name" & done; wait
+for name; do
+  [ -s "$name" ] || missing="$missing $name"
+  while read -r address; do
+    case $address in {owners}127.* | ::1) owner={shlex.quote(own)} ;; *) owner=$name ;; esac
+    [ "$owner" = "$name" ] || {{ wrong=1; echo "$name resolves to $address, which is $owner" >&2; }}
+  done <"$name"
+done
+[ -z "$missing" ] || echo "cannot resolve$missing" >&2
+[ -z "$missing$wrong" ]"""
+    fix = (
+        "give each name its host's address in DNS or in every host's /etc/hosts, or correct a new "
+        "host's common_hostname and common_addresses"
+    )
+    return SelfTest("the lookup of the hosts' names", fix, script)
 
 
 def required_programs_self_test(names: Sequence[str]) -> SelfTest:

@@ -34,6 +34,7 @@ def test_prerequisite_self_tests_run_only_on_a_new_host(inventory, pyinfra, tmp_
     output = ended(run(inventory, pyinfra, tmp_path), 0)
     (line,) = [line for line in output.splitlines() if "Java in the service's sandbox" in line]
     assert "kafka1" in line and "The next step" in output
+    assert "the lookup of the hosts' names" in line
     assert "cryptsetup" not in line, "it has no volumes, as a container"
 
 

@@ -262,6 +262,16 @@ def _list_size_mismatches(volumes: VolumesHost, looked: ObservedVolumes) -> list
     ]
 
 
+def _list_shared_links(volumes: VolumesHost, looked: ObservedVolumes) -> list[str]:
+    """Return a warning for each volume in use whose link may lead elsewhere after a reboot."""
+    reason = plan.VolumeRefusalReason.SHARED_LINK
+    return [
+        str(VolumeRefusal(reason, item, f"now {disk.kernel}, also {', '.join(disk.rivals)}"))
+        for item in volumes.desired_volumes
+        if (disk := looked.get_disk(item.name)).rivals
+    ]
+
+
 def check_disks_are_large_enough(volumes: VolumesHost) -> None:
     """Stop the run during planning if a volume of the current host cannot get its declared size."""
     looked = _get_cached_volumes(volumes, host.name)
@@ -335,7 +345,8 @@ def ensure_volumes_mounted(volumes: VolumesHost, set_up: bool = True) -> Command
         _find_fstab_crypttab_changes(volumes, observed),
     )
     if should_print_changes():
-        for line in _list_size_mismatches(volumes, observed):
+        mismatches = _list_size_mismatches(volumes, observed)
+        for line in (*mismatches, *_list_shared_links(volumes, observed)):
             host.log(line, logger.warning)
     new = [name for name, volume_steps in steps.items() if plan.is_new_volume_setup(volume_steps)]
     if not set_up:

@@ -138,6 +138,11 @@ class VolumeRefusalReason(Enum):
         "{device} is the same disk as volume {detail}",
         "declare a separate disk for each volume",
     )
+    SHARED_LINK = (
+        "{device} is a name of several disks ({detail}), and can move between them",
+        "declare a link that only the right disk has (udevadm info --query=symlink /dev/DISK lists "
+        "a disk's links)",
+    )
     REENCRYPTING = (
         "it is being re-encrypted",
         "wait until that has ended, then finish it with deploys/reencrypt_volumes.py --data "
@@ -526,13 +531,20 @@ def _find_first_refusal(
 
 def _list_device_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each way a device can be unusable: unreadable,
-    absent, read-only, or of the wrong kind or size.
+    absent, ambiguous, read-only, or of the wrong kind or size.
     """
     settings, gib = volume.settings, seen.size / GIB
     kind, smallest = settings.filesystem, SMALLEST[settings.filesystem]
+    # By its EBS volume id, its open mapping or its UUID.
+    is_identified = not volume.is_luks or seen.mapping or has_volume_in_use(volume, seen)
     return (
         (seen.unknown, VolumeRefusalReason.UNREADABLE, "".join(seen.unknown[:1])),
         (not seen.kernel, VolumeRefusalReason.ABSENT, ""),
+        (
+            seen.rivals and not is_identified,
+            VolumeRefusalReason.SHARED_LINK,
+            ", ".join((seen.kernel, *seen.rivals)),
+        ),
         (seen.kind not in KINDS, VolumeRefusalReason.WRONG_KIND, seen.kind or "unknown"),
         (
             not settings.min_gib <= gib <= settings.max_gib and not has_volume_in_use(volume, seen),

@@ -127,3 +127,21 @@ def test_test_unit_takes_only_the_sandbox_directives_of_a_drop_in(tool, tmp_path
     assert os_feature_trials.render_test_unit(sandbox).endswith(
         f"{sandbox.service}PrivateUsers=no\n"
     )
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "said"),
+    [
+        ("10.0.0.1", "10.0.0.2", ""),
+        ("127.0.1.1", "192.0.2.2", ""),
+        ("", "", "cannot resolve a.test b.test"),
+        ("10.0.0.1", "127.0.1.1", "b.test resolves to 127.0.1.1, which is a.test"),
+        ("10.0.0.2", "10.0.0.2", "a.test resolves to 10.0.0.2, which is b.test"),
+    ],
+)
+def test_names_must_resolve_and_not_to_another_host(tool, own, other, said):
+    tool("getent", f'[ $2 = a.test ] && it={own} || it={other}; [ "$it" ] && echo "$it  STREAM $2"')
+    names = {"a.test": ["10.0.0.1"], "b.test": ["10.0.0.2"]}
+    trial = host_self_test._name_resolution_self_test("a.test", names)
+    failures = "".join(os_feature_trials.run_self_tests([trial]))
+    assert said in failures and bool(said) == bool(failures)

@@ -27,6 +27,7 @@ from strongbox.roles.volumes.host.trusted_header_digests import (
     read_header_pins,
     read_rotation_requests,
 )
+from strongbox.roles.volumes.host.udev_links import list_rival_devices, read_udev_records
 from strongbox.roles.volumes.luks2_header import (
     AREA,
     AREAS,
@@ -135,6 +136,7 @@ class ObservedDisk:
         for on this device, and has not mounted yet.
     :param unfinished_filesystem: one of those, if mkfs was interrupted and left nothing mountable.
     :param unknown: the errors that prevented the inspection.
+    :param rivals: the other devices that its declared link may point at after a reboot.
     """
 
     kernel: str = ""
@@ -164,6 +166,7 @@ class ObservedDisk:
     mapping: OpenMapping | None = None
     mount_point: MountPoint = MountPoint()
     unknown: tuple[str, ...] = ()
+    rivals: tuple[str, ...] = ()
 
     @property
     def has_no_signature(self) -> bool:
@@ -286,6 +289,7 @@ class Disk:
             uuid=tags.get("UUID", ""),
             signatures=self.list_wipefs_signatures(),
             header=self.read_luks_header((status, tags)),
+            rivals=list_rival_devices(self.name, self.kernel, read_udev_records()),
         )
         observed = self._add_setup_records(observed)
         if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):

@@ -71,6 +71,13 @@ def scripts(commands: list[Any]) -> list[str]:
     return [command.calls[0].function.__name__ for command in commands]
 
 
+@pytest.mark.parametrize("rivals", [(), ("vdc",)])
+def test_volume_in_use_gets_a_warning_if_its_link_is_shared(rivals, caplog) -> None:
+    with Run(replace(MOUNTED, rivals=rivals), executing=False) as run:
+        run.commands()
+    assert ("is a name of several disks" in caplog.text) == bool(rivals)
+
+
 def test_an_empty_disk_is_set_up_with_a_new_key_on_stdin_only() -> None:
     with Run(EMPTY) as run:
         disable, *commands = run.commands()

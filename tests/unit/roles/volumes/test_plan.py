@@ -432,6 +432,13 @@ def test_disk_too_small_for_the_file_system_is_refused() -> None:
     assert refusal(seen, volume=small).reason is VolumeRefusalReason.TOO_SMALL
 
 
+def test_link_of_several_disks_is_refused_unless_it_leads_to_the_volume() -> None:
+    refused = refusal(replace(EMPTY, rivals=("vdc",)), CONFIRMED)
+    assert f"is a name of several disks ({EMPTY.kernel}, vdc)" in str(refused)
+    for seen in (CLOSED, MOUNTED):
+        assert steps(replace(seen, rivals=("vdc",))) == steps(seen)
+
+
 def test_two_volumes_on_one_disk_are_refused() -> None:
     other = replace(VOLUME, name="data0", mount="/srv/strongbox-data0")
     volumes = [VOLUME, other]
