@@ -121,6 +121,10 @@ SIZE = [
         help="Configure a new lab's hosts as a company does: recorded sudo sessions, a noisy login,"
         " noexec /tmp, umask 077, a German locale and more.",
     ),
+    click.Option(
+        ["--two-networks"], is_flag=True,
+        help="Give a new lab's hosts a second address, 10.78.0.N, which only this machine reaches.",
+    ),
 ]  # fmt: skip
 
 

@@ -50,7 +50,7 @@ def plan(
     lab: Lab, zookeepers: int | None, brokers: int | None, driver: str | None,
     data_disks: int | None, debian: str | None = None, controllers: int = 0, workers: int = 0,
     corporate: bool = False, shared_zookeepers: int = 0, shared_controllers: int = 0,
-    hosts: str | None = None,
+    hosts: str | None = None, two_networks: bool = False,
 ) -> Plan:  # fmt: skip
     """Return the lab's new configuration. An existing lab keeps its driver and disks.
 
@@ -60,6 +60,7 @@ def plan(
     :param debian: the release of new hosts; None for that used last.
     :param corporate: gives a new lab the configuration of `lab.corporate`, which it keeps.
     :param hosts: one of `HOST_COUNTS`, in place of the numbers of servers.
+    :param two_networks: gives a new lab's hosts a second address, which they keep.
     :raises LabError: if the options conflict with each other or with the existing lab.
     """
     kept = lab.plan()
@@ -97,6 +98,7 @@ def plan(
         kept.pace if kept else None,
         debian or (kept.debian if kept else image.release()),
         corporate or lab.is_corporate,
+        two_networks or lab.has_two_networks,
     )
     _driver(wanted.driver, lab)
     if kept is not None and _kind(kept) != _kind(wanted):
@@ -117,7 +119,8 @@ def _is_shared(hosts: Sequence[Host]) -> bool:
 
 def _kind(plan: Plan) -> str:
     corporate = " with --corporate" if plan.corporate else ""
-    return f"driver {plan.driver} (data disks: {plan.data_disks}){corporate}"
+    networks = " with --two-networks" if plan.two_networks else ""
+    return f"driver {plan.driver} (data disks: {plan.data_disks}){corporate}{networks}"
 
 
 def up(lab: Lab, asked: Callable[[], Plan], say: Say) -> None:

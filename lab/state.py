@@ -22,6 +22,9 @@ DOMAIN = "lab.test"
 NETWORK = "10.77.0"
 PREFIX_LENGTH = 24
 GATEWAY = f"{NETWORK}.1"  # the lab's own end of the bridge; nothing is routed beyond it
+#: With ``--two-networks``: a subnet on which the hosts reach this machine, but not each other.
+_PUBLIC_NETWORK = "10.78.0"
+PUBLIC_GATEWAY = f"{_PUBLIC_NETWORK}.1"
 USER, USER_ID = "deploy", 1000
 ADMIN = "labadmin"
 #: The applications that write and read the end-to-end encrypted topics.
@@ -111,6 +114,11 @@ class Host:
     @property
     def fqdn(self) -> str:
         return f"{self.name}.{self.domain}"
+
+    @property
+    def public_address(self) -> str:
+        """Its further address in a lab with two networks. No name resolves to it."""
+        return f"{_PUBLIC_NETWORK}.{self.address.rpartition('.')[2]}"
 
     def known_host(self, key: str) -> str:
         """Return the host's line for known_hosts, given its public SSH key."""
@@ -212,6 +220,8 @@ class Plan:
     debian: str = "12"
     #: Whether the hosts have the configuration of `lab.corporate`.
     corporate: bool = False
+    #: Whether each host also has its `Host.public_address`.
+    two_networks: bool = False
 
     @property
     def has_zookeeper(self) -> bool:
@@ -325,6 +335,11 @@ class Lab:
     def is_corporate(self) -> bool:
         plan = self.plan()
         return bool(plan and plan.corporate)
+
+    @property
+    def has_two_networks(self) -> bool:
+        plan = self.plan()
+        return bool(plan and plan.two_networks)
 
     @property
     def has_zookeeper(self) -> bool:

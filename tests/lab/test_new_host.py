@@ -92,50 +92,121 @@ def test_fresh_debian_hosts_become_a_working_cluster_that_an_upgrade_leaves_unch
         cluster.down()
 
 
-@takes_long
-def test_a_client_sends_a_message_after_the_commands_of_the_readme(tmp_path):
-    readme = (PROJECT / "README.md").read_text()
-    (block,) = re.findall(r"```sh\n(strongbox new .*?)```", readme, re.DOTALL)
-    new, site, access, issue, send, receive = block.splitlines()
-    installed = install(tmp_path)
-    cluster, home, folder = Cluster(lab_beside("n")), tmp_path / "home", tmp_path / "payments"
-    folder.mkdir()
+class Newcomer:
+    """Types the README's commands on a terminal, with the installed package and an empty home."""
 
-    def type_(command, answers=()):
-        code, shown = converse(
-            [*network.inside_with_names(cluster.lab), "bash", "-c", command], answers, cwd=folder,
-            env={"HOME": str(home), "PATH": f"{installed.python.parent}:{os.environ['PATH']}"},
+    def __init__(self, root):
+        readme = (PROJECT / "README.md").read_text()
+        (block,) = re.findall(r"```sh\n(strongbox new .*?)```", readme, re.DOTALL)
+        self.new, self.site, self.access, self.issue, self.send, self.receive = block.splitlines()
+        self.installed, self.cluster = install(root), Cluster(lab_beside("n"))
+        self.home, self.folder = root / "home", root / "payments"
+        self.folder.mkdir()
+        (self.home / ".ssh").mkdir(parents=True)
+
+    def type(self, command, answers=(), code=0):
+        path = f"{self.installed.python.parent}:{os.environ['PATH']}"
+        ended, shown = converse(
+            [*network.inside_with_names(self.cluster.lab), "bash", "-c", command], answers,
+            cwd=self.folder, env={"HOME": str(self.home), "PATH": path},
         )  # fmt: skip
         print(f"$ {command}\n{shown}")
-        assert code == 0 and "Warning" not in shown, shown[-4000:]
+        assert ended == code and "Warning" not in shown, shown[-4000:]
         return shown
 
-    try:
-        cluster.up("--driver", "nspawn", "--hosts", "3", STRONGBOX_LAB_BARE="1")
-        assert set(cluster.everywhere("ls -A /opt").values()) == {""}
-        (home / ".ssh").mkdir(parents=True)
-        (home / ".ssh/config").write_text(f"User {USER}\nIdentityFile {cluster.lab.key}\n")
-        on_console = cluster.everywhere("ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
-        type_(
-            new,
+    def declare(self, hosts, controllers, ssh_entries=""):
+        lab = self.cluster.lab
+        (self.home / ".ssh/config").write_text(
+            f"User {USER}\nIdentityFile {lab.key}\n{ssh_entries}"
+        )
+        on_console = self.cluster.everywhere("ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
+        return self.type(
+            self.new.replace("kafka1 kafka2 kafka3", hosts),
             [
-                (r"Controllers .*\[kafka1,kafka2,kafka3\]", ""),
-                ("Kafka's archive", cluster.lab.archives / KAFKA_4.archive),
-                *((re.escape(on_console[host].split()[1]), "y") for host in new.split()[3:6]),
+                (rf"Controllers .*\[{controllers}\]", ""),
+                ("Kafka's archive", lab.archives / KAFKA_4.archive),
+                *((re.escape(on_console[host].split()[1]), "y") for host in hosts.split()),
                 ("Set volumes_unencrypted", "y"),
                 ("Set hardening_kernel_unprotected", "y"),
                 ("Create payments", ""),
             ],
         )
-        assert len(type_("strongbox run site --dry --diff 2>&1 | cat").splitlines()) < 800
-        type_(site, APPLY)
-        type_(access, APPLY)
-        type_(issue)
-        type_(send)
-        assert "hello\n" in type_(receive)
-        assert type_("strongbox drift --json -q 2>/dev/null") == "[]\n"
-    finally:
-        cluster.down()
+
+    def reach_first_message(self):
+        self.type(self.site, APPLY)
+        self.type(self.access, APPLY)
+        self.type(self.issue)
+        self.type(self.send)
+        assert "hello\n" in self.type(self.receive)
+
+
+@pytest.fixture
+def newcomer(tmp_path):
+    made = Newcomer(tmp_path)
+    yield made
+    made.cluster.down()
+
+
+@takes_long
+def test_a_client_sends_a_message_after_the_commands_of_the_readme(newcomer):
+    newcomer.cluster.up("--driver", "nspawn", "--hosts", "3", STRONGBOX_LAB_BARE="1")
+    assert set(newcomer.cluster.everywhere("ls -A /opt").values()) == {""}
+    newcomer.declare("kafka1 kafka2 kafka3", "kafka1,kafka2,kafka3")
+    assert len(newcomer.type("strongbox run site --dry --diff 2>&1 | cat").splitlines()) < 800
+    newcomer.reach_first_message()
+    assert newcomer.type("strongbox drift --json -q 2>/dev/null") == "[]\n"
+
+
+@takes_long
+def test_readme_puts_kafka_on_the_private_one_of_two_networks(newcomer):
+    cluster = newcomer.cluster
+    cluster.up("--driver", "nspawn", "--controllers", "1", "--brokers", "1", "--two-networks")
+    controller, broker = hosts = cluster.lab.hosts()
+    route = cluster.ssh("kafka1", f"ip route get {controller.public_address} 2>&1 || true")
+    assert "unreachable" in route
+    aliases = "".join(f"Host {it.name}\n HostName {it.public_address}\n" for it in hosts)
+    assert "warning" not in newcomer.declare("controller1 kafka1", "controller1", aliases)
+    declared = (newcomer.folder / INVENTORY).read_text()
+    assert all(f'"common_addresses": ["{it.address}"]' in declared for it in hosts)
+    assert broker.public_address in (newcomer.folder / "ssh_config.example").read_text()
+
+    cluster.ssh("kafka1", "sed -i.whole /controller1/d /etc/hosts")
+    assert f"cannot resolve {controller.fqdn}" in newcomer.type(newcomer.site, APPLY, code=1)
+    assert set(cluster.everywhere("ls -A /srv").values()) == {""}
+    cluster.ssh("kafka1", "mv /etc/hosts.whole /etc/hosts")
+
+    newcomer.reach_first_message()
+    connections = cluster.ssh("controller1", "ss -Htnp state established | grep java")
+    assert broker.address in connections and controller.public_address not in connections
+
+
+@takes_long
+def test_formatted_disk_with_a_shared_link_is_usable_after_the_printed_advice(newcomer):
+    cluster, lab = newcomer.cluster, newcomer.cluster.lab
+    cluster.up("--driver", "uml", "--hosts", "1", "--data-disks", "1")
+    # It sorts before the disks' own links.
+    rule = 'KERNEL=="ubd[bc]", SYMLINK+="disk/by-id/both"'
+    cluster.ssh(
+        "kafka1",
+        f"echo '{rule}' >/etc/udev/rules.d/99-both.rules && udevadm control --reload && "
+        "mkfs.ext4 -q /dev/ubdc && mount /dev/ubdc /mnt && udevadm trigger -s block --settle",
+    )
+    (newcomer.home / ".ssh/config").write_text(f"User {USER}\nIdentityFile {lab.key}\n")
+    new = (
+        f"strongbox new . kafka1 --no-input --disks kafka1=ubdb,ubdc --known-hosts "
+        f"{lab.known_hosts} --archive {lab.archives / KAFKA_4.archive}"
+    )
+    (advice,) = re.findall(r"`(sudo umount .*?)`", newcomer.type(new, code=1))
+    cluster.ssh("kafka1", f"{advice} && udevadm settle")
+    assert "by-id/both" not in newcomer.type(new)
+    plan = " ".join(newcomer.type("strongbox run site --dry").split())
+    assert "serial lab-data1): format, as the disk is empty" in plan
+
+    file = newcomer.folder / INVENTORY
+    # The link moves with each udev event, so a second volume would sometimes be the same disk.
+    only_main = 'del brokers[0][1]["volumes_layout"]["data1"]\n'
+    file.write_text(file.read_text().replace("lab-main", "both") + only_main)
+    assert "is a name of several disks" in newcomer.type("strongbox run site -y", code=1)
 
 
 def inventory(cluster: Cluster, release: Release) -> str:
