@@ -42,13 +42,15 @@ def rotate_certs() -> None:
     host_site, hosts = get_host_context(cluster, host.name), build_rotation_hosts(cluster)
     if not all(map(is_host_in_limit, hosts.hosts)):
         raise host_error("a rotation works on all hosts, so --limit and --exclude cannot be used")
-    refused = sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
+    revoked = sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
     if hosts.is_expiry_recovery:
         _replace_expired_certificates(host_site, hosts)
     else:
         _rotate_without_restart(host_site, hosts)
-    if refused and host.name == min(hosts.hosts):  # last, so that a bad CRL delays no renewal
-        fail_on_refused_revocations(name="TLS: every revocation was accepted", problems=refused)
+    if revoked.problems and host.name == min(hosts.hosts):  # last: a bad CRL delays no renewal
+        fail_on_refused_revocations(
+            name="TLS: every revocation was accepted", problems=revoked.problems
+        )
 
 
 def _replace_expired_certificates(here: HostContext, hosts: RotationHosts) -> None:

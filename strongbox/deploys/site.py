@@ -33,7 +33,7 @@ from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration import deploy as migration
 from strongbox.roles.redaction import deploy as redaction
 from strongbox.roles.tls.deploy import clean_up_stores_and_check_csrs, deploy_key_and_trust_stores
-from strongbox.roles.tls.revocation_sync import sync_revoked_certificates
+from strongbox.roles.tls.revocation_sync import remove_undeclared_crls, sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.keys import deploy as keys
@@ -94,7 +94,7 @@ def site(cluster: Cluster | None = None) -> None:
     hardening.record_software_checksums(host_site.hardening)
     barrier(name="wait for all hosts: hosts are prepared", label="hosts are prepared")
 
-    sync_revoked_certificates(
+    revoked = sync_revoked_certificates(
         build_revocation_scope(cluster), host_site.certificates, configures_services=True
     )
     deploy_key_and_trust_stores(host_site.certificates, host_site.list_certificates_of_all_hosts)
@@ -164,5 +164,6 @@ def site(cluster: Cluster | None = None) -> None:
         )
 
     remove_departed_services(host_site)
+    remove_undeclared_crls(revoked, host_site.certificates)
     clean_up_stores_and_check_csrs(host_site.certificates)
     require_confirmations(deferred)

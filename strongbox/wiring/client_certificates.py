@@ -19,11 +19,14 @@ def build_revocation_scope(cluster: Cluster) -> RevocationScope:
     servers = {*cluster.brokers, *cluster.controllers}
     listeners = cluster.kafka.listeners if cluster.kafka else {}
     worker = certificate_profiles.client(cluster.name, PRINCIPAL).subject.rfc4514_string()
+    crls = {
+        name: (item.issuers, item.crl)
+        for name, item in listeners.items()
+        if item.issuers and (item.crl or "crl" not in item.model_fields_set)
+    }
     return RevocationScope(
         cluster.name, cluster.ca_folder, sorted({*servers, *cluster.connect_workers}), servers,
-        cluster.brokers.keys(),
-        {name: (item.issuers, item.crl) for name, item in listeners.items() if item.crl},
-        worker if cluster.connect_workers else "",
+        cluster.brokers.keys(), crls, worker if cluster.connect_workers else "",
     )  # fmt: skip
 
 

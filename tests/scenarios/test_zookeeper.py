@@ -191,7 +191,11 @@ def test_changes_during_the_migration_reach_zookeeper(cluster):
         access_quotas={"billing": {"consumer_byte_rate": 10_000_000}},
     )
     (cluster.folder / "secrets/billing").write_text(secrets.token_hex(24))
+    listeners = cluster.state["declared"]["all"]["kafka_listeners"]
+    cluster.declare(kafka_listeners=listeners | {"COMPANY": revocation.COMPANY | {"crl": []}})
     assert "set the password of billing" in cluster.deploy("site")
+    without_crl = (_BROKER, revocation.COMPANY_PORT, cluster.lab.folder / "leaked.pem")
+    assert revocation.can_connect(cluster, *without_crl)
     cluster.deploy("access")
     bundle = ("billing", "--listener", "PARTNERS", "--out", str(cluster.lab.clients))
     cluster.strongbox("clients", "renew", *bundle)

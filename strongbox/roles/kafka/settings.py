@@ -233,7 +233,7 @@ class ListenerSettings(Settings):
         strict=False,
         description="Files on this machine with a CRL of each CA in `issuers`, in DER or PEM. "
         "deploys/site.py and deploys/rotate_certs.py verify them, and copy their serials to the "
-        "brokers.",
+        "brokers. Only an explicit `[]` removes them there.",
     )
     provider: OidcProvider | None = Field(
         default=None, description="The OIDC identity provider. Required if `auth` is `oidc`."

@@ -34,7 +34,8 @@ class RevocationScope:
     :param hosts: those with a broker, a controller or a Connect worker.
     :param sources: the hosts whose entries are copied to the others. Workers are not among them, as
         they are no super users.
-    :param crls: the ``issuers`` and ``crl`` of each listener that has both. Only brokers get them.
+    :param crls: the ``issuers`` and ``crl`` of each listener with ``issuers``, unless its ``crl``
+        is explicitly empty. Only brokers get CRLs.
     :param worker_subject: that of the certificates with which workers use Kafka, if there are any.
     """
 
@@ -73,24 +74,21 @@ class RevocationPlan:
     stale: list[str] = field(default_factory=list)
 
     def plan_host(
-        self, name: str, seen: HostRevocations, drops_crls: bool = False
+        self, name: str, seen: HostRevocations
     ) -> tuple[list[str], HostCall[HostRevocations]]:
-        """Return how a host's list differs, and the call that corrects it.
-
-        :param drops_crls: also remove the CRLs that are no longer declared.
-        """
+        """Return how a host's list differs, and the call that corrects it."""
         missing = sorted({*map(str, self.entries)}.difference(seen.entries))
         wanted = self.crls if name in self.scope.brokers else {}
         crls = {key: line for key, (it, line) in wanted.items() if seen.crls.get(key) != it}
-        undeclared = sorted(seen.crls.keys() - wanted) if drops_crls else []
-        dropped = [key for key in undeclared if key.split()[0] not in self.frozen]
         differences = ["has a damaged list of revoked certificates"] if seen.is_damaged else []
         if missing:
             differences.append(f"lacks {count_with_noun(len(missing), 'certificate revocation')}")
         differences += [f"lacks the current CRL of {key.split()[0]}" for key in crls]
-        differences += [f"has a CRL that {key.split()[0]} no longer declares" for key in dropped]
-        call = host_call(extend_host_revocations, missing, [*crls.values()], dropped)
+        call = host_call(extend_host_revocations, missing, [*crls.values()], [])
         return [*dict.fromkeys(differences)], call.within(120)
+
+    def list_undeclared_crls(self, seen: HostRevocations) -> list[str]:
+        return sorted(it for it in seen.crls.keys() - self.crls if it.split()[0] not in self.frozen)
 
 
 def plan_revocations(
@@ -144,6 +142,13 @@ def _load_crls(
     now: datetime.datetime,
 ) -> dict[str, tuple[CrlSummary, str]]:
     issuers, files = scope.crls[listener]
+    if not files:
+        if any(key.split()[0] == listener for seen in brokers.values() for key in seen.crls):
+            raise external_crls.CrlError(
+                f"kafka_listeners: {listener} has no 'crl', but the brokers enforce one: run `git "
+                "pull`, or set 'crl' to [] to accept its revoked certificates again"
+            )
+        return {}
     cas = read_external_client_cas(issuers)
     crls = index_crl_lines(external_crls.convert_listener_crls(listener, files, cas, now))
     for ca in cas:

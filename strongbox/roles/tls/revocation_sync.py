@@ -12,7 +12,7 @@ from pyinfra.api.exceptions import OperationError, PyinfraError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import get_cached_or_query
-from strongbox.engine.host_calls import HostCall, HostCallError
+from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -22,7 +22,7 @@ from strongbox.engine.operations import (
     report_change,
 )
 from strongbox.roles.tls.facts import make_keystores_probe
-from strongbox.roles.tls.host.revocation_file import HostRevocations
+from strongbox.roles.tls.host.revocation_file import HostRevocations, extend_host_revocations
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.pki import revoked_certificates
 from strongbox.roles.tls.revocation_plan import RevocationPlan, RevocationScope, plan_revocations
@@ -31,13 +31,11 @@ from strongbox.roles.tls.store_specs import HostCertificates
 
 def sync_revoked_certificates(
     scope: RevocationScope, certificates: HostCertificates, configures_services: bool = False
-) -> Sequence[str]:
+) -> RevocationPlan:
     """Give the current host the revocations that it lacks. Call it before services start.
 
     :param configures_services: the run may install a broker or a listener, which must not start
-        without its revocations. So a refused input stops it, while other runs only warn. Only such
-        a run removes a CRL that is no longer declared.
-    :return: a line for each refused input.
+        without its revocations. So a refused input stops it, while other runs only warn.
     """
 
     def make_plan() -> RevocationPlan:
@@ -52,7 +50,7 @@ def sync_revoked_certificates(
     if plan.problems and configures_services:
         raise OperationError("\n    ".join([*plan.problems, "Nothing was changed."]))
     if own:
-        differences, call = plan.plan_host(host.name, own, configures_services)
+        differences, call = plan.plan_host(host.name, own)
         if differences:
             _change(
                 name="TLS: revoked certificates",
@@ -68,7 +66,18 @@ def sync_revoked_certificates(
             work=_update_folder,
             argument=plan,
         )
-    return plan.problems
+    return plan
+
+
+def remove_undeclared_crls(plan: RevocationPlan, certificates: HostCertificates) -> None:
+    """Remove the current host's CRLs that are no longer declared, once their listeners are gone."""
+    if keys := plan.list_undeclared_crls(_read(certificates)):
+        _change(
+            name="TLS: CRLs that are no longer declared",
+            what=f"remove those of {', '.join(sorted({key.split()[0] for key in keys}))}",
+            work=_update_host,
+            argument=host_call(extend_host_revocations, [], [], keys),
+        )
 
 
 def _read(certificates: HostCertificates) -> HostRevocations:

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from strongbox.roles.tls.host.revocation_file import (
     HostRevocations,
     RevocationEntry,
+    extend_host_revocations,
     read_host_revocations,
 )
 from strongbox.roles.tls.pki import certificate_profiles, external_crls, revoked_certificates
@@ -32,11 +33,12 @@ class _Site:
         crls = {"BANK": (str(self.issuers), [str(self.crl)])}
         self.scope = RevocationScope("pay", folder, ["b", "worker"], ["b"], ["b"], crls)
 
-    def sync(self, drops_crls=True):
+    def sync(self):
         seen = read_host_revocations(str(self.host))
         self.plan = plan_revocations(self.scope, {"b": seen}, NOW)
-        differences, self.call = self.plan.plan_host("b", seen, drops_crls)
+        differences, self.call = self.plan.plan_host("b", seen)
         self.call.function(*self.call.arguments, str(self.host))
+        extend_host_revocations([], [], self.plan.list_undeclared_crls(seen), str(self.host))
         return differences
 
 
@@ -119,9 +121,11 @@ def test_stale_crl_is_installed_and_reported(site):
 
 
 def test_undeclared_crl_is_removed_only_on_request(site):
+    site.scope = replace(site.scope, crls={"BANK": (str(site.issuers), ())})
+    site.sync()
+    assert "set 'crl' to []" in site.plan.problems[0] and "crl BANK" in site.host.read_text()
     site.scope = replace(site.scope, crls={})
-    assert site.sync(drops_crls=False) == []
-    assert site.sync()
+    site.sync()
     assert site.host.read_text() == "end\n"
 
 
