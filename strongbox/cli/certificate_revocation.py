@@ -93,15 +93,19 @@ def revoke_certificates(
         cluster = hosts.cluster
         skipped = resolve_skipped_hosts(cluster, skip_hosts)
         client = _find_client(cluster, principal, now)
-        entries = _select_superseded(client) if superseded else set()
-        scope = replace(build_revocation_scope(cluster), crls={})
+        scope = build_revocation_scope(cluster)
         replies = hosts.query_all(scope.hosts, lambda host: run_calls(host, *_READ))
         read = {name: it for name, it in replies.items() if isinstance(it, list)}
         seen = {name: it[0] for name, it in read.items()}
         known = client.list_known([use for it in read.values() for use in it[1]])
-        plan = plan_revocations(scope, seen, now)
+        if not any(it.is_damaged for it in seen.values()):  # CRLs are needed only for a repair
+            scope = replace(scope, crls={})
+        plan, entries = plan_revocations(scope, seen, now), set()
         for serial in serials:
             entries |= _select_serial(client, serial, known, plan.entries, unrecorded)
+        if superseded:
+            _require_newest_known(cluster, client, plan.entries | entries)
+            entries |= _select_superseded(client)
         if not all(scope.allows(entry, now) for entry in entries):
             raise RevokeError(
                 f"the newest certificate of {principal} is dated in the future: correct this "
@@ -111,12 +115,16 @@ def revoke_certificates(
         failures = [] if dry else _apply(hosts, plan, seen, replies, skipped)
     if failures:
         heading = f"{principal}'s certificates are revoked (commit {FILE}), but may still work:"
-        raise RevokeError("\n".join([heading, *failures, "Then run this command again."]))
+        raise RevokeError(
+            "\n".join([heading, *failures, *plan.problems, "Then run this command again."])
+        )
     verb = "would be revoked" if dry else "revoked"
     hit = {it[1] for it in known if any(entry.revokes(*it) for entry in entries)}
     yield from (f"{verb}: certificate {it} of {principal}" for it in sorted({*hit, *serials}))
     if superseded:
         yield f"{verb}: any unrecorded certificate of {principal} that is older than its newest"
+    if not (hit or serials):
+        yield f"warning: no older certificate of {principal} is known: after a leak, renew first"
     yield from _describe_remaining(client, plan.entries)
     yield from (f"warning: {line}" for line in (*plan.problems, *_list_open_doors(cluster)))
     if not dry:
@@ -187,8 +195,10 @@ def _find_client(cluster: Cluster, principal: str, now: datetime.datetime) -> _C
     return _Client(principal, own, external, current, [*filter(is_genuine, superseded)])
 
 
-def _select_superseded(client: _Client) -> set[RevocationEntry]:
-    """Return the entries that revoke all but the client's current certificates."""
+def _require_newest_known(
+    cluster: Cluster, client: _Client, revoked: Collection[RevocationEntry]
+) -> None:
+    """Refuse records that may name a leaked certificate as the one to keep."""
     if not client.current:
         raise RevokeError(
             f"{client.principal} has no current certificate from the cluster's CAs, so none is "
@@ -201,6 +211,24 @@ def _select_superseded(client: _Client) -> set[RevocationEntry]:
                 f"counts as the newest: run `{record.command}` first, or revoke that at once with "
                 f"--serial {record.serial}"
             )
+        if record.listener not in ("", *(cluster.kafka.listeners if cluster.kafka else ())):
+            raise RevokeError(
+                f"{client.principal} has a bundle for {record.listener}, which is not declared, "
+                "and its certificate would stay valid: run `strongbox clients forget -i INVENTORY "
+                f"{record.name} --listener {record.listener}` first"
+            )
+        issued = identify_certificate(record.certificate)[2]
+        for other in (it for it in client.superseded if it.listener == record.listener):
+            is_newer = identify_certificate(other.certificate)[2] > issued
+            if is_newer and not is_certificate_revoked(other.certificate, revoked):
+                raise RevokeError(
+                    f"{client.principal}'s certificate {other.serial} is recorded as superseded by "
+                    f"an older one: run `{record.command}` first, or revoke with --serial"
+                )
+
+
+def _select_superseded(client: _Client) -> set[RevocationEntry]:
+    """Return the entries that revoke all but the client's current certificates."""
     _, serials, times = zip(
         *(identify_certificate(it.certificate) for it in client.current), strict=True
     )
@@ -246,8 +274,11 @@ def _apply(
         add_revoked_certificates(plan.scope.folder, plan.entries)
     except RevokedCertificatesError as error:
         failures.append(str(error))
-    results = hosts.query_all(seen, lambda it: plan.plan_host(it.name, seen[it.name])[1].run_on(it))
-    for name, result in {**replies, **results}.items():
+    names = [name for name in seen if plan.can_rewrite(name, seen[name])]
+    results = hosts.query_all(
+        names, lambda it: plan.plan_host(it.name, seen[it.name])[1].run_on(it)
+    )
+    for name, result in {**replies, **seen, **results}.items():
         if name in skipped:
             continue
         if isinstance(result, HostRevocations):

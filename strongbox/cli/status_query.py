@@ -30,6 +30,7 @@ from strongbox.roles.tls.host.keystore_probe import HostStoresReport
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.missed_renewals import has_missed_renewal, parse_missed_renewals
 from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
+from strongbox.roles.tls.pki.revoked_certificates import is_certificate_revoked
 from strongbox.roles.tls.revocation_plan import (
     RevocationPlan,
     describe_unenforced_revocations,
@@ -120,6 +121,14 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     lists = {name: item.stores.revocations for name, item in observed.items()}
     revocations = plan_revocations(build_revocation_scope(cluster), lists, now)
     states = [_add_revocation_state(it, revocations, lists.get(it.name)) for it in states]
+    revocations.problems += [
+        f"the certificate {it.name} on {it.host} is revoked: find out who listed it, then run "
+        f"{expiry_report.RENEW} --data rotate=leaf --data rotate_again_after_minutes=0"
+        for it in certificates
+        if it.host
+        and it.certificate
+        and is_certificate_revoked(it.certificate, revocations.entries)
+    ]
     uses = {name: item.stores.uses for name, item in observed.items()}
     return ClusterStatus(
         cluster.name, now, states, quorums,

@@ -21,7 +21,7 @@ from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.revocation_sync import (
-    fail_on_refused_revocations,
+    require_enforced_revocations,
     sync_revoked_certificates,
 )
 from strongbox.roles.tls.rotation import deploy as rotation
@@ -47,9 +47,12 @@ def rotate_certs() -> None:
         _replace_expired_certificates(host_site, hosts)
     else:
         _rotate_without_restart(host_site, hosts)
-    if revoked.problems and host.name == min(hosts.hosts):  # last: a bad CRL delays no renewal
-        fail_on_refused_revocations(
-            name="TLS: every revocation was accepted", problems=revoked.problems
+    # Last, so that a bad CRL delays no renewal.
+    if (revoked.entries or revoked.crls or revoked.problems) and host.name == min(hosts.hosts):
+        require_enforced_revocations(
+            name="TLS: every revocation is enforced",
+            plan=revoked,
+            certificates=host_site.certificates,
         )
 
 

@@ -35,8 +35,10 @@ from strongbox.roles.patches import checks as patches
 from strongbox.roles.patches.evidence import OverdueUpdatesCheck
 from strongbox.roles.redaction import checks as redaction
 from strongbox.roles.tls import checks as tls
+from strongbox.roles.tls import revocation_check
 from strongbox.roles.volumes import checks as volumes
 from strongbox.wiring.access import desired_access_state, load_cluster_revocations
+from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.host_context import HostContext, check_ebs_volumes_in_aws
 
 
@@ -96,6 +98,10 @@ def _for_audit(here: HostContext) -> audit.CheckInput:
         here.name, role.host, here.find_previous_check_evidence, find_risk,
         lambda: get_run_options().inventory,
     )  # fmt: skip
+
+
+def _for_revocation(here: HostContext) -> revocation_check.CheckInput:
+    return revocation_check.CheckInput(build_revocation_scope(here.cluster), here.certificates)
 
 
 def _for_messages(here: HostContext) -> messages.CheckInput | None:
@@ -165,6 +171,7 @@ CHECK_INPUTS: Mapping[ModuleType, Callable[[HostContext], object]] = {
     metrics: lambda here: here.get_role(MetricsHostRole),
     audit: _for_audit,
     tls: lambda here: here.certificates,
+    revocation_check: _for_revocation,
     messages: _for_messages,
     access: _for_access,
     connectors: _for_connectors,

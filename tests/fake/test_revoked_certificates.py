@@ -10,7 +10,7 @@ from strongbox.roles.tls.certificates_in_use import judge_certificates_in_use
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
-from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.certificate_profiles import CaName, client
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.rotation import operations
 from strongbox.roles.tls.rotation.deploy import advance_cas_and_update_anchor, check_old_cas_unused
@@ -18,7 +18,7 @@ from strongbox.roles.tls.rotation.settings import RotateSettings
 from tests.answers import answer
 from tests.crls import DAY
 from tests.fake.conftest import ended
-from tests.fake.recorded_certificates import NOW
+from tests.fake.recorded_certificates import NOW, YEAR
 from tests.fake.rotation_support import Replaced
 from tests.unit.tls_support import CLUSTER
 
@@ -81,14 +81,29 @@ def test_newest_certificate_must_be_recorded_genuine_and_delivered(recorded, rev
     folder, record = recorded.authorities.folder, _get_record(recorded)
     ended(revoke("orders", "--superseded", "--dry"), 0, "would be revoked: certificate a1 ")
     ended(revoke("orders", "--superseded", "--dry", age=0), 1, "newer than this folder's record")
+    issuer = recorded.authorities.generations[CaName.CLIENTS][0]
+    older = recorded.keyring.issue_certificate(client(CLUSTER, "orders"), issuer, YEAR, NOW - DAY)
     for reason, change in {
         "has not issued to it": {"certificate": next(iter(recorded.leaves.values())).certificate},
         "was not delivered": {"told": replace(record.told, delivery="pending")},
         "no current certificate": {"certificate": record.trusts[0]},
+        "superseded by an older one": {"certificate": older.certificate},
     }.items():
         issued_client_certs.save_issued_cert_record(folder, replace(record, **change))
         ended(revoke("orders", "--superseded"), 1, reason)
+    for item in (record, replace(record, certificate=older.certificate, listener="NOPE")):
+        issued_client_certs.save_issued_cert_record(folder, item)
+    ended(revoke("orders", "--superseded"), 1, "NOPE, which is not declared")
     assert not revoked_certificates.load_revoked_certificates(folder)
+
+
+def test_ca_rotation_does_not_wait_for_a_revoked_certificate(recorded, monkeypatch):
+    monkeypatch.setattr(operations, "fetch_keystores_uncached", recorded.look)
+    recorded.succeed(RotationStage.OFFERED)
+    entry = f"serial {_get_record(recorded).certificate.serial_number:x} {_SUBJECT}"
+    (recorded.authorities.folder / revoked_certificates.FILE).write_text(entry)
+    recorded.run(advance_cas_and_update_anchor, service=recorded.services.__getitem__)
+    assert recorded.stages()[-1] is RotationStage.ISSUING
 
 
 def test_revocation_is_recorded_but_fails_until_every_server_confirms(recorded, revoke):

@@ -14,6 +14,7 @@ from strongbox.engine.host_calls import HostCall, host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.tls.host.revocation_file import (
+    FILE,
     UNITS,
     CrlSummary,
     HostRevocations,
@@ -23,8 +24,11 @@ from strongbox.roles.tls.host.revocation_file import (
     parse_revocation_entry,
 )
 from strongbox.roles.tls.pki import external_crls, revoked_certificates
-from strongbox.roles.tls.pki.certificate_profiles import BACKDATED
+from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW
 from strongbox.roles.tls.pki.external_ca import read_external_client_cas
+
+# Half of what the folder's list may hold, so that a host cannot fill it.
+_MAX_MIB_WITH_HOSTS = 4
 
 
 @dataclass(frozen=True)
@@ -60,12 +64,13 @@ class RevocationPlan:
 
     :param unlisted: the entries that the folder lacks.
     :param crls: the usable CRLs, as `index_crl_lines` returns them.
-    :param frozen: the listeners whose CRL files are refused, and whose CRLs stay as they are.
+    :param frozen: the listeners whose CRL files are refused or outdated. Hosts keep their CRLs.
     :param problems: a line for each refused input.
     :param stale: a line for each enforced CRL that is past its next update.
     """
 
     scope: RevocationScope
+    now: datetime.datetime
     entries: set[RevocationEntry] = field(default_factory=set)
     unlisted: set[RevocationEntry] = field(default_factory=set)
     crls: dict[str, tuple[CrlSummary, str]] = field(default_factory=dict)
@@ -79,13 +84,25 @@ class RevocationPlan:
         """Return how a host's list differs, and the call that corrects it."""
         missing = sorted({*map(str, self.entries)}.difference(seen.entries))
         wanted = self.crls if name in self.scope.brokers else {}
-        crls = {key: line for key, (it, line) in wanted.items() if seen.crls.get(key) != it}
+        present = _list_credible_crls(seen, self.now)
+        crls = {
+            key: line
+            for key, (it, line) in wanted.items()
+            if key not in present or not (it == present[key] or it.is_older_than(present[key]))
+        }
+        postdated = sorted(crls.keys() & seen.crls.keys() - present.keys())
         differences = ["has a damaged list of revoked certificates"] if seen.is_damaged else []
         if missing:
             differences.append(f"lacks {count_with_noun(len(missing), 'certificate revocation')}")
         differences += [f"lacks the current CRL of {key.split()[0]}" for key in crls]
-        call = host_call(extend_host_revocations, missing, [*crls.values()], [])
+        call = host_call(extend_host_revocations, missing, [*crls.values()], postdated)
         return [*dict.fromkeys(differences)], call.within(120)
+
+    def can_rewrite(self, name: str, seen: HostRevocations) -> bool:
+        """False if a damaged list may have lost a CRL that this plan cannot restore. The running
+        broker still enforces it.
+        """
+        return not (seen.is_damaged and self.frozen and name in self.scope.brokers)
 
     def list_undeclared_crls(self, seen: HostRevocations) -> list[str]:
         return sorted(it for it in seen.crls.keys() - self.crls if it.split()[0] not in self.frozen)
@@ -98,7 +115,7 @@ def plan_revocations(
 
     :param seen: the lists of the hosts that could be read.
     """
-    plan = RevocationPlan(scope)
+    plan = RevocationPlan(scope, now)
     try:
         for number, entry in revoked_certificates.load_revoked_certificates(scope.folder).items():
             if entry and scope.allows(entry, now):
@@ -110,56 +127,92 @@ def plan_revocations(
                 )
     except OperatorError as error:
         plan.problems.append(str(error))
-    lines = {line for name in seen.keys() & scope.sources for line in seen[name].entries}
-    on_hosts = {it for it in map(parse_revocation_entry, lines) if it and scope.allows(it, now)}
-    plan.unlisted = on_hosts - plan.entries
-    plan.entries |= on_hosts
-    brokers = {name: it for name, it in seen.items() if name in scope.brokers}
-    for listener, (_, files) in scope.crls.items():
+    for name in sorted(seen.keys() & scope.sources):
+        _add_host_entries(plan, name, seen[name])
+    enforced = {
+        it: _list_credible_crls(seen[it], now) for it in sorted(seen.keys() & scope.brokers)
+    }
+    for listener in scope.crls:
+        of_listener = {
+            name: {key: it for key, it in crls.items() if key.split()[0] == listener}
+            for name, crls in enforced.items()
+        }
         try:
-            crls = _load_crls(scope, listener, brokers, now)
+            _add_crls(plan, listener, of_listener)
         except OperatorError as error:
             plan.frozen.add(listener)
             plan.problems.append(str(error))
-            continue
-        plan.crls |= crls
-        if overdue := [
-            it.next_update for it, _ in crls.values() if it.next_update < now.timestamp()
-        ]:
-            due = datetime.datetime.fromtimestamp(min(overdue), datetime.UTC)
-            plan.stale.append(
-                f"a CRL of {listener} is stale since {due:%Y-%m-%d %H:%M} UTC, and stays enforced: "
-                f"download {', '.join(files)} again, then run pyinfra INVENTORY "
-                "deploys/rotate_certs.py"
-            )
+            if behind := _find_brokers_behind(of_listener):
+                plan.problems.append(
+                    f"{', '.join(behind)} may accept revoked certificates on {listener}, as other "
+                    "brokers have a newer CRL: deploy the current CRL"
+                )
     return plan
 
 
-def _load_crls(
-    scope: RevocationScope,
-    listener: str,
-    brokers: Mapping[str, HostRevocations],
-    now: datetime.datetime,
-) -> dict[str, tuple[CrlSummary, str]]:
-    issuers, files = scope.crls[listener]
+def _add_host_entries(plan: RevocationPlan, name: str, seen: HostRevocations) -> None:
+    parsed = {*filter(None, map(parse_revocation_entry, seen.entries))}
+    new = {it for it in parsed - plan.entries if plan.scope.allows(it, plan.now)}
+    if new and sum(len(str(it).encode()) for it in plan.entries | new) > _MAX_MIB_WITH_HOSTS << 20:
+        plan.problems.append(
+            f"{name} has {len(new):,} revocations that this folder lacks, and the list would pass "
+            f"{_MAX_MIB_WITH_HOSTS} MiB: run `git pull`, or find out who added them, and remove "
+            f"them from {FILE} there"
+        )
+        return
+    plan.unlisted |= new
+    plan.entries |= new
+
+
+def _list_credible_crls(seen: HostRevocations, now: datetime.datetime) -> dict[str, CrlSummary]:
+    """Leave out a host's CRLs that are dated in the future, and would outrank every real one."""
+    latest = (now + CLOCK_SKEW).timestamp()
+    return {key: it for key, it in seen.crls.items() if it.this_update <= latest}
+
+
+def _add_crls(
+    plan: RevocationPlan, listener: str, enforced: Mapping[str, Mapping[str, CrlSummary]]
+) -> None:
+    """Add a listener's verified CRLs. One that a broker has outdated still goes to the others.
+
+    :param enforced: the listener's CRLs on each broker.
+    """
+    issuers, files = plan.scope.crls[listener]
     if not files:
-        if any(key.split()[0] == listener for seen in brokers.values() for key in seen.crls):
+        if any(enforced.values()):
             raise external_crls.CrlError(
                 f"kafka_listeners: {listener} has no 'crl', but the brokers enforce one: run `git "
                 "pull`, or set 'crl' to [] to accept its revoked certificates again"
             )
-        return {}
+        return
     cas = read_external_client_cas(issuers)
-    crls = index_crl_lines(external_crls.convert_listener_crls(listener, files, cas, now))
+    crls = index_crl_lines(external_crls.convert_listener_crls(listener, files, cas, plan.now))
+    plan.crls |= crls
     for ca in cas:
         key = external_crls.format_crl_key(listener, ca)
-        for name, seen in brokers.items():
-            if key in crls.keys() & seen.crls and crls[key][0].is_older_than(seen.crls[key]):
+        for name, present in enforced.items():
+            if key in crls.keys() & present and crls[key][0].is_older_than(present[key]):
                 raise external_crls.CrlError(
                     f"{', '.join(files)}: the CRL of {ca.subject.rfc4514_string()} is older than "
                     f"the one that {name} enforces: download the current CRL"
                 )
-    return crls
+    due = datetime.datetime.fromtimestamp(
+        min(it.next_update for it, _ in crls.values()), datetime.UTC
+    )
+    if due < plan.now:
+        plan.stale.append(
+            f"a CRL of {listener} is stale since {due:%Y-%m-%d %H:%M} UTC, and stays enforced: "
+            f"download {', '.join(files)} again, then run pyinfra INVENTORY deploys/rotate_certs.py"
+        )
+
+
+def _find_brokers_behind(enforced: Mapping[str, Mapping[str, CrlSummary]]) -> list[str]:
+    every = {item for crls in enforced.values() for item in crls.items()}
+    return [
+        name
+        for name, own in enforced.items()
+        if any(key not in own or own[key].is_older_than(other) for key, other in every)
+    ]
 
 
 def describe_unenforced_revocations(

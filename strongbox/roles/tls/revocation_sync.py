@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from pyinfra import host, inventory, logger, state
@@ -25,8 +26,23 @@ from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.host.revocation_file import HostRevocations, extend_host_revocations
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.pki import revoked_certificates
-from strongbox.roles.tls.revocation_plan import RevocationPlan, RevocationScope, plan_revocations
+from strongbox.roles.tls.revocation_plan import (
+    RevocationPlan,
+    RevocationScope,
+    describe_unenforced_revocations,
+    plan_revocations,
+)
 from strongbox.roles.tls.store_specs import HostCertificates
+
+
+def get_revocation_plan(scope: RevocationScope, certificates: HostCertificates) -> RevocationPlan:
+    """Return the run's plan, from the lists that the hosts had when it was first needed."""
+
+    def make_plan() -> RevocationPlan:
+        seen = {it.name: _read(it) for it in certificates.all_hosts() if it.name in scope.hosts}
+        return plan_revocations(scope, seen, get_renewal_reference_time())
+
+    return once_per_run("revoked certificates", make_plan)
 
 
 def sync_revoked_certificates(
@@ -37,19 +53,13 @@ def sync_revoked_certificates(
     :param configures_services: the run may install a broker or a listener, which must not start
         without its revocations. So a refused input stops it, while other runs only warn.
     """
-
-    def make_plan() -> RevocationPlan:
-        seen = {it.name: _read(it) for it in certificates.all_hosts() if it.name in scope.hosts}
-        made = plan_revocations(scope, seen, get_renewal_reference_time())
-        for line in made.stale if configures_services else (*made.problems, *made.stale):
-            logger.warning(line)
-        return made
-
     own = _read(certificates) if host.name in scope.hosts else None
-    plan = once_per_run("revoked certificates", make_plan)
+    plan = get_revocation_plan(scope, certificates)
+    for line in plan.stale if configures_services else (*plan.problems, *plan.stale):
+        once_per_run(line, partial(logger.warning, line))
     if plan.problems and configures_services:
         raise OperationError("\n    ".join([*plan.problems, "Nothing was changed."]))
-    if own:
+    if own and plan.can_rewrite(host.name, own):
         differences, call = plan.plan_host(host.name, own)
         if differences:
             _change(
@@ -119,8 +129,20 @@ def _update_folder(plan: RevocationPlan) -> bool:
 
 
 @operation()
-def fail_on_refused_revocations(problems: Sequence[str]) -> Commands:
-    """Fail a run that has done its other work, so that a timer reports the refused input."""
+def require_enforced_revocations(plan: RevocationPlan, certificates: HostCertificates) -> Commands:
+    """Fail a run that has done its other work, if an input was refused or a service does not
+    enforce its host's list, so that a timer reports it.
+    """
     if state.is_executing:
-        raise OperationError("\n".join([*problems, "The hosts keep their previous revocations."]))
+        lines = [
+            f"{it.name}: {line}"
+            for it in certificates.all_hosts()
+            if it.name in plan.scope.hosts
+            for line in describe_unenforced_revocations(_read(it))
+        ]
+        if plan.problems:
+            lines += [*plan.problems, "The hosts keep their previous revocations."]
+        if lines:
+            raise OperationError("\n".join(lines))
+    host.noop("nothing to do on the host")
     yield from ()

@@ -25,7 +25,13 @@ def test_former_role_classes_declare_the_same_files_and_packages_as_the_current_
         *here.host_prerequisites.packages
     }
     assert {path for role in former for path in role.stores} == {*here.certificates.stores}
-    added_since = {"service.login", "service.isolation", "host.recordings", "reports.valid"}
+    added_since = {
+        "service.login",
+        "service.isolation",
+        "host.recordings",
+        "reports.valid",
+        "stores.revoked",
+    }
     assert {it.check for role in former for it in role.claims} == {
         it.check for it in here.role_checks if it.check.id not in added_since
     }

@@ -29,12 +29,13 @@ FILE = "/etc/strongbox/revoked-certificates"
 #: The services that accept clients' certificates.
 UNITS = ("kafka", "kafka-controller", "kafka-connect")
 _SERIAL = "(?:0|[1-9a-f][0-9a-f]{0,63})"
-_TIME = "[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}"
+_TIME = "2[0-9]{3}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}"
+_MAX_ENTRY_LENGTH = 2000
 _ENTRY = re.compile(
     rf"(?:serial ({_SERIAL})|before ({_TIME})Z except ({_SERIAL}(?:,{_SERIAL})*)) (\w+=.+)"
 )
 _CRL = re.compile(
-    r"crl (\w+ [0-9a-f]+) [A-Za-z0-9+/=]+ ([0-9]+) ([0-9]+) ([0-9]+) [1-9][0-9]? [0-9a-f-]*"
+    r"crl (\w+ [0-9a-f]+) [A-Za-z0-9+/=]+ ([0-9]+) ([0-9]+) ([0-9]+) ([1-9][0-9]?) ([0-9a-f-]*)"
 )
 
 
@@ -91,7 +92,7 @@ class HostRevocations:
 def parse_revocation_entry(line: str) -> RevocationEntry | None:
     """Return the entry on a line, or None if it has none."""
     match = _ENTRY.fullmatch(line)
-    if not match or not line.isprintable():
+    if not match or not line.isprintable() or len(line) > _MAX_ENTRY_LENGTH:
         return None
     if match[1]:
         return RevocationEntry(match[4], match[1])
@@ -107,6 +108,7 @@ def index_crl_lines(lines: Iterable[str]) -> dict[str, tuple[CrlSummary, str]]:
     return {
         it[1]: (CrlSummary(int(it[2]), int(it[3]), int(it[4]), _sha256(it[0].encode())), it[0])
         for it in filter(None, map(_CRL.fullmatch, lines))
+        if len(it[6]) % int(it[5]) == 0
     }
 
 
@@ -146,7 +148,7 @@ def extend_host_revocations(
                 crls[key] = item
         with path.with_suffix(".new").open("wb") as new:
             os.fchmod(new.fileno(), 0o644)
-            new.write(_render([*present, *entries], crls))
+            new.write(_render([*present, *filter(parse_revocation_entry, entries)], crls))
             new.flush()
             os.fsync(new.fileno())
         path.with_suffix(".new").replace(path)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from cryptography import x509
@@ -19,6 +20,11 @@ from strongbox.roles.tls.pki.certificate_profiles import (
 )
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.pki.revoked_certificates import (
+    RevokedCertificatesError,
+    is_certificate_revoked,
+    load_revoked_certificates,
+)
 from strongbox.roles.tls.rotation.plan import (
     COMPANY_ROOT,
     EXTERNAL_GENERATION,
@@ -108,7 +114,7 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
     """Read the cluster's CAs and the records of issued client certificates from the CA directory.
 
     Clients named in ``rotate_cut_off`` are left out, so that the rotation does not wait for their
-    renewal. So is a ``zookeeper`` CA that no host uses.
+    renewal. So are revoked certificates, and a ``zookeeper`` CA that no host uses.
     """
     authorities = _load_cas(fleet)
     if not fleet.uses_zookeeper_ca:
@@ -120,7 +126,11 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
         issued_client_certs.get_client_by_principal(issued, name).principal
         for name in fleet.settings.cut_off
     }
-    return authorities, [item for item in issued if item.principal not in cut_off]
+    issued = [item for item in issued if item.principal not in cut_off]
+    with suppress(RevokedCertificatesError):  # the run reports it at its end
+        revoked = load_revoked_certificates(authorities.folder).values()
+        issued = [item for item in issued if not is_certificate_revoked(item.certificate, revoked)]
+    return authorities, issued
 
 
 def load_rotation_participants(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:

@@ -3,11 +3,13 @@
 import base64
 import datetime
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.roles.tls import revocation_check
 from strongbox.roles.tls.host.revocation_file import (
     HostRevocations,
     RevocationEntry,
@@ -138,6 +140,43 @@ def test_run_that_was_planned_earlier_undoes_nothing(site):
     assert site.sync() == []
 
 
+def test_refused_crl_names_the_brokers_behind_and_repairs_no_damaged_list(site):
+    site.crl.unlink()
+    seen = {"b": read_host_revocations(str(site.host)), "c": HostRevocations(is_damaged=True)}
+    plan = plan_revocations(replace(site.scope, brokers=[*seen]), seen, NOW)
+    assert plan.problems[1].startswith("c may accept revoked certificates on BANK")
+    assert [plan.can_rewrite(*it) for it in seen.items()] == [True, False]
+
+
+def test_a_host_can_neither_outrank_the_real_crl_nor_fill_the_list(site):
+    real = site.host.read_text()
+    site.host.write_text(real.replace(f" {real.split()[4]} ", " 9999999999 "))
+    site.sync()
+    assert (site.host.read_text(), site.plan.problems) == (real, [])
+    flood = HostRevocations(tuple(f"serial {it} CN={'x' * 1900}" for it in range(2500)))
+    plan = plan_revocations(site.scope, {"b": flood}, NOW)
+    assert not plan.entries and "b has 2,500 revocations" in plan.problems[0]
+
+
+def test_check_finds_a_missed_revocation_an_unloaded_list_and_a_stale_crl(site, monkeypatch):
+    def find(now=NOW, **state):
+        seen = replace(read_host_revocations(str(site.host)), **state)
+        plan, report = (
+            plan_revocations(site.scope, {"b": seen}, now),
+            SimpleNamespace(revocations=seen),
+        )
+        monkeypatch.setattr(revocation_check, "get_cached_or_query", lambda *_: report)
+        monkeypatch.setattr(revocation_check, "get_revocation_plan", lambda *_: plan)
+        declared = revocation_check.CheckInput(site.scope, SimpleNamespace(name="b", stores={}))
+        return " ".join(revocation_check.check_revoked_certificates.judge(declared).wrong)
+
+    assert find() == ""
+    assert "is stale" in find(NOW + 2 * DAY)
+    assert "earlier release" in find(silent=("kafka",))
+    site.list.write_text(str(FIRST))
+    assert "lacks 1 certificate revocation" in find()
+
+
 def test_old_clone_lifts_nothing_and_gives_a_new_host_all_entries(site):
     conflict = f"<<<<<<< HEAD\r\n{FIRST}\r\n=======\r\n{SECOND}\r\n>>>>>>> main"
     site.list.write_text(conflict, "utf-16")
@@ -149,7 +188,12 @@ def test_old_clone_lifts_nothing_and_gives_a_new_host_all_entries(site):
 
 @pytest.mark.parametrize(
     "line",
-    ["orders", "serial 1 CN=b,OU=brokers,O=pay", "before 2999-01-01T00:00:00Z except 1 CN=orders"],
+    [
+        "orders",
+        "before 0999-01-01T00:00:00Z except 1 CN=x",
+        "serial 1 CN=b,OU=brokers,O=pay",
+        "before 2999-01-01T00:00:00Z except 1 CN=orders",
+    ],
 )
 def test_invalid_or_harmful_entry_spreads_from_neither_folder_nor_host(site, line):
     site.list.write_text(f"{FIRST}\n{line}\n")

@@ -1,0 +1,40 @@
+"""The check of a host's revoked certificates and CRLs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from strongbox.compliance.check_types import CheckResult, define_check
+from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.operations import require_fact
+from strongbox.operator_io.text import count_with_noun
+from strongbox.roles.tls.facts import make_keystores_probe
+from strongbox.roles.tls.revocation_plan import RevocationScope, describe_unenforced_revocations
+from strongbox.roles.tls.revocation_sync import get_revocation_plan
+from strongbox.roles.tls.store_specs import HostCertificates
+
+
+@dataclass(frozen=True)
+class CheckInput:
+    scope: RevocationScope
+    certificates: HostCertificates
+
+
+@define_check(
+    "stores.revoked",
+    "The running services have loaded every certificate revocation, and no declared CRL is stale",
+    "PCI 4.2.1", "SC-17", where=lambda it: it.certificates.name in it.scope.hosts,
+)  # fmt: skip
+def check_revoked_certificates(it: CheckInput) -> CheckResult:
+    name = it.certificates.name
+    report = get_cached_or_query(make_keystores_probe(it.certificates), name)
+    seen = require_fact(report, "the list of revoked certificates").revocations
+    plan = get_revocation_plan(it.scope, it.certificates)
+    findings = [f"it {line}: run deploys/site.py" for line in plan.plan_host(name, seen)[0]]
+    findings += describe_unenforced_revocations(seen)
+    if name in it.scope.brokers:
+        findings += [*plan.problems, *plan.stale]
+    entries = count_with_noun(len(seen.entries), "entry", "entries")
+    return CheckResult(
+        findings, f"its list has {entries} and {count_with_noun(len(seen.crls), 'CRL')}"
+    )
