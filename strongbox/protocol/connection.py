@@ -6,6 +6,7 @@ Runs on hosts too, see `engine.bundler`: Python's standard library only.
 from __future__ import annotations
 
 import os
+import re
 import socket
 import ssl
 import struct
@@ -17,6 +18,7 @@ from pathlib import Path
 
 # X509_V_FLAG_PARTIAL_CHAIN, for which older Pythons have no name.
 PARTIAL_CHAIN = ssl.VerifyFlags(0x80000)
+_NO_CHECK_TIME = 0x200000
 
 _OPENSSL_S, _CONNECT_S = 20, 5
 
@@ -80,6 +82,23 @@ def load_truststore(made: ssl.SSLContext, truststore: str, password: str = "") -
     # Like Java, accept a trusted certificate that is not a root.
     made.verify_flags |= PARTIAL_CHAIN
     made.verify_mode, made.check_hostname = ssl.CERT_REQUIRED, True
+
+
+def trust_own_certificate(context: ssl.SSLContext, keystore: str, password: str = "") -> None:
+    """Make a TLS context accept only the keystore's own certificate, whatever its chain.
+
+    Trusting the whole keystore would admit every certificate of the CAs in that chain.
+
+    :raises OSError: if a file cannot be read, or has the wrong format.
+    """
+    pem = _pkcs12_to_pem(keystore, password, "-nokeys") if password else Path(keystore).read_bytes()
+    own = re.search(rb"-+BEGIN CERTIFICATE-[\s\w+/=-]*?-END CERTIFICATE-+", pem)
+    if not own:
+        raise OSError(f"{keystore} has no certificate: run deploys/site.py")
+    context.load_verify_locations(cadata=own[0].decode())
+    # OpenSSL would check the dates of the presented chain, although nothing relies on it.
+    context.verify_flags |= PARTIAL_CHAIN | _NO_CHECK_TIME
+    context.verify_mode, context.check_hostname = ssl.CERT_REQUIRED, True
 
 
 def _pkcs12_to_pem(store: str, password: str, *options: str) -> bytes:

@@ -17,7 +17,11 @@ from strongbox.protocol.any_server_query import (
     make_server_connect_function,
     query_any_server,
 )
-from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
+from strongbox.protocol.connection import (
+    make_tls_client_context,
+    open_transport,
+    trust_own_certificate,
+)
 from strongbox.protocol.kafka_api import (
     BROKER,
     ProtocolError,
@@ -70,9 +74,8 @@ def is_login_accepted(
     name, mechanism = slot
     host, _, port = listener.servers[0].rpartition(":")
     tls = make_tls_client_context(listener.keystore, listener.password)
-    # Trust only the broker's own keystore, so that no other server gets the login, whichever CA
-    # signed the certificate.
-    load_truststore(tls, listener.keystore, listener.password)
+    # No other server may get the login, whichever CA signed the certificate.
+    trust_own_certificate(tls, listener.keystore, listener.password)
     with open_transport(host, int(port), tls, PATIENCE_S) as ask:
         try:
             scram_login(ask, name, mechanism, password)
