@@ -38,7 +38,7 @@ _OPERATOR_ONLY = ("cli/", "compat/", "inventory/", "operator_io/git.py", "projec
 _SCANNED_ANYWAY = re.compile(
     r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history)\.py"
     r"|cli/(connectors_rest_calls|principal_revocation)\.py"
-    r"|compat/former_argument_names\.py"
+    r"|compat_support/former_argument_names\.py"
 )
 _DIRECTIVE = r"(?m)^([A-Z]+[a-z][A-Za-z]*)="
 _UNKNOWN = "\0"

@@ -14,13 +14,16 @@ from importlib import import_module
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec
-from inspect import unwrap
 from pathlib import Path
 from pkgutil import resolve_name
 from types import CodeType, ModuleType
 from typing import Any
 
 from strongbox.compat.former_members import CALLS, MEMBERS, RETIRED
+from strongbox.compat_support.member_aliases import MemberAlias
+from strongbox.compat_support.member_aliases import (
+    forward_former_overrides as forward_former_overrides,
+)
 
 _PREFIX = "strongbox."
 
@@ -75,7 +78,7 @@ class _AliasingLoader(SourceFileLoader):
             owner, _, member = former.partition(".")
             if owner in vars(module):  # a retired class has its former members itself
                 is_retired = current == RETIRED
-                alias = _RetiredMember(path, former) if is_retired else _MemberAlias(current)
+                alias = _RetiredMember(path, former) if is_retired else MemberAlias(current)
                 setattr(vars(module)[owner], member, alias)
         for former, is_released_call in CALLS.get(path, {}).items():
             owner, _, member = former.rpartition(".")
@@ -92,24 +95,6 @@ class _AliasingLoader(SourceFileLoader):
         if '\nif __name__ == "__main__":' in source:
             return compile(source, str(retired), "exec")
         return super().get_code(fullname)
-
-
-class _MemberAlias:
-    """Forwards the former name of a method or property to the current one."""
-
-    def __init__(self, current: str) -> None:
-        self.current = current
-
-    def __get__(self, instance: object, owner: type) -> Any:
-        if instance is None and self.current in _list_constructor_names(owner):
-            return getattr(owner, self.current, self)  # only instances may have it
-        return getattr(owner if instance is None else instance, self.current)
-
-
-def _list_constructor_names(owner: Any) -> tuple[str, ...]:
-    """Return the fields of a class, and the attribute names that its constructor uses."""
-    code = getattr(unwrap(owner.__init__), "__code__", None)
-    return (*getattr(owner, "__dataclass_fields__", ()), *(code.co_names if code else ()))
 
 
 class _RetiredMember:
@@ -138,14 +123,6 @@ def _divert_calls(
 
     vars(call)["released"] = is_released_call, load
     return call
-
-
-def forward_former_overrides(base: type, subclass: type) -> None:
-    """Make members that a subclass overrides under their former names take effect."""
-    for former, alias in vars(base).items():
-        is_overridden = isinstance(alias, _MemberAlias) and former in vars(subclass)
-        if is_overridden and alias.current not in vars(subclass):
-            setattr(subclass, alias.current, _MemberAlias(former))
 
 
 def do_nothing(*_: object, **__: object) -> None:

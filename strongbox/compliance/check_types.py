@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from strongbox.compat.former_roles import accepts_former_state
+from strongbox.compat_support.former_roles import accepts_former_state
 
 #: Begins the line of `CheckResult.off` that records a reset of a host's audit checkpoints.
 AUDIT_RESET_PREFIX = "audit_reset by "

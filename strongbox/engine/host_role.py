@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from strongbox.compat.former_name_importer import forward_former_overrides
+from strongbox.compat_support.member_aliases import forward_former_overrides
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.tls_port_spec import Listener

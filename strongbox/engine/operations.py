@@ -27,7 +27,7 @@ from pyinfra.api.operation import operation
 from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import (
     HostQuery,
     cached_probe_results,

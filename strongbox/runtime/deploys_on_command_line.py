@@ -1,7 +1,7 @@
 """Determines which deploys a pyinfra command line runs.
 
 A deploy can be given by module name (``strongbox.deploys.site``), or as a file that imports it, as
-in a cluster's folder. `compat.copied_deploys` recognises copies of a deploy's code.
+in a cluster's folder. `runtime.copied_deploys` recognises copies of a deploy's code.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from dataclasses import replace
 from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 
-from strongbox.compat.copied_deploys import find_copied_deploys
 from strongbox.engine.deploy_needs import SITE_NEEDS, DeployNeeds
+from strongbox.runtime.copied_deploys import find_copied_deploys
 
 PACKAGE = "strongbox.deploys"
 

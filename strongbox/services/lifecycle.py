@@ -16,7 +16,10 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.former_argument_names import accepts_former_args, accepts_former_fields
+from strongbox.compat_support.former_argument_names import (
+    accepts_former_args,
+    accepts_former_fields,
+)
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_uncached
 from strongbox.engine.file_plan import (
     ManagedDirectory,

@@ -12,7 +12,7 @@ from pyinfra import logger
 from pyinfra.api.exceptions import OperationError
 from typing_extensions import override
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import CheckResult, RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
-from strongbox.compat.former_roles import select_former_roles
+from strongbox.compat_support.former_roles import select_former_roles
 from strongbox.compliance.crypto_assets import (
     Algorithm,
     Asset,

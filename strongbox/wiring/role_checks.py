@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from types import ModuleType
 
-from strongbox.compat.former_roles import select_former_roles
+from strongbox.compat_support.former_roles import select_former_roles
 from strongbox.compliance.check_types import (
     HostCheck,
     RoleCheck,

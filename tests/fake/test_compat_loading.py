@@ -12,12 +12,8 @@ import atexit, runpy, sys
 atexit.register(lambda: print("loaded:", *(it for it in sys.modules if "strongbox.compat." in it)))
 runpy.run_module(sys.argv.pop(1), run_name="__main__", alter_sys=True)
 """
-#: The import finder and its table, the decorators that current code uses, and the detection of
-#: copied deploys, which runs for every deploy file.
-FINDER = {
-    "former_name_importer", "former_members", "former_argument_names", "former_roles",
-    "copied_deploys",
-}  # fmt: skip
+#: The import finder and its table.
+FINDER = {"former_name_importer", "former_members"}
 
 
 def list_others(done):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from strongbox.compat.former_argument_names import accepts_former_args
 from strongbox.compat.retired.engine_file_plan import rolling_order as _rolling_order
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.file_plan import empty_volumes_error_message
 
 

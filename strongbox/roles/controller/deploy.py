@@ -8,7 +8,7 @@ from functools import partial
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.file_plan import NodeRefusal, majority_size
 from strongbox.engine.operations import Commands, barrier, is_host_in_limit
 from strongbox.roles.controller import restart_safety

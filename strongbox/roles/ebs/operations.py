@@ -12,7 +12,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step

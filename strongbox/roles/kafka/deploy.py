@@ -8,7 +8,7 @@ from functools import partial
 from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
 from strongbox.operator_io.text import abbreviate

@@ -13,7 +13,7 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pyinfra import logger
 from pyinfra.api.operation import operation
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import Commands
 from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io.errors import OperatorError

@@ -17,7 +17,7 @@ from cryptography import x509
 from pyinfra import inventory
 from typing_extensions import override
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import HostQuery, make_probe_query, query_fresh_before_change
 from strongbox.engine.file_plan import PathState
 from strongbox.engine.host_calls import CallPayload, HostCall, HostCallError, host_call

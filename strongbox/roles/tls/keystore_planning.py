@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from pyinfra import logger
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.operator_io.errors import OperatorError

@@ -2,7 +2,7 @@
 
 Each public function in a role's deploy.py, operations.py and settings.py also accepts the arguments
 that it was released with. If you change a function's arguments, decorate it with
-`strongbox.compat.former_argument_names.accepts_former_args`.
+`strongbox.compat_support.former_argument_names.accepts_former_args`.
 """
 
 import subprocess
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.compat.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import accepts_former_args
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"

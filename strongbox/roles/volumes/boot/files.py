@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile, PathKind, PathState
 from strongbox.engine.host_calls import HostCall, host_call
@@ -160,7 +159,7 @@ def _build_python_modules_zip(custody: BootUnwrapConfig) -> bytes:
         for module in modules
         for depth in range(1, module.count(".") + 1)
     }
-    root = Path(strongbox.__file__).parent.parent
+    root = Path(__file__).parents[4]  # holds the package
     for module in modules:
         name = f"{module.replace('.', '/')}.py"
         members[name] = (root / name).read_bytes()

@@ -1,0 +1,1 @@
+"""The decorators and helpers with which current code accepts the calls of earlier releases."""
