@@ -22,7 +22,8 @@ def main() -> None:
     with TemporaryDirectory() as profile:
         command = [
             "chromium", "--headless", "--disable-gpu", *_OFFLINE, f"--user-data-dir={profile}",
-            *["--no-sandbox"] * (os.geteuid() == 0), "--hide-scrollbars", "--window-size=1100,1000",
+            *(["--no-sandbox"] if os.geteuid() == 0 else []),
+            "--hide-scrollbars", "--window-size=1100,1000",
             f"--screenshot={PICTURE}", (reports[-1] / "report.html").as_uri(),
         ]  # fmt: skip
         result = subprocess.run(command, capture_output=True, text=True, check=False)

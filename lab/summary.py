@@ -28,7 +28,7 @@ def summarize(lab: Lab, report: Mapping[str, Any], messages: int, stored_bytes: 
 
     hosts = lab.hosts()
     quorum = "ZooKeeper" if lab.has_zookeeper else "KRaft"
-    redundancy = ", without redundancy" * (lab.replicas == 1)
+    redundancy = ", without redundancy" if lab.replicas == 1 else ""
     counts = {"passed": CheckOutcome.HOLDS, "failed": CheckOutcome.FINDING,
               "unknown": CheckOutcome.UNKNOWN, "switched off": CheckOutcome.OFF}  # fmt: skip
     totals = ((word, [*outcomes.values()].count(outcome)) for word, outcome in counts.items())

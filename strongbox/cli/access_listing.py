@@ -116,7 +116,7 @@ def _format_truncated_list(texts: set[str]) -> str:
     return "\n".join(
         [
             *ordered[:_MAX_LISTED],
-            *([f"{len(ordered) - _MAX_LISTED} more"] * (len(ordered) > _MAX_LISTED)),
+            *([f"{len(ordered) - _MAX_LISTED} more"] if len(ordered) > _MAX_LISTED else []),
         ]
     )
 

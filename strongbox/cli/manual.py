@@ -200,4 +200,4 @@ def _excerpt_around_word(text: str, word: str) -> str:
     at = match.start() if match else text.lower().find(word.lower())
     start = text.rfind(" ", 0, max(0, min(at - _WIDTH // 3, len(text) - _WIDTH))) + 1
     end = text.find(" ", start + _WIDTH - _WIDTH // 8)
-    return f"{'… ' * (start > 0)}{text[start:] if end < 0 else f'{text[start:end]} …'}"
+    return f"{'… ' if start > 0 else ''}{text[start:] if end < 0 else f'{text[start:end]} …'}"

@@ -352,7 +352,9 @@ def _list_disk_warnings(hosts: Sequence[NewHost]) -> Iterator[str]:
 def format_proposal(hosts: Sequence[NewHost]) -> str:
     lines = []
     for host in hosts:
-        role = " and ".join(["controller"] * host.is_controller + ["broker"] * host.is_broker)
+        role = " and ".join(
+            (["controller"] if host.is_controller else []) + (["broker"] if host.is_broker else [])
+        )
         lines.append(f"{host.name}: {role}, {' '.join([host.hostname, *host.addresses])}")
         lines += [
             f"  {volume}: {disk.links[0]} ({disk.gib:.1f} GiB), which the first run FORMATS"

@@ -205,7 +205,7 @@ def _find_expired_certificates(status: ClusterStatus) -> Iterator[Finding]:
     for item in expired:
         problem = "a certificate has expired" if item.host else f"the CA {item.name} has expired"
         yield Finding(
-            "certificate.expired", "critical", [item.host] * bool(item.host), problem, fix
+            "certificate.expired", "critical", [item.host] if item.host else [], problem, fix
         )
 
 
@@ -341,6 +341,6 @@ def _find_pending_work(status: ClusterStatus) -> Iterator[Finding]:
     for item in status.certificates:
         if item.problem and (item.problem != "expired" or item.kind == "identity"):
             problem = f"certificate {item.name}: {item.problem}"
-            hosts = [item.host] * bool(item.host)
+            hosts = [item.host] if item.host else []
             fix = renew if item.remedy == RENEW else item.remedy
             yield Finding("certificate.due", "warning", hosts, problem, fix)

@@ -114,7 +114,7 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
         declared = contexts[name].certificates
         disk = parse_host_keystore_report(observed[name].stores)
         certificates += report_host_keystores(name, declared, disk, cas, now)
-        outdated += [name] * has_missed_renewal(declared, disk.stores, missed)
+        outdated += [name] if has_missed_renewal(declared, disk.stores, missed) else []
     roles = {(name, it.unit): "follower" for it in quorums for name in it.in_sync}
     roles |= {(it.leader, it.unit): "leader" for it in quorums}
     states = [replace(it, role=roles.get((it.name, it.unit), "")) for it in states]

@@ -193,7 +193,7 @@ def _find_unit_deviations(unit: str, is_applied: bool) -> Iterator[str]:
     if seen is None:
         yield f"there is no unit {unit}.service yet"
         return
-    gaps = _list_gaps(seen.unit) + ["swap allowed"] * (seen.swap_limit != "0")
+    gaps = _list_gaps(seen.unit) + (["swap allowed"] if seen.swap_limit != "0" else [])
     if gaps and is_applied:
         yield (
             f"{unit}.service has {', '.join(gaps)}: run harden_service and systemctl "

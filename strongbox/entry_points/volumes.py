@@ -96,7 +96,7 @@ def encrypted_volumes(
     + check_only: change nothing, and run the role's checks
     """
     unit = load_service_arguments(service=service).service
-    cluster, hosts = _begin(layout, *["ebs"] * check_only, read_only=check_only)
+    cluster, hosts = _begin(layout, *(["ebs"] if check_only else []), read_only=check_only)
     volumes = hosts[host.name]
     protect_secret_files(cluster, only_warn=check_only)
     drop_in = _render_start_guard(unit, volumes) if unit else []
@@ -136,7 +136,7 @@ def encrypted_volumes(
 
 def _check_unit_exists(unit: str) -> CheckResult:
     finding = f"there is no unit {unit}.service, so nothing is guarded: correct its name"
-    return CheckResult([finding] * (observe_service(unit) is None), f"{unit}.service")
+    return CheckResult([finding] if observe_service(unit) is None else [], f"{unit}.service")
 
 
 def _render_start_guard(unit: str, volumes: VolumesHost) -> checks.Files:

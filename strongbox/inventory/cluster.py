@@ -582,10 +582,10 @@ def _metadata_store_problems(cluster: Cluster) -> list[str]:
     takeover.
     """
     if joins := cluster.joins:
-        return [
+        return ([
             "kafka_joins: the brokers join a cluster that has its own ZooKeeper or controllers: "
             "remove the group 'zookeepers' from the inventory"
-        ] * bool(cluster.zookeepers) + [
+        ] if cluster.zookeepers else []) + [
             f"{name}: controller_listener ({item.listener}) and controller_port ({item.port}) "
             "must both differ from those of the old controllers: choose others"
             for name, node in cluster.controllers.items()

@@ -103,10 +103,14 @@ def combine_role_hosts(nodes: Mapping[str, DeclaredHost]) -> Cluster:
     cluster = Cluster(nodes)
     common = {name: node.common for name, node in nodes.items()}
     names = sorted({item.cluster for item in common.values()})
-    problems = [
-        f"{CLUSTER_KEY} differs between hosts ({', '.join(names)}): give each cluster an "
-        "inventory of its own"
-    ] * (len(names) > 1)
+    problems = (
+        [
+            f"{CLUSTER_KEY} differs between hosts ({', '.join(names)}): give each cluster an "
+            "inventory of its own"
+        ]
+        if len(names) > 1
+        else []
+    )
     problems += find_duplicate_values(common, "hostname")
     problems += find_shared_volumes_hosts(cluster) + find_key_custody_problems(cluster)
     problems += ebs_settings.problems(

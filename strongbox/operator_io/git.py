@@ -240,7 +240,7 @@ def _is_folder(path: Path) -> bool:
 
 def _format_rule(path: Path, base: Path) -> str:
     name = re.sub(r"[\\*?\[ ]", r"\\\g<0>", str(path.relative_to(base)))
-    return f"/{name}{'/' * _is_folder(path)}"
+    return f"/{name}{'/' if _is_folder(path) else ''}"
 
 
 def _has_own_rule(path: Path, root: Path) -> bool:
@@ -282,7 +282,7 @@ def append_rules(file: Path, rules: Sequence[str]) -> None:
     """Add lines to the end of an ignore file, where they override the others."""
     content = read_rules(file)
     end = b"\r\n" if b"\r\n" in content else b"\n"
-    lines = [b""] * (content[-1:] not in (b"", b"\n")) + [*map(os.fsencode, rules)]
+    lines = ([b""] if content[-1:] not in (b"", b"\n") else []) + [*map(os.fsencode, rules)]
     try:
         file.parent.mkdir(exist_ok=True)
         with file.open("ab") as opened:

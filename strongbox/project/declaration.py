@@ -154,7 +154,7 @@ def _render_value(value: object) -> str:
 
 
 def _render_inventory(name: str, hosts: Sequence[NewHost]) -> Iterator[str]:
-    note = f"\n\n{textwrap.fill(f'Note: {NO_REDUNDANCY}.', 100)}\n" * has_one_broker(hosts)
+    note = f"\n\n{textwrap.fill(f'Note: {NO_REDUNDANCY}.', 100)}\n" if has_one_broker(hosts) else ""
     yield f'"""The hosts of the cluster {name}. Shared settings are in group_data/.{note}"""'
     for group, key, first in (
         ("controllers", "controller_id", 1001),

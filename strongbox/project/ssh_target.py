@@ -122,7 +122,7 @@ class SshTarget:
         file.parent.mkdir(0o700, parents=True, exist_ok=True)
         is_open_line = file.exists() and file.read_bytes()[-1:] not in (b"", b"\n")
         with file.open("a") as known_hosts:
-            known_hosts.write("\n" * is_open_line + f"{key.line}\n")
+            known_hosts.write(("\n" if is_open_line else "") + f"{key.line}\n")
         return file
 
     def run_script(self, script: str) -> str:

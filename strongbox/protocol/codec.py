@@ -45,7 +45,7 @@ def _parse_field_type(words: Iterator[str]) -> Any:
     element: Any = {}
     for word in words:
         if word[0] == "]":
-            return [element, *[None] * (word != "]")]
+            return [element, *([None] if word != "]" else [])]
         if word[-1] == ":":
             element[word[:-1]] = _parse_field_type(words)
         else:
@@ -66,7 +66,7 @@ def encode_value(kind: Any, value: Any, flexible: bool = False) -> bytes:
             encode_value(field_type, value[at], flexible)
             for at, field_type in enumerate(kind.values())
         ]
-        return b"".join(fields) + b"\0" * flexible
+        return b"".join(fields) + (b"\0" if flexible else b"")
     if isinstance(kind, list):
         items = b"".join(encode_value(kind[0], item, flexible) for item in value or ())
         return _encode_length(value, "int32", flexible) + items

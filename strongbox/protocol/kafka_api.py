@@ -95,7 +95,7 @@ class KafkaApi:
             "string", request_client_id()
         )
         body = encode_value(parse_schema(self.asks), fields, self.flexible)
-        return head + b"\0" * self.flexible + body
+        return head + (b"\0" if self.flexible else b"") + body
 
     def parse_response(self, answer: bytes) -> Any:
         """Return the fields of a response by name; raise `ProtocolError` if it has a

@@ -94,7 +94,9 @@ class ServiceFolders:
         # Root works only in folders whose entries the service cannot swap. The service can read its
         # stores but not write them, so an attacker who controls it cannot make it trust other CAs.
         is_beside_broker = self.is_base_shared and user != "kafka"
-        marker = [ManagedDirectory(self.beside_broker, "root", user, "750")] * is_beside_broker
+        marker = (
+            [ManagedDirectory(self.beside_broker, "root", user, "750")] if is_beside_broker else []
+        )
         group, mode = ("root", "751") if self.is_base_shared else (user, "750")
         return [
             ManagedDirectory(self.base_dir, "root", group, mode),

@@ -113,7 +113,7 @@ def split_jvm_options(value: object) -> object:
 
     Anything but text is left to the type check.
     """
-    items = [value] * bool(value) if isinstance(value, str) else value
+    items = ([value] if value else []) if isinstance(value, str) else value
     if not isinstance(items, list | tuple) or not all(isinstance(item, str) for item in items):
         return items
     options: list[str] = []

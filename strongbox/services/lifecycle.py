@@ -459,7 +459,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """Have every host's service load the keystores and truststores on disk; one at a time if
         that may need restarts.
         """
-        together = [sorted(hosts)] * bool(hosts)
+        together = [sorted(hosts)] if hosts else []
         turns = together if self.renews else [[name] for name in self.restart_order(hosts, hosts)]
         for names in loop_with_barriers(turns, lambda names: f"{self.title} on {', '.join(names)}"):
             if host.name in names:

@@ -62,5 +62,5 @@ def _format_limit(name: str, amount: int) -> str:
     is_time = name.endswith(".ms")
     for unit, size in _DURATIONS if is_time else _SIZES_IN_BYTES:
         if amount >= size:
-            return f"{amount / size:.6g} {unit}{'s' * (is_time and amount != size)}"
+            return f"{amount / size:.6g} {unit}{'s' if is_time and amount != size else ''}"
     return f"{amount} {'milliseconds' if is_time else 'bytes'}"

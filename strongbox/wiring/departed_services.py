@@ -197,10 +197,12 @@ def _list_affected(
 def _explain_needed_server(here: HostContext, server: DepartedService) -> str:
     """Return why a ZooKeeper server must not be stopped and deleted; empty if it can be."""
     if here.cluster.zookeepers:
-        return server.is_active * (
+        return (
             f"{server.host}: runs ZooKeeper, but is not in the group zookeepers: put it back "
             "or, to move the server, check that all others serve, then stop it (sudo "
             f"systemctl disable --now zookeeper) and run again; {_HELP}"
+            if server.is_active
+            else ""
         )
     key = "zookeeper.connect"
     if key in fetch_server_properties(here.cluster, [server.host], [key]).get(server.host, ()):

@@ -112,7 +112,7 @@ def _describe_authentication(node: DeclaredHost, listener: Listener) -> str:
     ways = [_MTLS] if listener.certificate else []
     for item in node.kafka.client_listeners if node.kafka else ():
         if item.port == listener.port:
-            ways += ["SCRAM"] * item.login + ["OIDC"] * bool(item.provider)
+            ways += (["SCRAM"] if item.login else []) + (["OIDC"] if item.provider else [])
     return " and ".join(ways) or _ONLY_FIREWALL
 
 

@@ -117,7 +117,9 @@ def _refuse_or_warn(volumes: VolumesHost, results: list[_Comparison]) -> None:
 def _list_evidence(results: list[_Comparison]) -> list[str]:
     lines = [result.ahead[0] for result in results if result.ahead]
     more = len(lines) - _SHOWN_HOSTS
-    return lines[:_SHOWN_HOSTS] + [f"and {count_with_noun(more, 'more host')}"] * (more > 0)
+    return lines[:_SHOWN_HOSTS] + (
+        [f"and {count_with_noun(more, 'more host')}"] if more > 0 else []
+    )
 
 
 def _compare_all_hosts(

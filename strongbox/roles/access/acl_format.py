@@ -129,7 +129,9 @@ def format_acls(acls: Iterable[Acl]) -> dict[str, list[str]]:
         text = f"{', '.join(operations)} {kind.lower().replace('_', '-')}"
         text += "" if kind == "CLUSTER" else f" {name}{'*' if pattern == 'PREFIXED' else ''}"
         text += "" if host == "*" else f" from {host}"
-        by_principal.setdefault(principal.removeprefix("User:"), []).append("not " * denied + text)
+        by_principal.setdefault(principal.removeprefix("User:"), []).append(
+            ("not " if denied else "") + text
+        )
     return by_principal
 
 

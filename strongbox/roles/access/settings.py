@@ -179,7 +179,7 @@ class PrincipalAcls(Settings):
             *allow_acls("TOPIC", self.consumes, "READ", "DESCRIBE"),
             *allow_acls("GROUP", groups, "READ"),
             *allow_acls("TRANSACTIONAL_ID", self.transactions, "WRITE", "DESCRIBE"),
-            *allow_acls("CLUSTER", [CLUSTER] * self.idempotent, "IDEMPOTENT_WRITE"),
+            *allow_acls("CLUSTER", [CLUSTER] if self.idempotent else [], "IDEMPOTENT_WRITE"),
             *(acl for text in self.may for acl in acl_format.parse_acls(text, principal, True)),
             *(
                 acl

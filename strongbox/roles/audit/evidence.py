@@ -98,8 +98,10 @@ def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> Check
     losses.
     """
     further = [item.service for item in host.further if not item.is_idle]
-    silent = [host.service] * seen.silent + [it for it in further if it in seen.further_silent]
-    stopped = [host.service] * seen.is_stopped
+    silent = ([host.service] if seen.silent else []) + [
+        it for it in further if it in seen.further_silent
+    ]
+    stopped = [host.service] if seen.is_stopped else []
     stopped += [it for it in further if it in seen.further_stopped]
     findings = []
     if not require_fact(

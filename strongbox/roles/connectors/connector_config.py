@@ -125,5 +125,7 @@ def offsets_topic_name(group: str, name: str) -> str:
 def _sink_topic_properties(names: Collection[str]) -> dict[str, str]:
     if not any(name.endswith("*") for name in names):
         return {"topics": ",".join(names)}
-    each = (re.escape(name.removesuffix("*")) + ".*" * name.endswith("*") for name in names)
+    each = (
+        re.escape(name.removesuffix("*")) + (".*" if name.endswith("*") else "") for name in names
+    )
     return {"topics.regex": "|".join(each)}

@@ -125,7 +125,7 @@ def find_quorum_loss_refusal(
             target,
             QuorumRefusalReason.TOO_FEW_IN_STEP,
             f"{len(left)} would be left, {majority_size(len(voters))} of {len(voters)} are needed; "
-            f"run again when the others have caught up{' and none is skipped' * bool(skipped)}",
+            f"run again when the others have caught up{' and none is skipped' if skipped else ''}",
         )
     return None
 

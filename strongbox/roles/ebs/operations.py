@@ -411,7 +411,7 @@ def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Comma
         return
     is_tried = bool(now and now.old and now.old.is_attached and ReencryptionStep.DETACH in steps)
     if should_print_changes():
-        for planned in [TRIAL] * is_tried + [step.value for step in steps]:
+        for planned in ([TRIAL] if is_tried else []) + [step.value for step in steps]:
             host.log(f"volume {volume!r}: {planned}")
     if now and is_tried:
         if state.is_executing:

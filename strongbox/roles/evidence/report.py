@@ -272,7 +272,9 @@ class VerificationReport:
             if (count := self.count_checks_with_outcome(outcome))
         ]
         hosts = count_with_noun(len(self.hosts), "host")
-        down = f" ({', '.join(self.uninspected)} could not be inspected)" * bool(self.uninspected)
+        down = (
+            f" ({', '.join(self.uninspected)} could not be inspected)" if self.uninspected else ""
+        )
         checks = count_with_noun(len(self.check_summaries), "check")
         return f"{checks} on {hosts}: {', '.join(parts)}{down}"
 

@@ -107,10 +107,10 @@ def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brok
             )
         if left := [path for path in item.with_partitions if path not in brokers[name].log_dirs]:
             problems.append(
-                f"{name}: {', '.join(left)} hold{'s' * (len(left) == 1)} partitions and would no "
-                "longer be in log.dirs: declare the volume again, or first drain the broker "
-                f"(deploys/move_partitions.py --data move_off={name}) and remove the folders "
-                "ending in -delete, which Kafka leaves if it is stopped within a minute."
+                f"{name}: {', '.join(left)} hold{'s' if len(left) == 1 else ''} partitions and "
+                "would no longer be in log.dirs: declare the volume again, or first drain the "
+                f"broker (deploys/move_partitions.py --data move_off={name}) and remove the "
+                "folders ending in -delete, which Kafka leaves if it is stopped within a minute."
             )
         first, *others = brokers[name].log_dirs
         if item.has_quorum and item.log_dirs and item.log_dirs[0] in others:
@@ -124,10 +124,10 @@ def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brok
     if running:
         problems += [
             f"{', '.join(names)}: kafka_internal_port cannot change from {present} to {declared} "
-            f"while {', '.join(running)} run{'s' * (len(running) == 1)}: kafka-cli and the safety "
-            "check before each restart would look for all brokers on the new port. Set it back to "
-            f"{present}, or stop all brokers first (sudo systemctl stop kafka on each) and run "
-            "again."
+            f"while {', '.join(running)} run{'s' if len(running) == 1 else ''}: kafka-cli and the "
+            "safety check before each restart would look for all brokers on the new port. Set it "
+            f"back to {present}, or stop all brokers first (sudo systemctl stop kafka on each) and "
+            "run again."
             for (present, declared), names in port_changes.items()
         ]
     return problems

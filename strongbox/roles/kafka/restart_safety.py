@@ -247,8 +247,8 @@ def format_topic_size_and_retention(
         retention.append("compacted")
     elif settings:
         retention.append(f"retention {days:.3g} days" if days > 0 else "no time-based retention")
-        retention += [f"and at most {max_bytes / (1 << 30):.3g} GiB per partition"] * (
-            max_bytes > 0
+        retention += (
+            [f"and at most {max_bytes / (1 << 30):.3g} GiB per partition"] if max_bytes > 0 else []
         )
     about = f" ({' '.join(retention)})" if retention else ""
     return f"{size / (1 << 30):.3g} GiB of {topic}{about}"

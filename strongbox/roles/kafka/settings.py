@@ -530,7 +530,7 @@ class KafkaSettings(ServiceSettings):
                 if isinstance(name, str) and isinstance(value, str)
                 and not _find_property_problem(name, value)
             }  # fmt: skip
-            prefix = f"{host}: " * bool(host) + "kafka_config: "
+            prefix = (f"{host}: " if host else "") + "kafka_config: "
             more = release.config_problems(rest) + find_missing_classes(rest, archive)
             raise SettingsError("\n".join([str(error), *(prefix + it for it in more)])) from None
 

@@ -70,9 +70,8 @@ def wait_until_ready(wait: StartWait, is_ready: Callable[[], bool]) -> None:
                 raise _start_error(wait, "has failed")
         if now - began >= wait.timeout_s * (_BUSY_FACTOR if is_busy else 1):
             frozen = f", as it is frozen (systemctl kill --signal CONT {wait.unit})"
-            raise _start_error(
-                wait, f"did not come back within {wait.timeout_s} s{frozen * process.is_frozen}"
-            )
+            cause = frozen if process.is_frozen else ""
+            raise _start_error(wait, f"did not come back within {wait.timeout_s} s{cause}")
         time.sleep(_READY_PAUSE_S)
 
 

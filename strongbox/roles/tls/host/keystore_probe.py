@@ -150,7 +150,7 @@ def extract_certificate_blocks(pem: bytes) -> str:
     for line in pem.decode("ascii", "replace").splitlines(keepends=True):
         if "-BEGIN " in line:
             in_certificate = "-BEGIN CERTIFICATE-" in line
-        lines += [line] * in_certificate
+        lines += [line] if in_certificate else []
         in_certificate = in_certificate and "-END " not in line
     return "".join(lines)
 

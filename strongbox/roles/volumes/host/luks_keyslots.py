@@ -295,10 +295,10 @@ def require_disk_safe_to_overwrite(disk: Disk, uuid: str = "") -> None:
         *state.children,
         *state.mounted,
         state.partition_table,
-        *["swap"] * state.swap,
+        *(["swap"] if state.swap else []),
         *(table for table in state.listed if table.startswith("/proc")),
         *(item for item in (state.type, *state.signatures) if not item.endswith("crypto_LUKS")),
-        *["signatures of several kinds"] * (state.blkid == BLKID_AMBIVALENT),
+        *(["signatures of several kinds"] if state.blkid == BLKID_AMBIVALENT else []),
         *(
             name
             for name in state.holders

@@ -55,7 +55,7 @@ def describe_header_pin_update(
         ]
     steps = [f"check {head.path}, which has changed, and pin it" for head in assessed.changed]
     is_behind = assessed.pin != header_authentication.parse_stored_header_pin(volume, found)
-    return steps or ["update the pin after an interrupted run"] * is_behind
+    return steps or (["update the pin after an interrupted run"] if is_behind else [])
 
 
 def update_header_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
