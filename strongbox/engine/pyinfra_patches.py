@@ -21,6 +21,7 @@ from types import FrameType
 from typing import Any
 
 import gevent
+import gevent.subprocess
 import paramiko
 from pyinfra import logger, progress
 from pyinfra.api import arguments, connectors, output, util
@@ -50,6 +51,22 @@ def replace_inventory_readers(
     # It would parse a group_data file again for each of its variables. Each call starts a new
     # cache, as the files may have changed.
     inventory._get_imported_names = cache(unwrap(inventory._get_imported_names))
+
+
+@cache
+def start_subprocess_timeouts_now() -> None:
+    """Update gevent's clock before it waits for a local command.
+
+    It counts the timeout from its event loop's last turn. After a long blocking call, such as a
+    prompt, a command could time out at once.
+    """
+    communicate = gevent.subprocess.Popen.communicate
+
+    def communicate_from_now(*args: Any, **kwargs: Any) -> Any:
+        gevent.get_hub().loop.update_now()
+        return communicate(*args, **kwargs)
+
+    gevent.subprocess.Popen.communicate = communicate_from_now
 
 
 def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:

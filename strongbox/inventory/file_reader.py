@@ -27,6 +27,7 @@ def patch_inventory_reader() -> None:
     pyinfra_patches.replace_inventory_readers(
         _open_decoded, _exec_settings_file, _read_inventory_groups
     )
+    pyinfra_patches.start_subprocess_timeouts_now()  # subprocess is gevent's from here on
 
 
 def _open_decoded(file: str, **_: str) -> io.StringIO:

@@ -133,3 +133,16 @@ def test_hosts_that_start_waiting_in_quick_succession_share_one_progress_line(
     (tmp_path / "deploy.py").write_text(STAGGERED)
     output = ended(pyinfra(inventory, str(tmp_path / "deploy.py"), "-y"), 0)
     assert re.findall(r"(?m)^(.*): waiting for Kafka", output) == ["k0", "k1..5"]
+
+
+def test_local_command_does_not_time_out_because_of_an_earlier_pause(inventory, pyinfra, tmp_path):
+    (deploy := tmp_path / "pause.py").write_text("""
+import subprocess
+from gevent.monkey import get_original
+
+process = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+get_original("time", "sleep")(6)
+print(process.communicate(b"echoed", timeout=5))
+""")
+    result = pyinfra(inventory, str(deploy), "--dry", "--limit", "@fake/kafka1")
+    assert "b'echoed'" in result.stdout + result.stderr, result.stderr
