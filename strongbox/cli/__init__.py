@@ -46,7 +46,7 @@ _SECTIONS = {
         ListedCommand("access", "access_listing:access",
                       "List principals with their authentication, ACLs and quotas."),
         ListedCommand("revoke", "revoke_command:revoke",
-                      "Block a principal in Kafka at once with DENY ACLs."),
+                      "Revoke a client's certificates, or block its name."),
         ListedCommand("messages", "messages:messages",
                       "Manage end-to-end encryption of messages by applications."),
     ],

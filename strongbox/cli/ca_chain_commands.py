@@ -160,11 +160,16 @@ def ca_import(inventory: str, files: Sequence[Path], yes: bool) -> None:
     for item in delivered.keys() - {it for path in paths.values() for it in path}:
         _warn(delivered[item], f"{item.subject.rfc4514_string()} is in no chain, and ignored")
     new = {ca: path for ca, path in paths.items() if ca.chain[-len(path) :] != path}
-    if not yes:
-        _confirm_new_roots(directory, new)
+    _confirm_new_roots(directory, new, yes)
     _store_chains(directory, new, cluster.any_host.tls)
     for ca, path in paths.items():
         click.echo(f"{ca.id}: {summarize_chain(path)}{'' if ca in new else ' (already imported)'}")
+    stores = _list_server_stores(cluster)
+    for *_, ca in directory.cas.generations.values():
+        if not ca.chain and ca not in paths and _list_specs(cluster, stores, ca):
+            click.echo(
+                f"{ca.id}: has no chain yet; for its CSR, run `strongbox ca request {ca.name}`"
+            )
     click.echo(
         f"next: commit {directory.cas.folder} and {directory.anchor_path}, and run "
         + ("`strongbox run rotate-certs`" if cluster.brokers else "your deploy"),
@@ -253,7 +258,9 @@ def _validate_response(
     return paths
 
 
-def _confirm_new_roots(directory: CaDirectory, paths: dict[CertificateAuthority, Chain]) -> None:
+def _confirm_new_roots(
+    directory: CaDirectory, paths: dict[CertificateAuthority, Chain], yes: bool
+) -> None:
     """Ask about each root that replaces another, or is a CA's first."""
     roots: dict[x509.Certificate, None] = {}
     for ca, path in paths.items():
@@ -265,7 +272,7 @@ def _confirm_new_roots(directory: CaDirectory, paths: dict[CertificateAuthority,
     for root in roots:
         name = escape_unprintable(root.subject.rfc4514_string())
         click.echo(f"root {name}\n  sha256 {keystores.certificate_fingerprint(root)}")
-        if not click.confirm("Is this your company's root?"):
+        if not (yes or click.confirm("Is this your company's root (in scripts: -y)?")):
             raise CliError(f"the root was not confirmed: check its fingerprint. {_UNCHANGED}")
 
 

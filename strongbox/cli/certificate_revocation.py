@@ -102,8 +102,15 @@ def revoke_certificates(
             scope = replace(scope, crls={})
         plan, entries = plan_revocations(scope, seen, now), set()
         for serial in serials:
+            if not any(it[1] == serial for it in known):
+                _reject_serial_of_another_client(cluster, principal, serial, now)
             entries |= _select_serial(client, serial, known, plan.entries, unrecorded)
         if superseded:
+            if any(is_certificate_revoked(it.certificate, plan.unlisted) for it in client.current):
+                raise RevokeError(
+                    f"this folder is out of date, as the hosts have revoked its newest certificate "
+                    f"of {principal}: run `git pull`, or renew the client. Nothing was changed"
+                )
             _require_newest_known(cluster, client, plan.entries | entries)
             entries |= _select_superseded(client)
         if not all(scope.allows(entry, now) for entry in entries):
@@ -121,10 +128,10 @@ def revoke_certificates(
     verb = "would be revoked" if dry else "revoked"
     hit = {it[1] for it in known if any(entry.revokes(*it) for entry in entries)}
     yield from (f"{verb}: certificate {it} of {principal}" for it in sorted({*hit, *serials}))
-    if superseded:
-        yield f"{verb}: any unrecorded certificate of {principal} that is older than its newest"
     if not (hit or serials):
         yield f"warning: no older certificate of {principal} is known: after a leak, renew first"
+    if superseded:
+        yield f"{verb}: any unrecorded certificate of {principal} that is older than its newest"
     yield from _describe_remaining(client, plan.entries)
     yield from (f"warning: {line}" for line in (*plan.problems, *_list_open_doors(cluster)))
     if not dry:
@@ -241,6 +248,21 @@ def _select_superseded(client: _Client) -> set[RevocationEntry]:
     }
 
 
+def _reject_serial_of_another_client(
+    cluster: Cluster, principal: str, serial: str, now: datetime.datetime
+) -> None:
+    """With --unrecorded, the entry would match no certificate."""
+    for record in (
+        *issued_client_certs.load_issued_cert_records(cluster.ca_folder),
+        *issued_client_certs.load_superseded_certificates(cluster.ca_folder, now),
+    ):
+        if record.principal != principal and record.certificate.serial_number == int(serial, 16):
+            raise RevokeError(
+                f"certificate {serial} is recorded for {record.principal}, not for {principal}: "
+                "name that client. Nothing was changed"
+            )
+
+
 def _select_serial(
     client: _Client,
     serial: str,
@@ -320,6 +342,6 @@ def _require_no_newer_certificate(
         if item[0] in client.own and not any(entry.revokes(*item) for entry in entries):
             raise RevokeError(
                 f"{client.principal} also uses certificate {item[1]}, which is newer than this "
-                "folder's record, so both stay valid: run `git pull`, then this again. If nobody "
-                "has a record of it, revoke it with --serial"
+                "folder's record, so both stay valid: commit, run `git pull`, then this again. If "
+                "nobody has a record of it, revoke it with --serial"
             )

@@ -49,10 +49,11 @@ def _use(serial="a1", age=10, connections=1, idle_s=0):
 
 @pytest.fixture
 def revoke(recorded, pyinfra):
-    def run(*words, age=10, entries=(_ENTRY,), **state):
+    def run(*words, age=10, entries=(_ENTRY,), before=(), **state):
         for _, data in recorded.inventory.groups["brokers"]:
             data["fake_responses"] = {
-                ".read_host_revocations": answer(HostRevocations())[:1] + answer([_use(age=age)]),
+                ".read_host_revocations": answer(HostRevocations(before))[:1]
+                + answer([_use(age=age)]),
                 ".extend_host_revocations": answer(HostRevocations(entries, **state)),
             }
         return pyinfra(recorded.inventory, *words, before=("-m", "strongbox", "revoke", "-i"))
@@ -74,6 +75,16 @@ def revoke(recorded, pyinfra):
 )
 def test_refused_revocation_records_nothing(recorded, revoke, words, reason):
     ended(revoke(*words.split()), 1, reason)
+    assert not revoked_certificates.load_revoked_certificates(recorded.authorities.folder)
+
+
+def test_another_clients_serial_and_an_outdated_clone_are_named(recorded, revoke):
+    serial = f"{_get_record(recorded).certificate.serial_number:x}"
+    recorded.give("shop")
+    ended(revoke("shop", "--serial", serial, "--unrecorded"), 1, "recorded for orders")
+    ended(
+        revoke("orders", "--superseded", before=(f"serial {serial} {_SUBJECT}",)), 1, "out of date"
+    )
     assert not revoked_certificates.load_revoked_certificates(recorded.authorities.folder)
 
 

@@ -134,4 +134,5 @@ def _run_delivery_command(declared: ClientDelivery, client: ClientIdentity, bund
     for password in filter(None, passwords):
         text = text.replace(password, MASK.encode())
     reason = unattended_command.find_last_error_line(_ENCODED.sub(MASK.encode(), text))
-    return f"failed with exit code {code}: {reason!r}"
+    hint = " (if its script has Windows line ends, convert them)" if b"\r" in text else ""
+    return f"failed with exit code {code}: {reason!r}{hint}"

@@ -96,9 +96,9 @@ def require_ca_dir_matches_host(
         if mismatch:
             raise CertificateError(
                 f"{certificates.name}: {base} {mismatch}: put the newest copy of this cluster's "
-                f"CA directory into {authorities.folder}. If it is lost, or this host is moving "
-                "here from another cluster, see `strongbox help certificate-rotation`. Nothing "
-                "was changed on any host"
+                f"CA directory into {authorities.folder}, normally with `git pull`. If it is lost, "
+                "or this host is moving here from another cluster, see `strongbox help "
+                "certificate-rotation`. Nothing was changed on any host"
             )
     _authenticate_for_host(certificates, seen, authorities)
 

@@ -141,6 +141,7 @@ def _is_valid_for_openssl(folder, chain, root):
 def test_usual_responses_work_with_the_root_and_with_a_bundle(cluster, subject, changes, warning):
     output = _run(cluster, *_import(*ISSUING.sign(_csr(), *changes, subject=subject)))
     assert warning in output and ("warning" in output) == bool(warning)
+    assert "clients-g1: has no chain yet" in output and "sha256" in output
     ca, directory = _ca(), directory_of(CA)
     assert "already imported" in _run(cluster, *_import(*ca.chain))
     spec, now = profiles.broker_internal(CLUSTER, "localhost"), NOW.now(NOW.tzinfo)

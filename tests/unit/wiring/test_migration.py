@@ -100,6 +100,7 @@ def test_undeclared_keystore_on_a_host_is_a_finding(declared, monkeypatch):
     """This happens while an external CA has not yet signed the certificate that replaces it."""
     seen = SimpleNamespace(seen=SimpleNamespace(unused=["tls/partners"], stores={}), decisions={})
     monkeypatch.setattr(checks, "find_unauthenticated_ca_files", lambda *_: [])
+    monkeypatch.setattr(checks, "_find_chain_problems", lambda *_: [])
     monkeypatch.setattr(checks, "get_cached_keystore_plan", lambda *_: seen)
     (asked,) = (
         item

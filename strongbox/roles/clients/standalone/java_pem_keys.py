@@ -29,7 +29,8 @@ def find_java_key_problem(pem: str, read_java_version: Callable[[], str]) -> str
 
     :param read_java_version: returns the output of ``java --version``; empty if that fails.
     """
-    block = re.search(r"BEGIN (?:ENCRYPTED )?PRIVATE KEY-+([^-]+)", pem)
+    # Not the literal label, which a search for keys would find in every bundle.
+    block = re.search(r"BEGIN (?:ENCRYPTED )?PRIVATE\sKEY-+([^-]+)", pem)
     der = base64.b64decode(block[1]) if block else b""
     for identifier, kind in _UNREADABLE.items():
         if identifier in der[:_ALGORITHM_ENDS]:

@@ -91,6 +91,8 @@ def _read_crls(file: str) -> list[x509.CertificateRevocationList]:
     with suppress(ValueError):
         text = decode_text(data, "replace")
         blocks = _PEM.findall(text)
+        if not blocks and "-BEGIN CERTIFICATE-" in text:
+            raise CrlError(f"{file} is a certificate, not a version 2 CRL: {_GET_COMPLETE}")
         if len(blocks) == text.count("-BEGIN X509 CRL-"):
             return [_parse_crl(base64.b64decode(block)) for block in blocks or [text]]
     raise CrlError(f"{file} is not a version 2 CRL, or is cut short: {_GET_COMPLETE}")
