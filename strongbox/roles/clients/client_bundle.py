@@ -59,8 +59,8 @@ SPRING = "client-spring.properties"
 LIBRDKAFKA = "librdkafka.properties"
 # The script that diagnoses why a client cannot connect.
 CHECK = "check.py"
-# Where an application puts a key with a certificate from an external CA. Not in `FILES`, so a
-# bundle is never written over it.
+# Where an application puts a key with a certificate from an external CA. A renewal keeps the first.
+# It refuses a folder with the second, whose password it would replace.
 OWN, OWN_12 = "own.pem", "own.p12"
 # Makes Git ignore the whole folder, wherever it is.
 IGNORE = ".gitignore"
@@ -344,7 +344,10 @@ def create_bundle(
             _recover_interrupted_write(target)
             client_key = (client.name, client.operator, client.listener)
             previous = issued_client_certs.find_issued_cert_record(authorities.folder, *client_key)
-            _check_bundle_may_be_written(target, renew, previous is not None, owner)
+            own = target / OWN
+            is_kept = client.outside and own.is_file() and not own.is_symlink()
+            kept = {OWN: own.read_bytes()} if is_kept else {}
+            _check_bundle_may_be_written(target, renew, previous is not None, owner, [*kept])
             private = {*FILES, SIGNING_KEY} - {IGNORE, CHECK, TRUSTSTORE, TRUSTSTORE_12}
             git.refuse_tracked_secrets(
                 target, [target / it for it in private], not issuer.refuses_tracked
@@ -368,7 +371,7 @@ def create_bundle(
             leaf = issuer.issue(spec) if has_certificate else None
             certificate = leaf.certificate if leaf else certificate
             contents = render_bundle_files(client, leaf, trusted, used_at, bootstrap, owner)
-            contents |= more(former or target, used_at, contents)
+            contents |= more(former or target, used_at, contents) | kept
             mechanism = client.login.mechanism if isinstance(client.login, ScramLogin) else ""
             options = RecordedBundleOptions(
                 str(parent), location and used_at, days, client.compression, mechanism
@@ -675,11 +678,14 @@ def _recover_interrupted_write(target: Path) -> None:
             old.rename(target)
 
 
-def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: str) -> None:
+def _check_bundle_may_be_written(
+    target: Path, renew: bool, known: bool, owner: str, kept: Sequence[str] = ()
+) -> None:
     """Raise BundleError unless the folder *target* is absent, or holds this client's bundle and
     *renew* is set.
 
     :param known: a certificate was already issued to the client, so the error can suggest renewal.
+    :param kept: the owner's files that the new bundle will have too.
     """
     if target.is_symlink() or (target.exists() and not target.is_dir()):
         raise BundleError(
@@ -689,7 +695,7 @@ def _check_bundle_may_be_written(target: Path, renew: bool, known: bool, owner: 
     if not target.exists():
         return
     names = {path.name for path in target.iterdir() if not _OF_FILE_MANAGERS.fullmatch(path.name)}
-    foreign = sorted(names - _MAY_HOLD)
+    foreign = sorted(names - _MAY_HOLD - {*kept})
     if foreign:
         raise BundleError(
             f"{target} contains files that are not part of a bundle ({', '.join(foreign[:3])}): "

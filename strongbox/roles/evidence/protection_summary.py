@@ -178,6 +178,8 @@ class ProtectionSummary:
             hosts = {it.host for it in off}
             is_everywhere = hosts == {it.host for it in answers}
             reasons.append(settings if is_everywhere else f"{settings} on {_name_some(hosts)}")
+            if any(it.outcome is CheckOutcome.HOLDS for it in answers):
+                reasons.append(f"not checked: {_name_some(it.check.id for it in off)}")
         if self.left_out:
             reasons.append(f"{count_with_noun(len(self.left_out), 'host')} left out")
         return reasons

@@ -337,9 +337,11 @@ def test_bundle_for_an_external_ca_listener_needs_a_listed_application_and_has_n
     # Renewal never overwrites the application's own key.
     (folder / "own.pem").write_text("a key")
     renew = ("client", *INVENTORY, "payroll", "--listener", "COMPANY", "--renew")
-    assert "contains files that are not part of a bundle (own.pem)" in site.run(*renew).output
-    (folder / "own.pem").unlink()
+    (folder / "own.p12").write_text("a key")
+    assert "contains files that are not part of a bundle (own.p12)" in site.run(*renew).output
+    (folder / "own.p12").unlink()
     assert site.run(*renew).exit_code == 0
+    assert (folder / "own.pem").read_text() == "a key"
     forgotten = site.client("payroll", "--forget")
     assert "It can authenticate until it is removed from the applications of COMPANY" in forgotten
 
