@@ -83,7 +83,7 @@ def test_all_self_test_failures_are_listed_and_temporary_files_are_removed(tool,
 
 def test_journal_self_test_runs_through_a_host_call_and_reports_failure(tool):
     call = host_call(require_self_tests, [], "kafka")
-    tool("journalctl", "echo '{}'")
+    tool("journalctl", """echo '{"SYSLOG_FACILITY": "4"}'""")
     assert call_locally(call) is None
     tool("journalctl", "echo no merge >&2; exit 1")
     with pytest.raises(HostCallError, match="journal query failed: no merge; journalctl exited"):

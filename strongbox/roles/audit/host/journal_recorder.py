@@ -35,7 +35,7 @@ from strongbox.roles.audit.host.log_files import apply_log_retention
 from strongbox.roles.audit.host.sudo_events import Runs, is_sudo_entry, sudo_entries_to_events
 
 #: The facilities auth and authpriv, see syslog(3).
-_SECURITY = ("SYSLOG_FACILITY=4", "SYSLOG_FACILITY=10")
+_SECURITY = ("4", "10")
 _KEYS = "strongbox-key"  # the key service's SyslogIdentifier
 _QUIET_S, _TOGETHER_S, _TIDIES_S, _PAUSE_S = 2, 60, 300, 5
 _MOST_HELD = 2000
@@ -49,25 +49,24 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
 
     :raises OSError: when journalctl fails.
     """
-    units = [f"UNIT={name}.service" for name in (unit, *further_units, "host-audit")]
-    matches = [*_SECURITY, f"SYSLOG_IDENTIFIER={_KEYS}", f"MESSAGE_ID={DROPPED}"]
+    units = [f"{name}.service" for name in (unit, *further_units, "host-audit")]
     # journalctl buffers its output to a pipe. Without --merge it follows nothing where a sandbox
     # hides a container's boot ID. On RHEL 9, --follow implies --boot, which --merge excludes,
-    # unless --boot=all comes after it.
+    # unless --boot=all comes after it. With matches, it can skip an entry that journald has written
+    # but not yet indexed, so entries are selected here.
     command = [
         "stdbuf", "-oL", "journalctl", "--follow", "--boot=all", "--merge", "--no-tail",
         "--output=json", "--all", "--quiet", f"--cursor={cursor}" if cursor else "--since=now",
     ]  # fmt: skip
-    for match in matches:
-        command += [match, "+"]
-    command += ["_PID=1", *units]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         assert process.stdout
-        buffer = bytearray()
+        buffer, quiet_at = bytearray(), time.monotonic() + _QUIET_S
         try:
             while True:
-                if not select.select([process.stdout], [], [], _QUIET_S)[0]:
+                left = quiet_at - time.monotonic()
+                if left <= 0 or not select.select([process.stdout], [], [], left)[0]:
                     yield None
+                    quiet_at = time.monotonic() + _QUIET_S
                     continue
                 chunk = os.read(process.stdout.fileno(), 1 << 16)
                 if not chunk:
@@ -75,7 +74,10 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
                 buffer += chunk
                 if b"\n" in chunk:
                     *lines, buffer = buffer.split(b"\n")
-                    yield from (trim_entry_fields(json.loads(line)) for line in lines)
+                    for entry in map(json.loads, lines):
+                        if _is_audited(entry, units):
+                            yield trim_entry_fields(entry)
+                            quiet_at = time.monotonic() + _QUIET_S
             if process.wait() != -signal.SIGTERM:  # as when systemd stops the unit
                 raise OSError(
                     f"journalctl exited with code {process.returncode}: check the journal with "
@@ -83,6 +85,15 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
                 )
         finally:
             process.terminate()
+
+
+def _is_audited(entry: Entry, units: list[str]) -> bool:
+    return (
+        entry_field_as_text(entry, "SYSLOG_FACILITY") in _SECURITY
+        or entry.get("SYSLOG_IDENTIFIER") == _KEYS
+        or entry.get("MESSAGE_ID") == DROPPED
+        or (entry.get("_PID") == "1" and entry.get("UNIT") in units)
+    )
 
 
 def strip_cursor_sequence_numbers(cursor: str) -> str:

@@ -209,12 +209,18 @@ def journalctl(tmp_path, monkeypatch, script):
 
 def test_journalctl_options_work_on_rhel_9(tmp_path, monkeypatch):
     script = """for it; do case $it in --follow) boot=1;; --boot=all) boot=;; --merge) merge=1;;
-        esac; done; [ "$boot$merge" = 11 ] && exit 1; echo '{"MESSAGE": "x"}'; exit 3"""
+        esac; done; [ "$boot$merge" = 11 ] && exit 1
+        echo '{"MESSAGE": "x", "SYSLOG_FACILITY": "4"}'; exit 3"""
     journalctl(tmp_path, monkeypatch, script)
     entries = filter(None, journal_recorder.follow_journal("kafka", ""))
-    assert next(entries) == {"MESSAGE": "x"}
+    assert next(entries)["MESSAGE"] == "x"
     with pytest.raises(OSError, match="journalctl exited with code 3"):
         next(entries)
+
+
+def test_other_entries_do_not_hold_back_the_quiet_interval(tmp_path, monkeypatch):
+    journalctl(tmp_path, monkeypatch, "for _ in $(seq 3000); do echo '{}'; sleep 0.02; done")
+    assert next(journal_recorder.follow_journal("kafka", "")) is None
 
 
 def write(folder, age_days, content, suffix=""):
@@ -297,7 +303,8 @@ def test_long_line_of_spaces_does_not_hang_the_sudo_parser():
 
 def test_huge_journal_entry_is_truncated_when_read(tmp_path, monkeypatch):
     huge = {"MESSAGE": "x" * 10**6, "_COMM": [255] * 10**5, "JUNK": "y", "__CURSOR": "s=1"}
-    (tmp_path / "entries").write_text(f"{json.dumps(huge)}\n{json.dumps(entry(SSH))}\n")
+    lines = (json.dumps(it | {"SYSLOG_FACILITY": "10"}) + "\n" for it in (huge, entry(SSH)))
+    (tmp_path / "entries").write_text("".join(lines))
     journalctl(tmp_path, monkeypatch, f"cat {tmp_path}/entries; kill $$")
     first, second = filter(None, journal_recorder.follow_journal("kafka", ""))
     assert first.keys() == huge.keys() - {"JUNK"} and max(map(len, first.values())) < 10_000

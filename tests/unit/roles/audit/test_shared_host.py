@@ -71,8 +71,19 @@ def test_log_of_a_controller_that_has_left_is_compared_with_its_checkpoint(
 
 
 def test_journalctl_follows_the_units_of_all_services_on_the_host(tmp_path, monkeypatch):
-    (tmp_path / "journalctl").write_text('#!/bin/sh\necho "{\\"MESSAGE\\": \\"$*\\"}"; kill $$\n')
+    """It must get no matches, with which it can skip entries."""
+    audited = [
+        *({"_PID": "1", "UNIT": f"{name}.service"} for name in ("kafka", UNIT, "host-audit")),
+        *({"SYSLOG_FACILITY": number} for number in ("4", "10")),
+        {"SYSLOG_IDENTIFIER": "strongbox-key"},
+        {"MESSAGE_ID": journal_recorder.DROPPED},
+    ]
+    others = [{"_PID": "2", "UNIT": "kafka.service"}, {"_PID": "1"}, {"SYSLOG_FACILITY": "1"}]
+    lines = [json.dumps(it | {"MESSAGE": str(it)}) + "\n" for it in others + audited]
+    (tmp_path / "journalctl.out").write_text("".join(lines))
+    script = 'for it; do case $it in [!-]*) exit 1;; esac; done; cat "$0.out"; kill $$'
+    (tmp_path / "journalctl").write_text(f"#!/bin/sh\n{script}\n")
     (tmp_path / "journalctl").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    (entry,) = filter(None, journal_recorder.follow_journal("kafka", "", UNIT))
-    assert f"_PID=1 UNIT=kafka.service UNIT={UNIT}.service UNIT=host-" in entry["MESSAGE"]
+    entries = filter(None, journal_recorder.follow_journal("kafka", "", UNIT))
+    assert [it["MESSAGE"] for it in entries] == [*map(str, audited)]
