@@ -371,7 +371,7 @@ def create_bundle(
             leaf = issuer.issue(spec) if has_certificate else None
             certificate = leaf.certificate if leaf else certificate
             contents = render_bundle_files(client, leaf, trusted, used_at, bootstrap, owner)
-            contents |= more(former or target, used_at, contents) | kept
+            contents |= {**more(former or target, used_at, contents), **kept}
             mechanism = client.login.mechanism if isinstance(client.login, ScramLogin) else ""
             options = RecordedBundleOptions(
                 str(parent), location and used_at, days, client.compression, mechanism
