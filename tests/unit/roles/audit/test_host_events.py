@@ -44,7 +44,7 @@ GIB, DAY_S = 1 << 30, 86_400
 
 
 @pytest.fixture(autouse=True)
-def accounts(monkeypatch):
+def accounts(tmp_path, monkeypatch):  # tmp_path first, as pytest looks up the real user for it
     names = {0: "root", 1000: "alice", 1001: ANNA, 12345: MALLORY}
     monkeypatch.setattr(pwd, "getpwuid", lambda uid: SimpleNamespace(pw_name=names[uid]))
 

@@ -8,8 +8,9 @@ from types import SimpleNamespace
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
+from pyinfra.api.exceptions import OperationError
 
-from strongbox.roles.tls import revocation_check
+from strongbox.roles.tls import revocation_check, revocation_sync
 from strongbox.roles.tls.host.revocation_file import (
     HostRevocations,
     RevocationEntry,
@@ -19,6 +20,7 @@ from strongbox.roles.tls.host.revocation_file import (
 from strongbox.roles.tls.pki import certificate_profiles, external_crls, revoked_certificates
 from strongbox.roles.tls.revocation_plan import RevocationScope, plan_revocations
 from tests.crls import DAY, NOW, CrlIssuer
+from tests.unit.roles.kafka.operations_support import NAMES, Run
 from tests.unit.tls_support import CLUSTER, make_cluster
 
 CA = CrlIssuer()
@@ -217,3 +219,21 @@ def test_issue_time_is_exact_also_in_a_cas_first_hour(minutes, days):
     at = NOW + datetime.timedelta(minutes=minutes)
     leaf = keyring.issue_certificate(spec, cas.generations[spec.authority][0], days * DAY, at)
     assert revoked_certificates.identify_certificate(leaf.certificate)[2] == int(at.timestamp())
+
+
+def test_renewal_fails_if_a_service_does_not_enforce_its_list(site, monkeypatch):
+    def finish(seen):
+        monkeypatch.setattr(revocation_sync, "_read", lambda _: seen)
+        hosts = SimpleNamespace(all_hosts=lambda: [SimpleNamespace(name="b")])
+        with Run({}) as run:
+            run.commands(
+                NAMES[0],
+                revocation_sync.require_enforced_revocations,
+                plan=site.plan,
+                certificates=hosts,
+            )
+
+    seen = read_host_revocations(str(site.host))
+    finish(seen)
+    with pytest.raises(OperationError, match="b: kafka is starting, or runs the classes"):
+        finish(replace(seen, silent=("kafka",)))
