@@ -8,13 +8,13 @@ from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import read_file_lines
 
-_DEVICES, _DATABASE = Path("/sys/class/block"), Path("/run/udev/data")
+_BLOCK_CLASS, _DATABASE = Path("/sys/class/block"), Path("/run/udev/data")
 
 
 def read_udev_records() -> dict[str, list[str]]:
     """Return the lines of udev's database for each block device, by its kernel name."""
     records = {}
-    for file in _DEVICES.glob("*/dev"):
+    for file in _BLOCK_CLASS.glob("*/dev"):
         try:
             records[file.parent.name] = read_file_lines(_DATABASE / f"b{file.read_text().strip()}")
         except OSError:

@@ -4,7 +4,7 @@ from strongbox.roles.volumes.host import udev_links
 
 
 def test_rivals_are_the_present_devices_that_claim_a_link_with_its_priority(tmp_path, monkeypatch):
-    monkeypatch.setattr(udev_links, "_DEVICES", tmp_path)
+    monkeypatch.setattr(udev_links, "_BLOCK_CLASS", tmp_path)
     monkeypatch.setattr(udev_links, "_DATABASE", tmp_path)
     for number, name in enumerate(("sda", "sdb", "sdc", "unrecorded")):
         (tmp_path / name).mkdir()
