@@ -24,7 +24,7 @@ data() {{ own $1 $1/t-0; install -m 644 -o {USER} -g {GROUP} /dev/null $1/t-0/0.
 
 @pytest.fixture(autouse=True)
 def folder_of_root(monkeypatch):
-    with TemporaryDirectory(dir="/run") as folder:  # anyone can write to a parent of tmp_path
+    with TemporaryDirectory(dir="/var") as folder:  # anyone can write to a parent of tmp_path
         Path(folder).chmod(0o755)
         monkeypatch.chdir(folder)
         monkeypatch.setattr(private_files, "_INSTALLED", (f"{folder}/etc", f"{folder}/kafka2"))
@@ -83,7 +83,7 @@ def test_link_out_of_the_folders_is_reported_and_not_followed(script):
     arguments = prepare(f"own kafka; ln -s ../kafka2 kafka/data; {script}", "kafka")
     make_files_private(*arguments)
     (problem,) = probe_private_files(*arguments).problems
-    assert "/kafka/data is a link to /run/" in problem
+    assert "/kafka/data is a link to /var/" in problem
     assert all(can_read(PEER, it) for it in Path().rglob("0.log"))
 
 
