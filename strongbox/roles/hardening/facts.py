@@ -94,7 +94,8 @@ def build_find_command(folders: Sequence[str], state: str) -> StringCommand:
 
 def build_wrong_owner_find_expr(user: str) -> str:
     """Return a `find` expression for files whose owner or group is not *user*."""
-    return f"( ! -user {user} -o ! -group {user} )"
+    # Every test fails for a file that was renamed after it was listed, so a negated one matches.
+    return f"( -links +0 ( ! -user {user} -o ! -group {user} ) )"
 
 
 #: For `find`: files with any group or other permission, or a setuid, setgid or sticky bit. Symbolic
