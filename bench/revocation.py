@@ -1,6 +1,6 @@
 """Measure what a CRL with 100,000 serials costs a broker, per request and per full handshake.
 
-    python -m bench.revocation [--rounds 9] [--messages 60000] [--handshakes 500] [--serials 100000]
+    python -m bench.revocation [--rounds 80] [--messages 5000] [--handshakes 30] [--serials 100000]
 
 Starts one Kafka 4 broker on loopback, without a lab. In turns, clients use a listener with Kafka's
 own TLS engine while the list is empty, and one with strongbox's while it has the CRL. Each request
@@ -117,9 +117,9 @@ def compare(java: str, rounds: int, messages: int, handshakes: int, serials: int
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--java", default="java")
-    parser.add_argument("--rounds", type=int, default=9)
-    parser.add_argument("--messages", type=int, default=60_000)
-    parser.add_argument("--handshakes", type=int, default=500)
+    parser.add_argument("--rounds", type=int, default=80)
+    parser.add_argument("--messages", type=int, default=5000)
+    parser.add_argument("--handshakes", type=int, default=30)
     parser.add_argument("--serials", type=int, default=100_000)
     print(compare(**vars(parser.parse_args())))
 

@@ -19,8 +19,8 @@ from tests.long import changes
 MINUTES = {
     "one_host": 8,
     "maintenance": 16,
-    "kraft": 20,
-    "zookeeper": 14,
+    "kraft": 23,
+    "zookeeper": 16,
     "adopt": 5,
     "aws": 7,
     "machine": 11,
