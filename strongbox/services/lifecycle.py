@@ -28,6 +28,7 @@ from strongbox.engine.file_plan import (
     StartAction,
     empty_volumes_error_message,
 )
+from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Command,
     Commands,
@@ -169,6 +170,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
     :param describe_disk_use: returns what takes up a host's disks, and what to do about it.
     :param explain_lack_of_space: returns why a host's disks would fill up before it is in sync.
     :param batching: None for a service whose hosts always restart one at a time.
+    :param has_declared_port: whether its configuration file has the port that *ready* queries.
     """
 
     title: str
@@ -185,6 +187,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
     describe_disk_use: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
     explain_lack_of_space: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
     batching: BatchRestartHooks[Node] | None = None
+    has_declared_port: Callable[[Seen, Node], bool] = lambda *_: True
 
     @accepts_former_args(**_HOSTS, broker="name", member="name")
     def observe_host_state(self, name: str, hosts: Mapping[str, Node], now: bool = False) -> Seen:
@@ -506,7 +509,8 @@ def ensure_service_started(
     """Start this host's service if it is stopped, and wait until it serves.
 
     A service that runs but does not serve is waited for too: an earlier run may have been killed
-    while it waited, or have given up.
+    while it waited, or have given up. One that runs with an outdated configuration is only enabled,
+    as it may not serve as declared before its turn in the rolling restart.
 
     + askable: it can be queried with the keystores that the host had before this run
     + after_others: its data folder is empty, and those of others are not
@@ -521,6 +525,10 @@ def ensure_service_started(
         node, lambda seen: choose_action(seen) is not StartAction.NOTHING
     )
     step = choose_action(seen)
+    if step is StartAction.START and service.needs_restart(seen, node) and not _is_awaited(node):
+        report_change(f"enable {service.title}")
+        yield StringCommand(f"systemctl enable --quiet {node.layout.service}.service")
+        return
     if step is StartAction.NOTHING and _is_awaited(node):
         step = StartAction.WAIT
     # During planning, the stores needed to query it may be missing; they are written before this
@@ -542,7 +550,34 @@ def ensure_service_started(
             yield from service.prepare(hosts, after_others)
         if why := service.explain_lack_of_space(host.name, hosts):
             raise OperationError(why)
-    yield from _bring_up(service, node, "restart" if step is StartAction.RESTART else "start")
+    verb = "restart" if step is StartAction.RESTART else "start"
+    commands = _start_and_wait_if_reachable(service, hosts, seen, verb)
+    yield from _awaiting_readiness(node, commands)
+
+
+def _start_and_wait_if_reachable(
+    service: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node], seen: Seen, verb: str
+) -> Commands:
+    """Start this host's service, and wait for it unless the readiness check cannot reach it.
+
+    A deploy that writes no configuration, such as unlock, starts a service with the ports and
+    keystores that the host has. The check uses the declared ones, also those of the services that
+    were started before.
+    """
+    node, unchecked = hosts[host.name], once_per_run("services not waited for", set[str])
+    start, wait = service.start_and_wait(node, verb)
+    yield start
+    is_reachable = seen.askable and service.has_declared_port(seen, node)
+    if state.is_executing and (not is_reachable or unchecked - {service.title}):
+        started = service.observe_host_state(host.name, hosts, now=True)
+        if started.running and started.configuration != service.started_with(node):
+            unchecked.add(service.title)
+            add_next_step(
+                f"{service.title} was started, but not waited for, as the declared ports or "
+                "keystores are not on the hosts yet: pyinfra INVENTORY deploys/site.py"
+            )
+            return
+    yield wait
 
 
 def _bring_up(service: ServiceLifecycle[Node, Seen], node: Node, verb: str) -> Commands:

@@ -24,6 +24,7 @@ def make_worker_probe(node: ConnectHost) -> HostQuery[ObservedWorker]:
         node.layout.data,
         node.server,
         [*node.rest_credential_paths],
+        node.properties,
         blank=ObservedWorker(askable=False),
     )
 

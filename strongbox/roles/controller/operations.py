@@ -317,4 +317,5 @@ CONTROLLER: ServiceLifecycle[ControllerHost, ObservedController] = ServiceLifecy
     refuses=_find_stop_refusal,
     leader=find_active_controller,
     prepare=_format_controller_storage,
+    has_declared_port=lambda seen, node: seen.port in (None, node.settings.port),
 )

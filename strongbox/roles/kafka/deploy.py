@@ -10,6 +10,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.kafka import config_precheck, restart_safety
@@ -107,6 +108,7 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         _check_config_would_start(observed[host.name], brokers[host.name])
         if line := describe_lowered_record_limit(observed[host.name], brokers[host.name]):
             once_per_run(line, partial(logger.warning, line))
+        _advise_on_new_client_ports(observed[host.name], brokers[host.name])
     start_stopped_brokers(brokers, stores_due, stores_usable, lambda _: False)
     once_per_run(
         "restarts of brokers", lambda: _check_planned_restarts(observed, brokers, stores_usable)
@@ -116,6 +118,16 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         report_dynamic_overrides(
             name="Kafka: dynamic settings to resolve by hand", node=brokers[host.name]
         )
+
+
+def _advise_on_new_client_ports(seen: ObservedBroker, node: BrokerHost) -> None:
+    for listener in node.settings.client_listeners:
+        if seen.ports.get(listener.name, listener.port) != listener.port:
+            add_next_step(
+                f"give the clients of the listener {listener.name} its new port, {listener.port}: "
+                "open it in firewalls, and replace their bundles with `strongbox clients renew "
+                "--all`"
+            )
 
 
 def describe_lowered_record_limit(seen: ObservedBroker, node: BrokerHost) -> str:

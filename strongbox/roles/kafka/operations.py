@@ -571,6 +571,7 @@ KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     refuses=_explain_unsafe_restart,
     leader=_find_controller_broker,
     prepare=_prepare_empty_broker_start,
+    has_declared_port=lambda seen, node: seen.internal_port in (None, node.settings.internal_port),
     describe_disk_use=_describe_largest_topics,
     explain_lack_of_space=_find_resync_space_problem,
     batching=BatchRestartHooks(

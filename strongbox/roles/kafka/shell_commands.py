@@ -73,7 +73,8 @@ def list_checked_listeners(host: BrokerHost) -> list[TlsListener]:
         # This certificate may come from a CA that only the listener's clients trust. The broker has
         # no client certificate for it, so it aborts and logs the handshake.
         TlsListener(
-            name, host.settings.client_port, (client.truststore, client.keystore), client.password
+            name, host.settings.client_port, (client.truststore, client.keystore), client.password,
+            configuration=host.properties,
         ),
     ]  # fmt: skip
 

@@ -81,6 +81,7 @@ ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle
     to_start=lambda seen, outdated: restart_safety.choose_start_action(
         _derive_server_state(seen, outdated), seen.enabled
     ),
+    has_declared_port=lambda seen, node: seen.client_port in (None, node.settings.client_port),
     renews=False,
     without_data="the remaining servers",
 )

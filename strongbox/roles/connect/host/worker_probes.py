@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.roles.connect.host.rest_client import ConnectRestClient, extract_rest_error_message
 from strongbox.services.host.service_state import ServiceState, read_common_service_state
 
@@ -14,11 +16,16 @@ _OK, _FORBIDDEN = 200, 403
 
 @dataclass(frozen=True)
 class ObservedWorker(ServiceState):
-    """The observed state of a Connect worker's unit; ``silent`` means running but unhealthy."""
+    """The observed state of a Connect worker's unit; ``silent`` means running but unhealthy.
+
+    :param port: the configured port of its REST API; None without a configuration.
+    """
+
+    port: int | None = None
 
 
 def probe_worker(
-    unit: str, stores: list[str], data: str, own: str, identity: list[str]
+    unit: str, stores: list[str], data: str, own: str, identity: list[str], configuration: str = ""
 ) -> ObservedWorker:
     """Return the state of this host's Connect worker.
 
@@ -26,6 +33,7 @@ def probe_worker(
     :param data: the data directory, which exists whenever the worker's volumes are open.
     :param own: ``host:port`` of the worker's REST API.
     :param identity: the keystore, truststore and password file for the request.
+    :param configuration: the path of its properties file.
     """
     unit_fields = read_common_service_state(unit, [data], stores)
     is_unhealthy = bool(
@@ -33,7 +41,14 @@ def probe_worker(
         and unit_fields["askable"]
         and find_unhealthy_workers([own], identity)
     )
-    return ObservedWorker(**unit_fields, has_data=Path(data).exists(), silent=is_unhealthy)
+    text = "\n".join(read_file_lines(configuration)) if configuration else ""
+    port = re.search(r"^listeners=https://:(\d+)$", text, re.MULTILINE)
+    return ObservedWorker(
+        **unit_fields,
+        has_data=Path(data).exists(),
+        silent=is_unhealthy,
+        port=int(port[1]) if port else None,
+    )
 
 
 def find_unhealthy_workers(servers: list[str], identity: list[str]) -> dict[str, str]:

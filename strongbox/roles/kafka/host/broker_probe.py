@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from datetime import date
 from pathlib import Path
 from typing import NamedTuple
@@ -51,6 +52,7 @@ class ObservedBroker(ServiceState):
     :param record_limit: the configured limit on decompressed records; None if there is none.
     :param dynamic: the running broker's dynamic settings.
     :param dynamic_problem: why a broker that responds did not report them.
+    :param ports: the configured port of each listener, by name.
 
     ``silent`` refers to the INTERNAL listener. ``has_data`` requires meta.properties in every log
     directory: one empty directory counts as the loss of all data, as its partitions are unknown.
@@ -65,6 +67,7 @@ class ObservedBroker(ServiceState):
     record_limit: int | None = None
     dynamic: tuple[DynamicSetting, ...] = ()
     dynamic_problem: str = ""
+    ports: Mapping[str, int] = field(default_factory=dict)
 
 
 def probe_broker(
@@ -90,7 +93,7 @@ def probe_broker(
         "\n".join(map(read_text_or_empty, meta_files)),
         re.MULTILINE,
     )
-    port = re.search(r"^listeners=INTERNAL://:(\d+)", text, re.MULTILINE)
+    ports = parse_listener_ports(config_lines)
     unit_fields = read_common_service_state(unit, declared_dirs, stores)
     names = {line.partition("=")[0] for line in config_lines}
     has_plaintext_zookeeper = (
@@ -108,7 +111,8 @@ def probe_broker(
         dynamic=dynamic,
         dynamic_problem=problem,
         broker_id=int(ids[0]) if ids else None,
-        internal_port=int(port[1]) if port else None,
+        internal_port=ports.get("INTERNAL"),
+        ports=ports,
         log_dirs=tuple(log_dirs),
         with_partitions=tuple(path for path in log_dirs if has_partitions(Path(path))),
         has_quorum=any(name.startswith("controller.quorum") for name in names),
@@ -118,6 +122,12 @@ def probe_broker(
             "\n".join([text, *read_file_lines(f"/etc/systemd/system/{unit}.service")])
         ),
     )
+
+
+def parse_listener_ports(config_lines: list[str]) -> dict[str, int]:
+    """Return the port of each listener in server.properties, by name."""
+    listeners = ",".join(line for line in config_lines if line.startswith("listeners="))
+    return {name: int(port) for name, port in re.findall(r"([\w-]+)://:(\d+)", listeners)}
 
 
 def parse_record_limit(text: str) -> int | None:

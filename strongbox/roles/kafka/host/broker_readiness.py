@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from strongbox.engine.host.probe_helpers import is_port_listening
+from strongbox.engine.host.probe_helpers import is_port_listening, read_file_lines
 from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
+from strongbox.roles.kafka.host.broker_probe import parse_listener_ports
 from strongbox.roles.kafka.host.partition_state import BrokerAccess, has_joined_all_isrs
 from strongbox.services.host.readiness import StartWait, wait_until_ready
 
@@ -19,6 +20,8 @@ class TlsListener:
     :param trusted: the stores that may vouch for its certificate.
     :param password: the path of the stores' password file; empty for PEM stores.
     :param keystore: the client certificate to present, if any.
+    :param configuration: for the listener CLIENT, the path of server.properties. Its port there
+        replaces *port*, as a deploy may start the broker before a new port is applied.
     """
 
     name: str
@@ -26,11 +29,18 @@ class TlsListener:
     trusted: tuple[str, ...]
     password: str = ""
     keystore: str = ""
+    configuration: str = ""
 
 
 def are_listeners_serving(listeners: list[TlsListener]) -> bool:
     """Return whether each listener completes a TLS handshake that verifies its host name."""
-    return all(is_port_listening(item.port) and _completes_handshake(item) for item in listeners)
+    configured = map(_with_configured_port, listeners)
+    return all(is_port_listening(item.port) and _completes_handshake(item) for item in configured)
+
+
+def _with_configured_port(listener: TlsListener) -> TlsListener:
+    lines = read_file_lines(listener.configuration) if listener.configuration else []
+    return replace(listener, port=parse_listener_ports(lines).get("CLIENT", listener.port))
 
 
 def _completes_handshake(listener: TlsListener) -> bool:

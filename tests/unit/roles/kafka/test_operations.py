@@ -18,9 +18,11 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.engine.next_steps import collect_next_steps
 from strongbox.roles.kafka import deploy, operations
 from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker, build_cluster_report
 from strongbox.roles.kafka.files import expected_start_digests
+from strongbox.roles.kafka.host import broker_readiness
 from strongbox.roles.kafka.host.partition_state import (
     ReportedCluster,
     ReportedTopic,
@@ -30,6 +32,7 @@ from strongbox.roles.kafka.host.topic_sizes import TopicRetention, TopicSize
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.operations import KAFKA, find_unsafe_broker_changes
 from strongbox.roles.kafka.restart_safety import PartitionStatus
+from strongbox.roles.kafka.shell_commands import list_checked_listeners
 from strongbox.services import lifecycle
 from strongbox.services.host.readiness import StartWait
 from strongbox.services.lifecycle import (
@@ -220,6 +223,58 @@ def test_unresponsive_outdated_broker_is_left_for_the_rolling_restart(
     nodes: dict[str, BrokerHost],
 ) -> None:
     assert start_of(outdated(nodes[NAMES[0]], silent=True), nodes) == []
+
+
+@pytest.mark.parametrize("silent", [False, True])
+@pytest.mark.parametrize("executing", [False, True])
+def test_disabled_outdated_broker_is_enabled_and_not_waited_for(nodes, silent, executing):
+    seen = outdated(nodes[NAMES[0]], enabled=False, silent=silent)
+    assert start_of(seen, nodes, executing=executing) == ["systemctl enable --quiet kafka.service"]
+
+
+@pytest.mark.parametrize(
+    ("on_host", "is_outdated", "waits"),
+    [
+        ({}, True, True),
+        ({"askable": False}, True, False),
+        ({"internal_port": 19093}, True, False),
+        ({"askable": False}, False, True),
+    ],
+)
+def test_broker_started_with_other_ports_or_stores_than_declared_is_not_waited_for(
+    nodes, monkeypatch, on_host, is_outdated, waits
+):
+    node = nodes[NAMES[0]]
+    started = outdated(node) if is_outdated else observed(node)
+    monkeypatch.setattr(type(KAFKA), "observe_host_state", lambda *_, **__: started)
+    with Run(answers({NAMES[0]: observed(node, running=False, **on_host)})) as run:
+        steps = collect_next_steps(run.state)
+        start, *wait = run.commands(NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes)
+    assert "systemctl start kafka.service" in start and len(wait) == waits
+    assert ["not waited for" in step for step in steps] == ([] if waits else [True])
+
+
+def test_readiness_uses_the_client_port_that_the_host_has(nodes, tmp_path, monkeypatch):
+    tried = []
+    monkeypatch.setattr(broker_readiness, "is_port_listening", tried.append)
+    _, client = list_checked_listeners(nodes[NAMES[0]])
+    assert client.configuration == nodes[NAMES[0]].properties
+    file = tmp_path / "server.properties"
+    file.write_text(
+        "listeners=INTERNAL://:9093,CLIENT://:7000,OLD_CLIENT://:7001\n"
+        "advertised.listeners=CLIENT://kafka1:7002\n"
+    )
+    broker_readiness.are_listeners_serving([replace(client, configuration=str(file))])
+    assert tried == [7000]
+
+
+@pytest.mark.parametrize(("ports", "count"), [({}, 0), ({"CLIENT": 9094}, 0), ({"CLIENT": 1}, 1)])
+def test_new_client_port_is_followed_by_renewing_bundles(nodes, ports, count):
+    with Run({}) as run:
+        steps = collect_next_steps(run.state)
+        for node in nodes.values():
+            deploy._advise_on_new_client_ports(observed(node, ports=ports), node)
+    assert ["strongbox clients renew" in step for step in steps] == [True] * count
 
 
 @pytest.mark.parametrize(("usable", "due"), [(True, False), (False, False), (True, True)])
