@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import click
+from click.core import ParameterSource
 from rich.console import Console
 
 from strongbox.cli.common import (
@@ -25,7 +26,7 @@ from strongbox.cli.common import (
     choose_inventory,
     optional_inventory,
 )
-from strongbox.operator_io.text import decode_text, escape_unprintable
+from strongbox.operator_io.text import count_with_noun, decode_text, escape_unprintable
 from strongbox.roles.audit import event_format
 from strongbox.roles.audit.checkpoints import (
     can_be_checkpointed,
@@ -34,13 +35,20 @@ from strongbox.roles.audit.checkpoints import (
     parse_checkpoints,
 )
 from strongbox.roles.audit.exported_event_parser import ORIGINAL_FIELDS, read_exported_events
+from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import (
     BEGINS_AFTER,
     ChainReport,
     Checkpoints,
     verify_export_chains,
 )
-from strongbox.roles.audit.host.search import RESULT_BYTES, EventFilter, filter_events
+from strongbox.roles.audit.host.last_activity import find_last_activity, select_last_events
+from strongbox.roles.audit.host.search import (
+    RESULT_BYTES,
+    AuditSearchResult,
+    EventFilter,
+    filter_events,
+)
 
 T = TypeVar("T")
 
@@ -89,6 +97,9 @@ class _TimestampParam(click.ParamType[int]):
 @click.option("--changes", is_flag=True,
               help="Only changes, such as those of topics, ACLs and configuration.")  # fmt: skip
 @click.option("--refused", is_flag=True, help="Only requests and logins that were denied.")
+@click.option("--last-activity", is_flag=True,
+              help="Only each Kafka principal's last allowed and last denied event. Searches the "
+              "whole log by default, and says which period that covers.")  # fmt: skip
 @click.option("--file", "files", multiple=True, type=_FILE,
               help="Search this file instead of the hosts, such as a SIEM export in JSON or "
               "CSV. Can be repeated.")  # fmt: skip
@@ -100,7 +111,7 @@ class _TimestampParam(click.ParamType[int]):
 def audit(
     context: click.Context, inventory: str | None, who: str, what: str, since: int | None,
     until: int | None, changes: bool, refused: bool, files: Sequence[Path], most: int,
-    as_json: bool,
+    as_json: bool, last_activity: bool = False,
 ) -> None:  # fmt: skip
     """Search the audit log for reads, writes, changes and denials.
 
@@ -113,10 +124,13 @@ def audit(
       strongbox audit --what orders --changes --since 52w
       strongbox audit --who alice --since 4w
       strongbox audit --refused
+      strongbox audit --last-activity
     """
     if context.invoked_subcommand:
         return
-    is_last_day = since is None and not files
+    if last_activity and context.get_parameter_source("most") is ParameterSource.COMMANDLINE:
+        raise click.UsageError("--last-activity lists every principal: leave out --most")
+    is_last_day = since is None and not files and not last_activity
     start = _TimestampParam().convert("1d", None, None) if is_last_day else since or 0
     if until is not None and until < start:
         raise click.UsageError(
@@ -126,10 +140,15 @@ def audit(
     event_filter = EventFilter(who, what, start, until or EventFilter.until, refused, changes)
     results, all_answered = _query_files_or_hosts(
         files, inventory,
-        lambda: filter_events(read_exported_events(files), asdict(event_filter), most),
-        lambda query, inventory: query.search_host_logs(inventory, event_filter, most),
+        lambda: find_last_activity(read_exported_events(files), event_filter) if last_activity
+        else filter_events(read_exported_events(files), asdict(event_filter), most),
+        lambda query, inventory: query.fetch_last_activity(inventory, event_filter) if last_activity
+        else query.search_host_logs(inventory, event_filter, most),
     )  # fmt: skip
     events = [line for result in results.values() for line in result.lines]
+    if last_activity:
+        last = select_last_events(filter(None, (parse_event(line.encode()) for line in events)))
+        events = [event.text.decode() for event in last]
     if as_json:
         # Pipes and files get the exact text, which the hashes cover.
         printable = map(_escape_unprintable, events) if sys.stdout.isatty() else events
@@ -139,12 +158,8 @@ def audit(
         width = None if sys.stdout.isatty() else 200
         # Clients choose topic names and client IDs.
         console = Console(highlight=False, markup=False, emoji=False, width=width)
-        console.print(
-            build_table(
-                _COLUMNS,
-                ([*map(escape_unprintable, row)] for row in event_format.format_event_rows(events)),
-            )
-        )
+        rows = event_format.format_event_rows(events, last_activity)
+        console.print(build_table(_COLUMNS, ([*map(escape_unprintable, row)] for row in rows)))
     if not events:
         period = " in the last day: use --since to search further back" if is_last_day else ""
         _print_warning(f"no matching audit events{period}")
@@ -168,8 +183,30 @@ def audit(
                 f"the result may be incomplete: {event_format.describe_event_loss(loss)}"
             )
     is_partial = not all_answered or any(result.empty for result in results.values())
+    if last_activity:
+        is_partial |= any(result.left_out or not result.begins for result in results.values())
+        _print_warning(_describe_covered_period(results, start, is_partial))
     if is_partial or (not events and any(result.strange for result in results.values())):
         sys.exit(EXIT_UNKNOWN)
+
+
+def _describe_covered_period(
+    results: Mapping[str, AuditSearchResult], since: int, is_partial: bool
+) -> str:
+    """Return from when on a principal that is not listed was not active."""
+    begins = {log: time for result in results.values() for log, time in result.begins.items()}
+    if is_partial:
+        return (
+            "INCOMPLETE: not every server's log was read, so a principal may be missing, or have "
+            "been active later"
+        )
+    newest = max(begins, key=begins.__getitem__)
+    why = f", when the log of {newest} begins" if begins[newest] > since else ""
+    return (
+        f"{count_with_noun(len(begins), 'log')} searched, covering the time since "
+        f"{event_format.format_utc_ms(max(begins[newest], since))} UTC{why}. A client's latest "
+        "requests are logged up to audit_period_s later"
+    )
 
 
 def _format_no_events_warning(host: str, folder: str) -> str:

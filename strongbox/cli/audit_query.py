@@ -9,10 +9,11 @@ from typing import Any, TypeVar
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
-from strongbox.engine.host_calls import HostCallError, host_call
-from strongbox.roles.audit.event_format import describe_event_loss
+from strongbox.engine.host_calls import HostCall, HostCallError, host_call
+from strongbox.roles.audit.event_format import describe_event_loss, format_utc_ms
 from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import ChainReport, Checkpoints
+from strongbox.roles.audit.host.last_activity import search_last_activity
 from strongbox.roles.audit.host.search import (
     AuditSearchResult,
     EventFilter,
@@ -37,10 +38,21 @@ def search_host_logs(
     inventory: str, wanted: EventFilter, most: int
 ) -> Mapping[str, AuditSearchResult | NoResponseError]:
     """Return the newest `most` audit events that match `wanted` on each host, by host name."""
+    return _search(inventory, lambda folders: host_call(search_exact_events, folders, wanted, most))
 
+
+def fetch_last_activity(
+    inventory: str, wanted: EventFilter
+) -> Mapping[str, AuditSearchResult | NoResponseError]:
+    """Return each principal's last audit events that match `wanted` on each host, by host name."""
+    return _search(inventory, lambda folders: host_call(search_last_activity, folders, wanted))
+
+
+def _search(
+    inventory: str, make_call: Callable[[list[str]], HostCall[tuple[bytes, AuditSearchResult]]]
+) -> Mapping[str, AuditSearchResult | NoResponseError]:
     def search(host: Any, folders: list[str]) -> AuditSearchResult:
-        call = host_call(search_exact_events, folders, wanted, most)
-        lines, result = call.within(WHOLE_LOG_LIMIT_S).run_on(host)
+        lines, result = make_call(folders).within(WHOLE_LOG_LIMIT_S).run_on(host)
         result.lines = lines.decode(errors="replace").split("\n")[:-1]
         if not _is_valid_search_result(result, folders):
             raise HostCallError(
@@ -55,6 +67,8 @@ def _is_valid_search_result(result: AuditSearchResult, folders: list[str]) -> bo
     try:
         for loss in (*result.losses, *result.deleted):
             describe_event_loss(loss)
+        for time in result.begins.values():
+            format_utc_ms(time)
         return {*result.empty} <= {*folders} and all(
             parse_event(it.encode()) for it in result.lines
         )

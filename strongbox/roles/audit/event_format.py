@@ -35,6 +35,7 @@ from __future__ import annotations
 import datetime
 import json
 from collections.abc import Iterable, Sequence
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 from strongbox.operator_io.text import abbreviate
@@ -45,6 +46,7 @@ from strongbox.roles.audit.host.event_fields import (
     event_principal,
 )
 from strongbox.roles.audit.host.hash_chain import DIFFERS, ENDS_BEFORE, MATCHES, ChainSummary
+from strongbox.roles.audit.host.last_activity import get_activity_time
 
 # Other requests are shown under Kafka's names.
 _REQUEST_VERBS = {
@@ -64,12 +66,16 @@ class EventRow(NamedTuple):
     server: str
 
 
-def format_event_rows(lines: Iterable[str]) -> list[EventRow]:
-    """Return events as the rows of a table, in the order of their time."""
-    records = sorted(map(json.loads, lines), key=lambda record: int(record["time"]))
+def format_event_rows(lines: Iterable[str], by_activity: bool = False) -> list[EventRow]:
+    """Return events as the rows of a table, in the order of their time.
+
+    :param by_activity: use the time of the last request that an event counts, not its own.
+    """
+    get_time = get_activity_time if by_activity else itemgetter("time")
+    records = sorted(map(json.loads, lines), key=get_time)
     return [
         EventRow(
-            format_utc_ms(item["time"]),
+            format_utc_ms(get_time(item)),
             _format_actor(item),
             _format_action(item),
             _format_source(item),

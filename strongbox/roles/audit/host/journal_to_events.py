@@ -33,10 +33,13 @@ _FAILED = re.compile(
     r"(?= (?:authenticating|invalid) user)) (?:(?:authenticating|invalid) user )?(.*)"
     r" (\S+) port \d+"
 )
-# Lines that repeat what another line says.
+# Lines that repeat what another line says. The last three would come with every command of a run,
+# and use up its user's budget: from sshd with LogLevel VERBOSE, and from sudo with SSSD.
 _REPEATED = re.compile(
     r"pam_\w+\([\w:-]+:session\)|Invalid user |Received disconnect|Disconnected from user |"
-    r"Connection closed by [\d.:a-f]+ port"
+    r"Connection closed by [\d.:a-f]+ port|"
+    r"Starting session: command for |Close session: user |"
+    r"pam_\w+\(sudo[\w-]*:auth\): authentication success"
 )
 _POSSESSIVE = re.compile(r"(?<!\\)([*+?}])\+")
 #: Bytes of JSON: for the free text of one event, and for one name.

@@ -7,7 +7,7 @@ import heapq
 import json
 import math
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -148,6 +148,8 @@ class AuditSearchResult:
     :param deleted: the events of that period that a host logged, but no longer has.
     :param empty: the log folders without any event.
     :param is_too_large: the events were limited by `RESULT_BYTES`, and not by their number.
+    :param begins: for a search of the last activity, the time of each log's oldest event that was
+        read.
     """
 
     lines: list[str]
@@ -157,18 +159,29 @@ class AuditSearchResult:
     deleted: list[EventLoss] = field(default_factory=list)
     empty: list[str] = field(default_factory=list)
     is_too_large: bool = False
+    begins: dict[str, int] = field(default_factory=dict)
 
 
-def search_audit_logs(folders: list[str], wanted: dict[str, Any], most: int) -> AuditSearchResult:
+def search_audit_logs(
+    folders: list[str],
+    wanted: dict[str, Any],
+    most: int,
+    read: Callable[[Iterable[AuditEvent | None]], Iterable[AuditEvent | None]] = iter,
+    select: Callable[[Iterable[AuditEvent]], Iterable[AuditEvent]] = iter,
+) -> AuditSearchResult:
     """Return the *most* newest events in a host's audit logs that match a `EventFilter`, given as a
     dict.
+
+    :param read: given a log's events, returns those to search.
+    :param select: see `filter_events`.
     """
     filter_, deleted = EventFilter(**wanted), list[EventLoss]()
     logs = (
-        _track_sequence_gaps(read_log_events(folder, filter_.since), deleted) for folder in folders
+        _track_sequence_gaps(read(read_log_events(folder, filter_.since)), deleted)
+        for folder in folders
     )
     by_time = heapq.merge(*logs, key=lambda event: event.fields["time"] if event else 0)
-    result = filter_events(by_time, wanted, most, RESULT_BYTES)
+    result = filter_events(by_time, wanted, most, RESULT_BYTES, select)
     result.losses += filter(
         filter_.could_match_lost_events, filter(None, map(read_unlogged_event_loss, folders))
     )
@@ -212,32 +225,40 @@ def filter_events(
     wanted: dict[str, Any],
     most: int,
     most_bytes: float = math.inf,
+    select: Callable[[Iterable[AuditEvent]], Iterable[AuditEvent]] = iter,
 ) -> AuditSearchResult:
     """Return the last *most* audit events that match an `EventFilter`, given as a dict, and the
     log's notices of lost events.
 
     :param most_bytes: the most that those events may take as lines.
+    :param select: given all matching events, returns those that count.
     """
     filter_, matching, count, invalid_lines = EventFilter(**wanted), deque[tuple[str, int]](), 0, 0
     size = 0
     times: dict[str, int] = {}
     losses: dict[tuple[str, str, bool], EventLoss] = {}
-    for event in events:
-        if not event:
-            invalid_lines += 1
-            continue
-        log = event_log_name(event.fields)
-        loss = parse_reported_event_loss(event.fields, times.get(log, 0))
-        times[log] = event.fields["time"]
-        if loss and filter_.could_match_lost_events(loss):
-            key = (log, loss.principal, loss.is_gap)
-            losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
-        if filter_.matches(event.fields):
-            text = event.text.decode(errors="replace")
-            matching.append((text, len(text.encode()) + 1))
-            count, size = count + 1, size + matching[-1][1]
-            while len(matching) > most or size > most_bytes:
-                size -= matching.popleft()[1]
+
+    def find_matches() -> Iterator[AuditEvent]:
+        nonlocal invalid_lines
+        for event in events:
+            if not event:
+                invalid_lines += 1
+                continue
+            log = event_log_name(event.fields)
+            loss = parse_reported_event_loss(event.fields, times.get(log, 0))
+            times[log] = event.fields["time"]
+            if loss and filter_.could_match_lost_events(loss):
+                key = (log, loss.principal, loss.is_gap)
+                losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
+            if filter_.matches(event.fields):
+                yield event
+
+    for match in select(find_matches()):
+        text = match.text.decode(errors="replace")
+        matching.append((text, len(text.encode()) + 1))
+        count, size = count + 1, size + matching[-1][1]
+        while len(matching) > most or size > most_bytes:
+            size -= matching.popleft()[1]
     return AuditSearchResult(
         [text for text, _ in matching], count - len(matching), [*losses.values()], invalid_lines,
         is_too_large=len(matching) < min(count, most),

@@ -177,6 +177,18 @@ def test_events_stay_short_and_printable_after_redaction(tmp_path, piece):
     assert all(len(line) <= 8000 and line.decode().isprintable() for line in lines)
 
 
+def test_lines_that_come_with_every_command_do_not_use_up_the_budget(tmp_path):
+    client = "deploy from 192.0.2.9 port 4711 id 0"
+    each = [
+        entry(f"Starting session: command for {client}", _UID="1000"),
+        entry("pam_sss(sudo:auth): authentication success; user=deploy", "sudo", _UID="1000"),
+        entry(f"Close session: user {client}", _UID="1000"),
+    ]
+    shell = entry(f"Starting session: shell on pts/0 for {client}", _UID="1000")
+    (line,) = logged(tmp_path, *each * 1000, shell)
+    assert "shell on pts/0" in str(line)
+
+
 def test_syslog_flood_by_one_user_is_rate_limited_without_dropping_other_users_events(tmp_path):
     flood = [entry(f"{at} {'x' * 1000}", "logger", _UID="12345") for at in range(500)]
     lines = logged(tmp_path, *flood, entry("hello", "logger", _UID="1000"))

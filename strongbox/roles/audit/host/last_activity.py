@@ -1,0 +1,80 @@
+"""Finds each Kafka principal's last activity in audit logs, however many events they have."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from strongbox.roles.audit.host.event_fields import (
+    AuditEvent,
+    Fields,
+    event_log_name,
+    event_principal,
+)
+from strongbox.roles.audit.host.search import (
+    RESULT_BYTES,
+    AuditSearchResult,
+    EventFilter,
+    filter_events,
+    search_audit_logs,
+)
+
+
+def get_activity_time(fields: Fields) -> int:
+    """Return when an event last happened. One that counts several is logged later."""
+    return int(fields.get("end_time") or fields["time"])
+
+
+def select_last_events(events: Iterable[AuditEvent]) -> list[AuditEvent]:
+    """Return each principal's last allowed event and last denied one, the oldest first."""
+    last: dict[tuple[str, bool], AuditEvent] = {}
+    for event in events:
+        fields = event.fields
+        is_denied = fields["status_id"] == 2 and fields["class_uid"] != 6002
+        # Of the lifecycle events, only those that count a principal's requests have its name.
+        if (name := event_principal(fields)) or is_denied:
+            known = last.setdefault((name, is_denied), event)
+            if get_activity_time(fields) >= get_activity_time(known.fields):
+                last[name, is_denied] = event
+    return sorted(last.values(), key=lambda event: get_activity_time(event.fields))
+
+
+def _is_host_log(name: str) -> bool:
+    return name.endswith(" host")
+
+
+def _keep_service_events(
+    events: Iterable[AuditEvent | None], begins: dict[str, int]
+) -> Iterator[AuditEvent | None]:
+    """Yield all but the hosts' own events, and note in *begins* when each log begins."""
+    for event in events:
+        if event:
+            if _is_host_log(log := event_log_name(event.fields)):
+                continue
+            begins[log] = min(event.fields["time"], begins.get(log, event.fields["time"]))
+        yield event
+
+
+def find_last_activity(
+    events: Iterable[AuditEvent | None], wanted: EventFilter
+) -> AuditSearchResult:
+    """Return the last matching activity of each principal among events."""
+    begins: dict[str, int] = {}
+    of_services = _keep_service_events(events, begins)
+    found = filter_events(of_services, vars(wanted), RESULT_BYTES, select=select_last_events)
+    return replace(found, begins=begins)
+
+
+def search_last_activity(
+    folders: list[str], wanted: EventFilter
+) -> tuple[bytes, AuditSearchResult]:
+    """Like `find_last_activity`, for a host's logs. The lines are returned as bytes, as
+    `search_exact_events` does.
+    """
+    begins: dict[str, int] = {}
+    found = search_audit_logs(
+        folders, vars(wanted), RESULT_BYTES,
+        lambda events: _keep_service_events(events, begins), select_last_events,
+    )  # fmt: skip
+    lines = "".join(f"{line}\n" for line in found.lines).encode()
+    return lines, replace(found, lines=[], begins=begins)
