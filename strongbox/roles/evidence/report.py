@@ -589,8 +589,9 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
     print_table("weaker settings", "yellow", (
         (report.names(hosts), choice) for choice, hosts in report.weaker.items()
     ))  # fmt: skip
+    in_part = {claim.check.id for claim in report.check_summaries if claim.has_run}
     print_table("switched off", "default", (
-        (setting, " ".join(check.id for check in checks))
+        (setting, " ".join(f"{it.id} (in part)" if it.id in in_part else it.id for it in checks))
         for setting, checks in report.disabled_checks_by_setting.items()
     ))  # fmt: skip
     marks = {
