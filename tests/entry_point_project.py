@@ -25,7 +25,7 @@ def fill_in(file, placeholder, value):
 
 def prepare_keys(folder, run):
     """Run the page's shell commands with *run*: it takes argv and returns a `CompletedProcess`."""
-    (commands,) = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    commands = "".join(re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL))
     for line in commands.splitlines():
         result = run(*shlex.split(line))
         assert result.returncode == 0, result.stdout + result.stderr

@@ -27,6 +27,7 @@ from strongbox.operator_io.text import count_with_noun, escape_unprintable
 
 if TYPE_CHECKING:
     from strongbox.roles.evidence.report_history import ReportHistory
+    from strongbox.roles.volumes.erasure_log import ErasureLog
 
 _YEAR = datetime.timedelta(days=365)
 _day = click.DateTime(["%Y-%m-%d"])
@@ -51,13 +52,14 @@ def evidence(
 
     Compares the reports of deploys/verify.py and writes one HTML page. It shows since when each
     check has passed, which checks failed and how long the fix took, and which weaker settings were
-    in force and who committed them. Contacts no host. INVENTORY can also be given with -i.
+    in force and who committed them. It also checks and lists the records of erased disks. Contacts
+    no host. INVENTORY can also be given with -i.
 
     \b
     Exit codes:
       0  no finding is open
       1  unknown: there is no report, one was modified or is missing, the latest has unknown
-         checks or omits hosts, or the inventory was refused
+         checks or omits hosts, an erasure record is invalid, or the inventory was refused
       2  a check failed and has not passed since
 
     \b
@@ -68,6 +70,7 @@ def evidence(
     from strongbox.operator_io import atomic_write
     from strongbox.roles.evidence.report_history import ReportHistory
     from strongbox.roles.evidence.stored_report_reader import load_stored_reports
+    from strongbox.roles.volumes.erasure_log import ErasureLog
 
     cluster = read_cluster(inventory)
     root = Path(cluster.evidence_dir) / cluster.name
@@ -80,6 +83,8 @@ def evidence(
             else f"--from {first} is in the future: give a date up to {last} (UTC)"
         )
     signing = cluster.any_host.evidence.signing
+    erasures = ErasureLog(cluster.evidence_dir, cluster.name, signing)
+    are_erasures_valid = _check_erasure_records(erasures, first, last, to_stderr=as_json)
     stored = load_stored_reports(root, signing, first)
     reports = [item for item in stored.reports if item.time.date() <= last]
     if not any(item.time.date() >= first for item in reports):
@@ -127,7 +132,7 @@ def evidence(
             f"{signing.signers}, with the day on which signing began",
             err=True,
         )
-    if stored.unread or is_unsigned:
+    if stored.unread or is_unsigned or not are_erasures_valid:
         sys.exit(EXIT_UNKNOWN)
     sys.exit(
         EXIT_FINDINGS
@@ -136,6 +141,36 @@ def evidence(
         if history.has_unknown_check_outcome
         else EXIT_OK
     )
+
+
+def _check_erasure_records(
+    log: ErasureLog, first: datetime.date, last: datetime.date, to_stderr: bool
+) -> bool:
+    """Print the erasures of a period, and return whether all records are valid."""
+    is_valid = True
+    for folder in log.list_finished():
+        try:
+            record, signer = log.verify(folder)
+        except ValueError as error:
+            is_valid, line = False, f"strongbox: invalid erasure record: {folder}: {error}"
+            click.echo(escape_unprintable(line), err=True)
+            continue
+        time = datetime.datetime.fromisoformat(record.finished)
+        if first <= time.date() <= last:
+            signed = f"signed by {signer}" if signer else "not signed"
+            line = (
+                f"{time:%Y-%m-%d %H:%M}: {record.operator} erased {record.volume}, serial number "
+                f"{record.serial or 'unknown'} ({signed})"
+            )
+            click.echo(escape_unprintable(line), err=to_stderr)
+    for record in log.list_unfinished():
+        line = (
+            f"strongbox: the erasure of {record.volume} that began at {record.started} is "
+            "unfinished: run it again or, if the disk stays in use, delete its hidden folder in "
+            f"{log.folder}"
+        )
+        click.echo(escape_unprintable(line), err=True)
+    return is_valid
 
 
 def _print_compliance_history(history: ReportHistory) -> None:

@@ -1,7 +1,8 @@
 """Crypto-erase a disk before it is decommissioned.
 
 First stop the service, then unmount and close the volume. DISK is the disk's serial number or LUKS
-UUID. This cannot be undone. See `strongbox help volume-keys`.
+UUID. This cannot be undone. An erasure record is stored beside the compliance reports, and signed
+like them. See `strongbox help volume-keys`.
 
 Example:
     pyinfra INVENTORY deploys/erase_volumes.py --data volumes_erase_confirm=DISK

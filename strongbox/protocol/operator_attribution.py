@@ -23,17 +23,21 @@ def current_operator_deploy_tag() -> str:
     return os.environ.get(RUN_VARIABLE, "")
 
 
+def current_operator_name() -> str:
+    """Return the login name of this machine's user."""
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # a container's user may have no name
+        return f"uid-{os.getuid()}"
+
+
 @contextmanager
 def set_operator_deploy_tag(deploy: str) -> Iterator[None]:
     """Attribute the requests made in the block to this machine's user and to *deploy*."""
-    try:
-        operator = getpass.getuser()
-    except (KeyError, OSError):  # a container's user may have no name
-        operator = f"uid-{os.getuid()}"
     before = current_operator_deploy_tag()
     os.environ[RUN_VARIABLE] = ":".join(
         re.sub(r"[^A-Za-z0-9._@-]", "_", word)[:_LONGEST_RUN_WORD] or "_"
-        for word in (operator, deploy)
+        for word in (current_operator_name(), deploy)
     )
     try:
         yield

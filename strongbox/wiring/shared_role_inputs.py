@@ -45,6 +45,7 @@ from strongbox.roles.tls.pki import external_ca, issued_client_certs, keystores
 from strongbox.roles.tls.pki.external_ca import ExternalCaError
 from strongbox.roles.tls.pki.issued_client_certs import IssuedRecordError
 from strongbox.roles.volumes import files as volumes_files
+from strongbox.roles.volumes.erasure_log import ErasureLog
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.java_service import (
@@ -378,6 +379,8 @@ def build_volumes_host(cluster: Cluster, node: DeclaredHost) -> VolumesHost:
         unit=node.unit,
         records_dir=node.custody.records_dir,
         further_units=[item.unit for item in node.other_services],
+        erasure_log=ErasureLog(node.evidence.dir, cluster.name, node.evidence.signing),
+        revocation=partial(node.custody.describe_host_revocation, cluster.name, node.volumes_host),
     )
 
 

@@ -108,6 +108,12 @@ class AwsKmsSettings(CustodyBackendSettings):
         for arn in self.kms_old_keys:
             yield make_kms_key_entry(FORMER_WRAPPING_KEY, arn)
 
+    def describe_host_revocation(self, cluster: str, host: str) -> str:
+        return (
+            f"delete its IAM role (by default strongbox-{host}), and remove that role from the "
+            f"policy of {self.kms_key}"
+        )
+
     def boot_unwrap_config(self, cluster: str, host: str, imds: str) -> BootUnwrapConfig | None:
         keys = [self.kms_key, *self.kms_old_keys]
         return BootUnwrapConfig(

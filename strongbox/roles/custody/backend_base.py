@@ -196,6 +196,12 @@ class CustodyBackendSettings(RoleSettings):
         """
         return ""
 
+    def describe_host_revocation(self, cluster: str, host: str) -> str:
+        """Return how the key service's administrator takes away a host's access for unlocking at
+        boot.
+        """
+        return "have its administrator revoke the host's credential and permissions"
+
     def list_endpoints(self) -> Iterator[KeyServiceEndpoint]:
         """Yield the servers that hold this backend's declared keys, former ones included."""
         yield from ()

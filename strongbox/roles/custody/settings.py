@@ -65,6 +65,9 @@ class CustodySettings(VaultSettings, KmipSettings, AwsKmsSettings, AgeSettings):
     def render_key_service_setup(self, cluster: str, hosts: Sequence[str]) -> str:
         return CUSTODIANS[self.kind].render_key_service_setup(self, cluster, hosts)
 
+    def describe_host_revocation(self, cluster: str, host: str) -> str:
+        return CUSTODIANS[self.kind].describe_host_revocation(self, cluster, host)
+
     def list_endpoints(self) -> Iterator[KeyServiceEndpoint]:
         for backend in CUSTODIANS.values():
             yield from backend.list_endpoints(self)

@@ -14,6 +14,7 @@ from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import Custody, KeyContext
 from strongbox.roles.volumes import plan, scripts
 from strongbox.roles.volumes.boot.files import SOCKET as KEY_SOCKET
+from strongbox.roles.volumes.erasure_log import ErasureLog
 from strongbox.roles.volumes.header_digest_check import DECLARED
 from strongbox.roles.volumes.names import MAIN, luks_uuid
 from strongbox.roles.volumes.plan import MOUNT_OPTIONS, DesiredVolume
@@ -65,6 +66,8 @@ class VolumesHost:
         empty if strongbox does not manage it.
     :param records_dir: directory on the operator's machine with recovery keys and header backups.
     :param further_units: the other services of a shared host.
+    :param erasure_log: where erasures are recorded; None for nowhere.
+    :param revocation: returns how to revoke the host's access to the key service.
     """
 
     cluster: str
@@ -77,6 +80,8 @@ class VolumesHost:
     records_dir: str
     cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
     further_units: Sequence[str] = ()
+    erasure_log: ErasureLog | None = None
+    revocation: Callable[[], str] = field(default=str, compare=False)
 
     @property
     def key_backup_store(self) -> KeyBackupStore:

@@ -262,6 +262,12 @@ class VolumesSettings(RoleSettings):
         "irreversibly (crypto-erase). For one run, never in group_data: --data "
         "volumes_erase_confirm=DISK.",
     )
+    decommission: bool = Field(
+        default=False,
+        description="The host whose disk deploys/erase_volumes.py erases gets no new one: also "
+        "disable all its services, and remove the boot entries of all its volumes, its boot unlock "
+        "service and its host credential. For one run: --data volumes_decommission=True.",
+    )
 
     @model_validator(mode="after")
     def _require_tpm_for_pcrs(self) -> VolumesSettings:

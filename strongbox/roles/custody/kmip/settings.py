@@ -179,6 +179,12 @@ class KmipSettings(CustodyBackendSettings):
             rights=json.dumps(grants | {"EncryptWithKey": [operators]}, indent=2),
         )
 
+    def describe_host_revocation(self, cluster: str, host: str) -> str:
+        return (
+            f"on the KMIP server, revoke the client certificate of {host}, and delete its user "
+            f"from the group strongbox-{cluster}-hosts"
+        )
+
     def _make_tls_context(self) -> ssl.SSLContext:
         from strongbox.roles.custody.kmip import custody
 

@@ -94,6 +94,19 @@ def render_vault_setup(cluster: str, hosts: Sequence[str], settings: _VaultKeys)
     return "\n".join(lines)
 
 
+def render_revocation(cluster: str, host: str, settings: _VaultKeys) -> str:
+    """Return a line of shell that deletes a host's AppRole with its secret IDs, and its policy,
+    without which its remaining tokens allow nothing.
+    """
+    connection, name = settings.vault_connection, vault_role_name(cluster, host)
+    commands = (
+        *connection.render_exports().splitlines(),
+        f"vault delete auth/{connection.approle_location[1]}/role/{name}",
+        f"vault policy delete {name}",
+    )
+    return " && ".join(commands)
+
+
 def vault_role_name(cluster: str, host: str = "") -> str:
     """Return ``strongbox-CLUSTER-HOST``, the name of a host's Vault policy, AppRole and role ID.
 

@@ -147,6 +147,11 @@ class VaultSettings(CustodyBackendSettings):
 
         return policy.render_vault_setup(cluster, hosts, self)
 
+    def describe_host_revocation(self, cluster: str, host: str) -> str:
+        from strongbox.roles.custody.vault import policy
+
+        return f"have Vault's administrator run `{policy.render_revocation(cluster, host, self)}`"
+
     def _former_approle_path(self) -> str:
         """Return where earlier releases logged in and had AppRole mounted, if that differs: they
         took ``auth/approle`` to mean ``auth/auth/approle``.

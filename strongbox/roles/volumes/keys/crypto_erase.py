@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backups import KeyBackupStore
+from strongbox.roles.volumes.erasure_log import ErasureLog, ErasureRecord
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import Pin, has_other_volume_key
 from strongbox.roles.volumes.host.luks_keyslots import erase_luks_header
@@ -19,9 +20,12 @@ from strongbox.roles.volumes.keys.step_executor import (
 from strongbox.roles.volumes.luks2_header import LuksHeader
 
 
-def find_volume_to_erase(confirm: str, found: Mapping[LuksVolume, LuksHeader]) -> LuksVolume:
+def find_volume_to_erase(
+    confirm: str, found: Mapping[LuksVolume, LuksHeader], unfinished: Sequence[ErasureRecord] = ()
+) -> LuksVolume:
     """Return the one volume whose disk has *confirm* as its serial number or LUKS UUID.
 
+    :param unfinished: the interrupted erasures, whose disks may have lost their UUID.
     :raises OperatorError: if no volume matches, or several do.
     """
     if not confirm:
@@ -34,7 +38,12 @@ def find_volume_to_erase(confirm: str, found: Mapping[LuksVolume, LuksHeader]) -
         # The declaration does not prove that the volume is on this disk: the header must have the
         # UUID.
         is_named = header.is_intact and {confirm} == header.claimed == {volume.uuid}
-        if header.there and (is_named or confirm == header.serial):
+        was_named = any(
+            (item.volume, item.luks_uuid, item.serial) == (volume.name, confirm, header.serial)
+            and (header.serial or is_header_erased(volume, header))
+            for item in unfinished
+        )
+        if header.there and (is_named or was_named or confirm == header.serial):
             matches.append(volume)
     if len(matches) == 1:
         return matches[0]
@@ -77,12 +86,43 @@ def is_volume_erased(volume: LuksVolume, found: LuksHeader, records: KeyBackupSt
     """
     context = volume.make_encryption_context("header")
     remaining_backups = records.list_header_backups(context) or records.list_recovery_keys(context)
+    return not remaining_backups and is_header_erased(volume, found)
+
+
+def is_header_erased(volume: LuksVolume, found: LuksHeader) -> bool:
+    """Return whether the host has completed the erasure of the volume's LUKS header."""
     # A header without its signature still has its keyslots. Only an erase empties the pin.
-    is_gone = found.signature == "" and found.newest_intact_copy is None and not found.claimed
-    return is_gone and not remaining_backups and parse_stored_header_pin(volume, found) == Pin()
+    return _is_header_gone(found) and parse_stored_header_pin(volume, found) == Pin()
 
 
-def crypto_erase_volume(life: KeyExecutor, confirm: str = "") -> str:
+def _is_header_gone(found: LuksHeader) -> bool:
+    return found.signature == "" and found.newest_intact_copy is None and not found.claimed
+
+
+def is_former_disk(volume: LuksVolume, found: LuksHeader, log: ErasureLog | None) -> bool:
+    """Return whether another disk has replaced this one. Once its header is gone, only the record
+    of its erasure shows that.
+    """
+    record = _find_earlier_record(volume, found, log)
+    return record.was_replaced if record else _is_disk_replaced(volume, found)
+
+
+def find_interrupted_erasure(
+    volume: LuksVolume, found: LuksHeader, log: ErasureLog | None
+) -> ErasureRecord | None:
+    """Return the record of a run that destroyed this disk's header, and did not finish."""
+    record = _find_earlier_record(volume, found, log)
+    return record if record and not record.finished else None
+
+
+def _find_earlier_record(
+    volume: LuksVolume, found: LuksHeader, log: ErasureLog | None
+) -> ErasureRecord | None:
+    """Return the newest erasure record of a disk, unless it has a header, which is newer."""
+    return log.find_newest(volume.name, found.serial) if log and not found.metadata else None
+
+
+def crypto_erase_volume(life: KeyExecutor, confirm: str = "", log: ErasureLog | None = None) -> str:
     """Erase the LUKS header with all keyslots, delete the key backups, and return a message for the
     operator.
 
@@ -91,16 +131,19 @@ def crypto_erase_volume(life: KeyExecutor, confirm: str = "") -> str:
 
     :param confirm: the serial number or LUKS UUID that the operator gave, which the disk must still
         have.
+    :param log: the records of earlier runs.
     """
     header = fetch_luks_header(life.runner, life.volume)
     check_safe_to_erase(life.volume, header)
     if confirm:
-        find_volume_to_erase(confirm, {life.volume: header})
+        find_volume_to_erase(confirm, {life.volume: header}, log.list_unfinished() if log else ())
     device, digest, serial = life.volume.device, header.digest, header.serial
-    if _is_disk_replaced(life.volume, header):
+    if is_former_disk(life.volume, header, log):
         life.run_call(host_call(erase_luks_header, device, digest, serial))
         return "erased; the key backups and the pin are kept, as they are another disk's"
-    life.run_call(host_call(erase_luks_header, device, digest, serial, life.volume.uuid))
+    # Without a serial number or a header, nothing shows that this is still the same disk.
+    if serial or not is_header_erased(life.volume, header):
+        life.run_call(host_call(erase_luks_header, device, digest, serial, life.volume.uuid))
     life.records.delete_volume_backups(life.volume.make_encryption_context("header"))
     return "erased; no key opens it, and its key backups are deleted"
 

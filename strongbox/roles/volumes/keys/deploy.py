@@ -13,9 +13,11 @@ from strongbox.compliance import cryptoperiods
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.engine.operations import barrier, is_host_in_limit, once_per_run
 from strongbox.engine.run_options import require_all_hosts
+from strongbox.roles.volumes.boot.deploy import remove_boot_unlock
 from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.keys import crypto_erase, plan, rotation_requests
+from strongbox.roles.volumes.keys.after_erasure import remove_boot_entries, store_erasure_record
 from strongbox.roles.volumes.keys.operations import (
     drill_volume_recovery,
     erase_luks_volume,
@@ -142,15 +144,24 @@ def run_key_recovery_drills(hosts: Hosts) -> None:
 
 
 def erase_volume(hosts: Hosts) -> None:
-    """Irreversibly crypto-erase the volume in ``volumes_erase_confirm``. Call this on
-    every host.
+    """Irreversibly crypto-erase the volume in ``volumes_erase_confirm``, remove its boot entries,
+    and store the erasure record. Call this on every host.
     """
     this_host = hosts[host.name]
+    log = this_host.erasure_log
     volume = crypto_erase.find_volume_to_erase(
-        this_host.settings.erase_confirm, _read_all_luks_headers(hosts)
+        this_host.settings.erase_confirm,
+        _read_all_luks_headers(hosts),
+        log.list_unfinished() if log else (),
     )
-    if volume in this_host.luks_volumes:
-        erase_luks_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=this_host)
+    if volume not in this_host.luks_volumes:
+        return
+    erase_luks_volume(name=f"Keys: erase {volume.name}", volume=volume, keys=this_host)
+    remove_boot_entries(name="Volumes: remove boot entries", volume=volume, keys=this_host)
+    if this_host.settings.decommission:
+        remove_boot_unlock()
+    if log:  # last, as the disk can be given by its UUID only while the record is unfinished
+        store_erasure_record(name="Keys: erasure record", volume=volume, keys=this_host, log=log)
 
 
 def _read_all_luks_headers(hosts: Hosts) -> dict[LuksVolume, LuksHeader]:

@@ -28,6 +28,7 @@ from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.host.trusted_header_digests import write_rotation_requests
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
+from strongbox.roles.volumes.keys.erasure_record import build_unfinished_record
 from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_update
 from strongbox.roles.volumes.keys.plan import KeyGoal
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
@@ -273,20 +274,35 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
 
 @operation()
 def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
-    """Crypto-erase a volume irreversibly, and delete its key backups."""
-    if _call_with_current_header(
-        volume,
-        keys,
-        lambda found: crypto_erase.is_volume_erased(volume, found, keys.key_backup_store),
-    ):
+    """Crypto-erase a volume irreversibly, delete its key backups, and begin the erasure record."""
+    log = keys.erasure_log
+
+    def inspect(found: LuksHeader) -> tuple[LuksHeader, bool] | None:
+        if crypto_erase.is_volume_erased(volume, found, keys.key_backup_store):
+            return None
+        crypto_erase.check_safe_to_erase(volume, found)
+        if log:
+            log.signing.require_files()
+        return found, crypto_erase.is_former_disk(volume, found, log)
+
+    if not (inspected := _call_with_current_header(volume, keys, inspect)):
         host.noop(f"{volume.name} is erased")
         return
-    _call_with_current_header(volume, keys, partial(crypto_erase.check_safe_to_erase, volume))
-    confirm = keys.settings.erase_confirm
-    steps = ["erase the LUKS header with all keyslots, and delete the key backups"]
-    yield from _log_and_run_key_steps(
-        volume, keys, steps, lambda life: [crypto_erase.crypto_erase_volume(life, confirm)]
-    )
+    found, was_replaced = inspected
+
+    def act(life: KeyExecutor) -> Iterable[str]:
+        if log:
+            interrupted = crypto_erase.find_interrupted_erasure(volume, found, log)
+            log.begin(interrupted or build_unfinished_record(volume, found, keys, was_replaced))
+        yield crypto_erase.crypto_erase_volume(life, keys.settings.erase_confirm, log)
+
+    step = "erase the LUKS header with all keyslots"
+    if not was_replaced:
+        step += (
+            ", and delete the key backups: snapshots of the disk then no longer open from the "
+            "folder's current state"
+        )
+    yield from _log_and_run_key_steps(volume, keys, [step], act)
 
 
 @operation()

@@ -1,0 +1,213 @@
+"""Stores the records of erased disks for auditors, on the operator's machine.
+
+A record is a folder with ``erasure.json``, its checksum and the signature, as for a report. It is
+written to a hidden folder before the disk is touched, and renamed when the erasure is complete. The
+run that follows a killed one thus knows what the disk no longer shows.
+"""
+
+from __future__ import annotations
+
+import datetime
+import hashlib
+import json
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Literal, Protocol
+
+from pydantic import TypeAdapter
+
+from strongbox.operator_io import atomic_write, git
+from strongbox.operator_io.errors import OperatorError
+
+_FILE, _SUMS, _SIGNATURE = "erasure.json", "SHA256SUMS", "SHA256SUMS.sig"
+_UNFINISHED = ".unfinished-"
+
+
+@dataclass(frozen=True)
+class KeyCopy:
+    """A place that may still hold a key of an erased disk, or help to unwrap one."""
+
+    where: str
+    state: Literal["remains", "unknown"]
+    detail: str
+
+
+@dataclass(frozen=True)
+class ErasureRecord:
+    """The content of ``erasure.json``, which docs/volume-keys.md describes.
+
+    :param volume: ``HOST/VOLUME``.
+    :param started: in ISO 8601, like *finished*, which is empty until the erasure is complete.
+    """
+
+    cluster: str
+    volume: str
+    device: str
+    serial: str
+    luks_uuid: str
+    had_luks_header: bool
+    was_replaced: bool
+    method: str
+    operator: str
+    started: str
+    deleted_key_backups: tuple[str, ...]
+    wrapping_keys: tuple[str, ...]
+    finished: str = ""
+    finished_by: str = ""
+    host_decommissioned: bool = False
+    remaining_key_copies: tuple[KeyCopy, ...] = ()
+    strongbox: str = ""
+
+
+_RECORD: TypeAdapter[ErasureRecord] = TypeAdapter(ErasureRecord)
+
+
+class _Signing(Protocol):
+    """The part of `roles.evidence.report_signing.ReportSigning` that records need."""
+
+    @property
+    def key(self) -> str: ...
+
+    @property
+    def is_in_use(self) -> bool: ...
+
+    def require_files(self) -> None: ...
+
+    def read_start_date(self) -> datetime.date | None: ...
+
+    def sign_folder(self, folder: Path, time: datetime.datetime) -> None: ...
+
+    def verify_folder(self, folder: Path, time: datetime.datetime) -> str: ...
+
+
+@dataclass(frozen=True)
+class ErasureLog:
+    """The erasure records of one cluster. They are beside the folder of its reports, in which every
+    subfolder counts as a report.
+    """
+
+    evidence_dir: str
+    cluster: str
+    signing: _Signing
+
+    @property
+    def folder(self) -> Path:
+        return Path(self.evidence_dir) / f"{self.cluster}.erasures"
+
+    def list_finished(self) -> list[Path]:
+        """Return the folders of the complete records, the oldest first."""
+        return sorted(path for path in self.folder.glob("[!.]*") if path.is_dir())
+
+    def list_unfinished(self) -> list[ErasureRecord]:
+        """Return the erasures that were begun and not completed.
+
+        :raises OperatorError: if one cannot be read.
+        """
+        records = []
+        for path in sorted(self.folder.glob(f"{_UNFINISHED}*/{_FILE}")):
+            try:
+                records.append(_RECORD.validate_json(path.read_bytes()))
+            except (OSError, ValueError):
+                raise OperatorError(
+                    f"{path}, the record of an unfinished erasure, cannot be read: restore it, or "
+                    "delete its folder and give the disk by its serial number"
+                ) from None
+        return records
+
+    def find_newest(self, volume: str, serial: str) -> ErasureRecord | None:
+        """Return a disk's unfinished record, or else its newest one that can be read."""
+        records = []
+        for folder in self.list_finished():
+            with suppress(OSError, ValueError):  # `strongbox evidence` reports it
+                records.append(_RECORD.validate_json((folder / _FILE).read_bytes()))
+        newest_first = reversed([*records, *self.list_unfinished()])
+        return next((it for it in newest_first if (it.volume, it.serial) == (volume, serial)), None)
+
+    def begin(self, record: ErasureRecord) -> None:
+        """Store the record of an erasure that is about to start, and test that it can be signed."""
+        staging = self._get_staging_folder(record)
+        is_new = not (staging / _FILE).exists()
+        try:
+            with self._explain_errors("nothing was erased, as its record cannot be stored"):
+                self._write(staging, record, record.started)
+                (staging / _SIGNATURE).unlink(missing_ok=True)
+        except OperatorError:
+            if is_new:
+                shutil.rmtree(staging, ignore_errors=True)
+            raise
+
+    def finish(self, record: ErasureRecord) -> Path:
+        """Store and sign the record of a complete erasure, and return its folder."""
+        staging = self._get_staging_folder(record)
+        time = datetime.datetime.fromisoformat(record.finished)
+        folder = self.folder / f"{time:%Y%m%dT%H%M%SZ}-{record.volume.replace('/', '-')}"
+        with self._explain_errors("the disk is erased, but its record is not stored yet"):
+            if git.find_work_tree(folder):  # converted line endings would break the checksum
+                git.add_attributes(Path(self.evidence_dir), [f"/{self.folder.name}/** -text"])
+            self._write(staging, record, record.finished)
+            staging.rename(folder)
+            atomic_write.sync_folder(self.folder)
+        return folder
+
+    def verify(self, folder: Path) -> tuple[ErasureRecord, str]:
+        """Return a complete record, and who signed it if reports are signed.
+
+        :raises ValueError: with the reason why it is no evidence.
+        """
+        try:
+            content, sums = (folder / _FILE).read_bytes(), (folder / _SUMS).read_bytes()
+        except OSError as error:
+            raise ValueError(f"{error.filename}: {error.strerror}") from None
+        if sums != _render_sums(content):
+            raise ValueError(f"it was modified: {_FILE} does not match {_SUMS}")
+        try:
+            record = _RECORD.validate_json(content)
+            time = datetime.datetime.fromisoformat(record.finished)
+        except ValueError:
+            raise ValueError(f"{_FILE} is not the record of a complete erasure") from None
+        if record.cluster != self.cluster:
+            raise ValueError("it belongs to another cluster")
+        if not self.signing.is_in_use:
+            return record, ""
+        if (folder / _SIGNATURE).exists():
+            return record, self.signing.verify_folder(folder, time)
+        if (start := self.signing.read_start_date()) and time.date() > start:
+            raise ValueError(f"it has no signature, but reports are signed since {start}")
+        return record, ""
+
+    def _get_staging_folder(self, record: ErasureRecord) -> Path:
+        disk = hashlib.sha256(f"{record.volume} {record.serial}".encode()).hexdigest()
+        return self.folder / f"{_UNFINISHED}{disk[:16]}"
+
+    def _write(self, folder: Path, record: ErasureRecord, time: str) -> None:
+        self.signing.require_files()
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for parent in (self.folder, self.folder.parent):
+            atomic_write.sync_folder(parent)
+        for left_over in (*folder.glob(".*"), folder / _SIGNATURE):
+            left_over.unlink(missing_ok=True)
+        content = f"{json.dumps(asdict(record), indent=2)}\n".encode()
+        atomic_write.write_atomically(folder / _FILE, content)
+        atomic_write.write_atomically(folder / _SUMS, _render_sums(content))
+        if self.signing.key:
+            self.signing.sign_folder(folder, datetime.datetime.fromisoformat(time))
+
+    @contextmanager
+    def _explain_errors(self, outcome: str) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise OperatorError(
+                f"{outcome}: {self.folder}: {error.strerror}; correct that, or evidence_dir, and "
+                "run again"
+            ) from None
+        except OperatorError as error:
+            reason = str(error).removeprefix("the report was not stored, as ")
+            raise OperatorError(f"{outcome}: {reason}; then run again") from None
+
+
+def _render_sums(content: bytes) -> bytes:
+    return f"{hashlib.sha256(content).hexdigest()}  {_FILE}\n".encode()

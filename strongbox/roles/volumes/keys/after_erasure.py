@@ -1,0 +1,115 @@
+"""pyinfra operations that follow an erasure: they remove boot entries, and store its record."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pyinfra import host, logger, state
+from pyinfra.api.command import StringCommand
+from pyinfra.api.operation import operation
+
+from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_change
+from strongbox.engine.host_calls import host_call
+from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.operations import Commands, report_change, require_fact
+from strongbox.roles.volumes.erasure_log import ErasureLog
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.host.enabled_units import list_enabled_services
+from strongbox.roles.volumes.host.volume_setup import replace_managed_block
+from strongbox.roles.volumes.keys import crypto_erase
+from strongbox.roles.volumes.keys.erasure_record import complete_record
+from strongbox.roles.volumes.keys.operations import observe_luks_headers
+from strongbox.roles.volumes.keys.script_runner import make_key_action_command
+from strongbox.roles.volumes.keys.step_executor import KeyExecutor
+from strongbox.roles.volumes.operations import observe_volumes
+from strongbox.roles.volumes.scripts import build_volume_step_command
+
+
+@operation()
+def remove_boot_entries(volume: LuksVolume, keys: VolumesHost) -> Commands:
+    """Remove an erased volume from fstab and crypttab, and disable the services that need it. With
+    ``volumes_decommission``, do so for all volumes of the host.
+
+    deploys/site.py restores both when it formats a new disk.
+    """
+    observed, is_all = observe_volumes(keys), keys.settings.decommission
+    header = observed.get_disk(volume.volume).header
+    if not is_all and crypto_erase.is_former_disk(volume, header, keys.erasure_log):
+        host.noop("the volume is on another disk")
+        return
+    gone = [item for item in keys.desired_volumes if is_all or item.name == volume.volume]
+    units = sorted({unit.removesuffix("*") for item in gone for unit in item.units})
+    probe = make_probe_query(list_enabled_services, units, blank=list[str]())
+    found = require_fact(query_fresh_before_change(probe), "the enabled services")
+    enabled = [unit for unit in units if unit in found]
+    sources = {name for item in gone for name in (item.mapping, f"/dev/mapper/{item.mapping}")}
+    blocks = {
+        path: kept
+        for path, lines in observed.blocks.items()
+        if lines != (kept := [it for it in lines if not (is_all or it.split(" ")[0] in sources)])
+    }
+    if not (enabled or blocks):
+        host.noop("no boot entry is left")
+    if enabled:
+        report_change(f"disable {', '.join(enabled)}")
+        yield StringCommand("systemctl disable --quiet", *(f"{it}.service" for it in enabled))
+    for path, lines in blocks.items():
+        report_change(f"{path}: remove the entries of {'all volumes' if is_all else volume.name}")
+        yield build_volume_step_command(host_call(replace_managed_block, path, lines), path)
+
+
+@operation()
+def store_erasure_record(volume: LuksVolume, keys: VolumesHost, log: ErasureLog) -> Commands:
+    """Complete and sign the record of this run's erasure, or of an interrupted one."""
+    headers = observe_luks_headers(host.name, keys)
+    record = log.find_newest(volume.name, headers[volume].serial)
+    if state.is_executing:
+        unerased = [
+            item.name
+            for item, header in headers.items()
+            if not crypto_erase.is_header_erased(item, header)
+        ]
+        for step in _list_steps_for_host(keys, unerased):
+            add_next_step(step)
+    if not record or record.finished:
+        is_erased = crypto_erase.is_volume_erased(volume, headers[volume], keys.key_backup_store)
+        if state.is_executing or is_erased:
+            host.noop("no erasure record is unfinished")
+            return
+        record = None
+
+    def store(_: KeyExecutor) -> Iterator[str]:
+        assert record  # None only during planning
+        complete = complete_record(record, volume, keys)
+        folder = log.finish(complete)
+        yield (
+            f"serial number {complete.serial or 'unknown'}, LUKS UUID {complete.luks_uuid}, "
+            f"erased at {complete.finished}"
+        )
+        if log.signing.is_in_use and not log.signing.key:
+            host.log(f"{folder} is not signed: evidence_signing_key is not set", logger.warning)
+        add_next_step(
+            f"commit {keys.records_dir}, and archive the erasure record {folder}, which lists the "
+            "copies of keys that may remain"
+        )
+
+    report_change(f"{volume.name}: store the erasure record in {log.folder}")
+    yield make_key_action_command(volume, keys, store)
+
+
+def _list_steps_for_host(keys: VolumesHost, unerased: list[str]) -> Iterator[str]:
+    """Yield what is left to do about the host.
+
+    :param unerased: its LUKS volumes that still have keys.
+    """
+    if keys.settings.decommission and unerased:
+        yield f"erase the other disks of {keys.hostname}: {', '.join(unerased)}"
+    if keys.settings.unlock != "boot":
+        return
+    if keys.settings.decommission:
+        yield f"revoke the access of {keys.hostname} to the key service: {keys.revocation()}"
+    elif not unerased:
+        yield (
+            f"{keys.hostname} keeps its access to the key service, for a new disk. If it gets "
+            "none, run again with the serial number and --data volumes_decommission=True"
+        )
