@@ -490,3 +490,10 @@ def test_printed_policies_grant_exactly_the_needed_permissions(place, bao):
     for ask in (host.new_key, lambda _: host.try_out(other)):
         with pytest.raises(CustodyError, match=DENIED):
             ask(own)
+
+    (folder := place.folder / "revocation").mkdir()
+    as_printed(bao, settings.describe_host_revocation("payments", own.host).split("`")[1], folder)
+    again = vault_custody.at_boot(at_boot.settings, str(place.folder / "secrets" / own.host))
+    for unlocker in (host, again):  # the first has a token already
+        with pytest.raises(CustodyError):
+            unlocker.unwrap(wrapped[own], own)

@@ -197,3 +197,9 @@ def test_control_characters_and_markup_in_paths_are_escaped(tmp_path):
     assert shown(found).count(plain) == 2
     assert json.loads(found.as_json())["claims"][0]["answers"][0]["evidence"] == [plain]
     assert plain in (store_report(found, str(tmp_path)) / "report.html").read_text()
+
+
+def test_check_that_still_runs_is_listed_as_switched_off_in_part():
+    off = [answer(check, "kafka1", CheckOutcome.OFF, "a_setting") for check in (MODE, OPEN)]
+    text = shown(report(*off, answer(MODE, "kafka1", CheckOutcome.FINDING, "mode 644")))
+    assert "files.mode (in part) wire.open" in text and "wire.open (in part)" not in text

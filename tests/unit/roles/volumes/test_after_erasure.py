@@ -1,0 +1,69 @@
+"""What an erasure removes from a host, and what it leaves to the operator."""
+
+from dataclasses import replace
+
+import pytest
+
+from strongbox.roles.custody.settings import CustodySettings
+from strongbox.roles.volumes import files
+from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedVolumes
+from strongbox.roles.volumes.keys import after_erasure
+from strongbox.roles.volumes.settings import VolumesSettings
+from tests.unit.roles.volumes.operations_support import Run
+from tests.unit.volumes_support import EMPTY
+
+LAYOUT = {
+    name: {"device": f"/dev/disk/by-id/{name}", "min_gib": 9, "max_gib": 11}
+    for name in ("main", "data1")
+}
+UNITS = ["host-audit", "kafka", "kafka-controller"]
+
+
+def declare(**more):
+    settings = VolumesSettings(layout=LAYOUT, unlock="boot", **more)
+    return replace(Run(EMPTY).volumes(settings), further_units=["kafka-controller"])
+
+
+@pytest.mark.parametrize(
+    ("erased", "decommission", "disabled", "kept"),
+    [
+        ("data1", False, ["kafka"], ["main"]),
+        ("main", False, UNITS, ["data1"]),
+        ("data1", True, UNITS, []),
+    ],
+)
+def test_boot_entries_of_other_volumes_stay_unless_the_host_is_decommissioned(
+    monkeypatch, erased, decommission, disabled, kept
+):
+    keys, written = declare(decommission=decommission), {}
+    blocks = {
+        FSTAB: files.render_fstab_lines(keys),
+        CRYPTTAB: files.render_crypttab_lines(keys, dict.fromkeys(LAYOUT, False)),
+    }
+    monkeypatch.setattr(after_erasure, "host_call", lambda _, path, lines: {path: lines})
+    monkeypatch.setattr(
+        after_erasure, "build_volume_step_command", lambda it, _: written.update(it)
+    )
+    monkeypatch.setattr(after_erasure, "query_fresh_before_change", lambda _: UNITS)
+    (volume,) = (it for it in keys.luks_volumes if it.volume == erased)
+    with Run(ObservedVolumes(dict.fromkeys(LAYOUT, EMPTY), blocks=blocks)):
+        disable, *_ = after_erasure.remove_boot_entries._inner(volume, keys)
+    assert disable.get_raw_value().split()[3:] == [f"{unit}.service" for unit in disabled]
+    assert {
+        path: [line.split()[0].rpartition("-")[2] for line in lines]
+        for path, lines in written.items()
+    } == {FSTAB: kept, CRYPTTAB: kept}
+
+
+def test_host_that_keeps_its_credential_is_named_after_its_last_disk():
+    assert not [*after_erasure._list_steps_for_host(declare(), ["kafka1.example/main"])]
+    (step,) = after_erasure._list_steps_for_host(declare(), [])
+    assert "keeps its access" in step and "volumes_decommission=True" in step
+
+
+@pytest.mark.parametrize(
+    ("kind", "words"), [("aws-kms", "strongbox-kafka1"), ("kmip", "strongbox-payments-hosts")]
+)
+def test_each_key_service_says_how_to_revoke_a_host(kind, words):
+    settings = CustodySettings.model_construct(kind=kind)
+    assert words in settings.describe_host_revocation("payments", "kafka1")
