@@ -49,6 +49,7 @@ from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.volumes.boot.files import BootUnlockConfig
 from strongbox.roles.volumes.files import VolumesHost
+from strongbox.roles.volumes.names import luks_uuid
 from strongbox.roles.volumes.operations import had_locked_volume_at_planning
 from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.roles.volumes.scripts import build_zero_new_disk_command
@@ -723,6 +724,7 @@ def build_ebs_hosts(cluster: Cluster) -> dict[str, EbsHost]:
                     target=node.volumes.mount_point(volume, node.common.base_dir),
                     filesystem=item.filesystem,
                     luks=item.encryption == "luks",
+                    uuid=luks_uuid(cluster.name, node.volumes_host, volume),
                 )
                 for volume, item in node.volumes.layout.items()
             },

@@ -18,12 +18,16 @@ VERIFIED = "/etc/strongbox/ebs-verified"
 
 @dataclass(frozen=True)
 class VolumeMount:
-    """A volume's device and mount point from volumes_layout; ``luks`` if it holds a LUKS volume."""
+    """A volume's device and mount point from volumes_layout; ``luks`` if it holds a LUKS volume.
+
+    :param uuid: the UUID that its file system must have.
+    """
 
     device: str
     target: str
     filesystem: str
     luks: bool
+    uuid: str = ""
 
 
 @dataclass(frozen=True)

@@ -463,10 +463,11 @@ def _reencryption_step_commands(
                 wanted=render_verified_volumes_file({**others, now.new.id: now.key})
             )
         case ReencryptionStep.MOUNT if now.new:
-            new = nvme_serial(now.new.id)
+            new, old = nvme_serial(now.new.id), nvme_serial(now.new.copy_of)
             yield ebs_script_command(
-                "mount.sh", ROOT, mount.target, new, mount.filesystem, " ".join(units)
-            )
+                "mount.sh", ROOT, mount.target, new, mount.filesystem, " ".join(units), old,
+                mount.uuid,
+            )  # fmt: skip
         case ReencryptionStep.START if now.new:
             new, old_serial = nvme_serial(now.new.id), nvme_serial(now.new.copy_of)
             yield ebs_script_command("rename.sh", ROOT, mount.target, new, old_serial)

@@ -20,4 +20,5 @@ for file in "$root/etc/strongbox/volumes" "$root/etc/fstab" "$root"/etc/systemd/
   sync "$file.strongbox-new"
   mv -fT "$file.strongbox-new" "$file"
 done
+rm -f "$root/etc/strongbox/ebs-unmounted.$old"
 systemctl daemon-reload

@@ -10,6 +10,9 @@ name=${source#/dev/}
 [ -e "$root/sys/block/$name/device/serial" ] || fail "$source is not an NVMe disk"
 has=$(tr -d '[:space:]' <"$root/sys/block/$name/device/serial")
 [ "$has" = "$serial" ] || fail "$source has the serial $has, expected $serial"
+# For mount.sh: unlike the volume's tags, this proves that its data is this host's.
+echo "$target" >"$root/etc/strongbox/ebs-unmounted.$serial"
+sync -f "$root/etc/strongbox"
 # These use the volumes too, and start with the broker. Stopping it does not wait for them.
 systemctl stop 'host-audit*' 'host-metrics*'
 sync -f "$target"

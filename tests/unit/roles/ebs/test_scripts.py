@@ -188,6 +188,25 @@ def test_mount_script_mounts_the_new_disk_once_with_restrictive_options(host):
     assert "mount" not in host.calls
 
 
+@pytest.mark.parametrize("kind", ["xfs", "ext4"])
+@pytest.mark.parametrize("was_mounted", [True, False])
+def test_copy_gets_strongboxs_uuid_only_if_the_host_had_the_original_mounted(
+    host, kind, was_mounted
+):
+    for name in ("xfs_admin", "tune2fs"):
+        (host.root / "bin" / name).symlink_to("mount")
+    fstab, before = host.root / "etc/fstab", f"UUID=1  /  ext4\nUUID=2 {TARGET} {kind} nofail\n"
+    fstab.write_text(before)
+    host.answers |= {"MOUNTED": "/dev/nvme1n1" if was_mounted else "", "HAS": kind}
+    assert unmount(host).returncode == 0
+    host.answers["MOUNTED"] = ""
+    host.disk("nvme2n1", NEW)
+    result = host.run("mount.sh", TARGET, NEW, kind, "kafka", OLD, "wanted")
+    assert result.returncode == 0, result.stderr
+    assert ("-U wanted /dev/nvme2n1" in (host.root / "calls").read_text()) is was_mounted
+    assert fstab.read_text() == (before.replace("UUID=2", LINK + NEW) if was_mounted else before)
+
+
 def test_new_volume_id_replaces_the_old_in_fstab_and_the_volume_list(host):
     fstab = host.root / "etc/fstab"
     fstab.write_text(f"/dev/root / ext4\n{LINK}{OLD} {TARGET} xfs\n")
