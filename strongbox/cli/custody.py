@@ -250,6 +250,13 @@ def rewrap(inventory: str) -> None:
             f"finish{'' if is_unreachable else removal_hint}"
         )
         raise CliError("\n".join(dict.fromkeys(failed)))
+    if changed:
+        click.echo(
+            "strongbox: disk snapshots from before a volume's re-encryption or replacement become "
+            "unreadable without the former age identity or wrapping key: keep it as long as such "
+            "snapshots (see `strongbox help backup`)",
+            err=True,
+        )
     labelled = sum(it.scheme == age.SCHEME and wrapper.is_current(it) for it in wrapped)
     if labelled and not _has_recipients_identity(wrapper):
         click.echo(

@@ -20,7 +20,7 @@ PAGE_ALIASES = {
     "audit": "audit-log siem",
     "authentication": "access listeners mtls principal-mapping principals sasl scram users",
     "aws": "ebs ec2",
-    "backup": "backups restore",
+    "backup": "backups restore snapshots",
     "benchmarks": "bench performance",
     "ca-keys": "hsm pkcs11",
     "certificate-rotation": "ca-rotation rotation",

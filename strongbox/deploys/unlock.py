@@ -3,7 +3,8 @@
 Formats nothing. Keys are passed on the standard input of the command that opens the volume, and are
 not stored on the host. skip_hosts skips a host that is unreachable. A new host that has taken
 over volumes first gets its packages and kernel settings; starting services is then left to
-deploys/site.py. See `strongbox help volumes`.
+deploys/site.py. See `strongbox help volumes` and, for disks that were restored from snapshots,
+`strongbox help backup`.
 
 Examples:
     pyinfra INVENTORY deploys/unlock.py
@@ -22,6 +23,10 @@ from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.tls.revocation_sync import sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
+from strongbox.roles.volumes.keys.snapshot_restore import (
+    are_disks_restored,
+    open_restored_volumes,
+)
 from strongbox.roles.volumes.operations import has_volume_to_set_up
 from strongbox.roles.volumes.plan import format_wipe_option
 from strongbox.roles.zookeeper import deploy as zookeeper
@@ -36,6 +41,11 @@ NEEDS = DeployNeeds()
 def unlock() -> None:
     cluster = begin_deploy()
     host_site = get_host_context(cluster, host.name)
+    if are_disks_restored(host_site.volumes):
+        install_packages_and_accounts(host_site.host_prerequisites)
+        harden_kernel(host_site.hardening)
+        open_restored_volumes(host_site.volumes)
+        return
     replaced = find_replaced_hosts(host_site)
     # A controller that waits for a migration has no unit either, and nothing to start.
     not_installed = {name for name in replaced if not get_host_context(cluster, name).is_idle}

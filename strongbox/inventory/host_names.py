@@ -48,6 +48,6 @@ def _expand(settings: _S, separators: Mapping[str, str], full_names: Mapping[str
     changes = {}
     for field, separator in separators.items():
         if value := getattr(settings, field):
-            items = split_wipe_confirmations(value) if field == "wipe_confirm" else [value]
+            items = split_wipe_confirmations(value) if field == "wipe_confirm" else value.split(",")
             changes[field] = ",".join(expand(item, separator) for item in items)
     return settings.model_copy(update=changes) if changes else settings

@@ -30,6 +30,7 @@ from strongbox.roles.volumes.host.luks_keyslots import list_keyslots_opened_by_k
 from strongbox.roles.volumes.host.volume_setup import open_luks_volume
 from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
 from strongbox.roles.volumes.keys import crypto_erase, header_authentication, header_restore
+from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup
 from strongbox.roles.volumes.keys.operations import find_header_deviations, plan_volume_keys
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
@@ -618,6 +619,97 @@ def test_header_is_restored_over_another_only_if_it_decrypts_the_data(host, temp
     with pytest.raises(OperatorError, match="does not decrypt its data"):
         header_restore.recover_luks_header(host.life())
     assert host.stored() == before
+
+
+@pytest.mark.parametrize("root_disk", ["new", "current", "old"])
+def test_snapshot_gets_the_newest_header_and_its_old_keys_stop_working(host, template, root_disk):
+    write_first_block(host, host.key(Purpose.VOLUME))
+    current = {purpose: host.key(purpose) for purpose in Purpose}
+    old_header(host, template)
+    if root_disk == "new":
+        host.moved()
+    elif root_disk == "old":
+        host.pin.write_text(template.old_pin)
+    assert "strongbox help backup" in host.unlock_plan()
+    assert header_restore.update_header_of_snapshot(host.life()) is True
+    assert header_restore.update_header_of_snapshot(host.life()) is False
+    assert host.unlock_plan() == ["OPEN", "MOUNT"]
+    host.site()
+    assert host.findings() == []
+    assert all(opens(host.device, key) for key in current.values())
+    assert not any(opens(host.device, key) for key in template.old_keys.values())
+
+
+def test_snapshot_keeps_its_header_if_the_backup_is_older_or_does_not_decrypt_it(host, template):
+    host.moved()
+    newest = host.folder.rename(host.folder.with_name("newest"))
+    shutil.copytree(template.folder / "old", host.folder)
+    before = host.stored()
+    with pytest.raises(OperatorError, match=r"from before a key rotation.*version control"):
+        header_restore.update_header_of_snapshot(host.life())
+    assert host.stored() == before
+
+    shutil.rmtree(host.folder)
+    newest.rename(host.folder)
+    old_header(host, template)
+    write_start(host.device, read_start(host.device, LUKS_DATA_OFFSET) + os.urandom(4096))
+    before = host.stored()
+    with pytest.raises(OperatorError, match="does not decrypt its data"):
+        header_restore.update_header_of_snapshot(host.life())
+    assert host.stored() == before
+
+
+@pytest.mark.parametrize("root_disk", ["new", pytest.param("current", marks=takes_long)])
+def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host, root_disk):
+    write_first_block(host, host.key(Purpose.VOLUME))
+    old_keys = [host.key(purpose) for purpose in Purpose]
+    snapshot = read_start(host.device, LUKS_DATA_OFFSET + 4096)
+    list(Reencryption(host.life(), offline=True).run_to_completion())
+    host.site(BOTH)
+    used = max(int(path.stem.split("-")[1]) for path in host.folder.glob("*"))
+    write_start(host.device, snapshot)
+    if root_disk == "new":
+        host.moved()
+        with pytest.raises(OperatorError, match="does not decrypt its data"):
+            header_restore.recover_luks_header(host.confirmed.life())
+    before = host.stored()
+    assert header_restore.update_header_of_snapshot(host.life()) is None
+    assert host.stored() == before
+    assert isinstance(host.unlock_plan(), str)
+
+    assert host.confirmed.unlock_plan() == ["PIN", "OPEN", "MOUNT"]
+    host.confirmed.life().fetch_and_pin_header()
+    found = fetch_luks_header(local, host.keys)
+    assert describe_missing_backup(host.keys, found, host.records) == ""
+    assert any("new machine key" in finding for finding in host.findings())
+    host.site()
+    assert host.findings() == []
+    assert not any(opens(host.device, key) for key in old_keys)
+    assert min(int(token["epoch"]) for token in metadata(host.device)["tokens"].values()) > used
+
+
+def test_confirmed_header_is_not_compared_with_a_newer_backup(host):
+    """Only the machine key is newer, which planning cannot see."""
+    old_key, snapshot = host.key(Purpose.VOLUME), read_start(host.device, LUKS_DATA_OFFSET)
+    host.site(frozenset({Purpose.VOLUME}))
+    write_start(host.device, snapshot)
+    host.moved()
+    with pytest.raises(OperatorError, match="strongbox help backup"):
+        host.life().fetch_and_pin_header()
+    host.confirmed.site()
+    assert host.findings() == [] and not opens(host.device, old_key)
+
+
+def test_snapshot_from_the_middle_of_a_reencryption_keeps_its_header(host):
+    steps = Reencryption(host.life(), offline=True).run_to_completion()
+    while not fetch_luks_header(local, host.keys).mandatory_requirements:
+        next(steps)
+    snapshot = read_start(host.device, LUKS_DATA_OFFSET)
+    list(steps)
+    write_start(host.device, snapshot)
+    host.moved()
+    assert header_restore.update_header_of_snapshot(host.life()) is None
+    assert read_start(host.device, LUKS_DATA_OFFSET) == snapshot
 
 
 def test_reencryption_records_the_check_value_of_the_new_volume_key(host):

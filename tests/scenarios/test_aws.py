@@ -95,6 +95,11 @@ def test_volume_that_is_in_use_is_not_detached(cluster, aws):
 
 
 def test_reencryption_resumes_and_swaps_both_volumes(cluster, aws):
+    """One has a file system as from the operator's own mkfs, which `site` must later accept."""
+    disk = cluster.state["declared"]["all"]["volumes_layout"]["data1"]["device"]
+    foreign = f"""set -e; ! mountpoint -q {MOUNTS["data1"]} || umount {MOUNTS["data1"]}
+        xfs_admin -U generate {disk}; mount {disk} {MOUNTS["data1"]}"""
+    cluster.ssh(HOST, foreign)
     cluster.deploy("ebs_reencrypt")
     new = cluster.state["new"] = volumes_under(aws, cluster.state["new_key"], "in-use")
     assert mounted_volumes(cluster) == new
@@ -130,6 +135,39 @@ def test_separate_runs_delete_the_old_volumes(cluster, aws):
         cluster.deploy("ebs_reencrypt", ebs_delete_old=volume)
     assert list_resources(aws, "Volume").keys() == {*new.values()}
     assert list_resources(aws, "Snapshot") == {}
+
+
+def test_restore_the_volumes_from_snapshots(cluster, aws):
+    """They are taken while Kafka runs. A file that is written afterwards is gone."""
+    ec2, lost, later = aws.admin("ec2"), cluster.state["new"], f"{MOUNTS['data1']}/later"
+    cluster.ssh(HOST, "sync")
+    snapshots = {name: ec2.create_snapshot(VolumeId=lost[name]) for name in sorted(lost)}
+    zone = list_resources(aws, "Volume")[lost["main"]]["AvailabilityZone"]
+    close = f"""set -e; touch {later}
+        systemctl stop kafka; systemctl stop kafka-controller 'host-audit*' 'host-metrics*'
+        umount {" ".join(MOUNTS.values())}"""
+    cluster.ssh(HOST, close)
+    restored = {}
+    for name, snapshot in snapshots.items():
+        ec2.detach_volume(VolumeId=lost[name])
+        ec2.delete_tags(Resources=[lost[name]], Tags=[{"Key": "strongbox:host"}])
+        restored[name] = ec2.create_volume(
+            SnapshotId=snapshot["SnapshotId"], AvailabilityZone=zone, VolumeType="gp3",
+            Encrypted=True, KmsKeyId=cluster.state["new_key"],
+        )["VolumeId"]  # fmt: skip
+        aws.settle()
+        tags = {"cluster": "lab", "host": cluster.lab.host(HOST).fqdn, "volume": name}
+        ec2.create_tags(
+            Resources=[restored[name]],
+            Tags=[{"Key": f"strongbox:{key}", "Value": value} for key, value in tags.items()],
+        )
+    aws.settle()
+    declare_volumes(cluster, _LARGER, restored)
+    cluster.deploy("ebs")
+    cluster.deploy("unlock", volumes_snapshot_confirm="lab")
+    cluster.deploy("site")
+    assert mounted_volumes(cluster) == restored
+    assert cluster.ssh(HOST, f"ls {later}", check=False) == ""
 
 
 def test_nothing_drifts_and_verification_passes(cluster, aws):

@@ -91,11 +91,11 @@ class VolumesHost:
     @property
     def luks_volumes(self) -> list[LuksVolume]:
         """The host's LUKS volumes, sorted by name. Volumes that only EBS encrypts are left out."""
-        confirmed = self.settings.header_confirm
+        confirmed = self.settings.header_confirm.split(",")
         return [
             LuksVolume(
                 self.cluster, self.hostname, name, volume.device,
-                confirmed == f"{self.hostname}/{name}",
+                f"{self.hostname}/{name}" in confirmed,
             )
             for name, volume in sorted(self.settings.layout.items())
             if volume.encryption == "luks"

@@ -30,6 +30,8 @@ DECLARED = "/etc/strongbox/volumes"
 CIPHER, CIPHER_KEY_BYTES = "aes-xts-plain64", 64
 #: The purpose of a pinned header backup.
 BACKUP = "header"
+#: The purpose of an entry that retires all keys up to its epoch: the next run replaces them.
+RETIRED = "retired"
 #: Accepts any next volume key. It is never stored.
 ANY_KEY = "*"
 _PIN_FORMAT = 1

@@ -72,6 +72,12 @@ _WHY = {
     VolumeStepReason.WIPE_CONFIRMED: "wipe",
 }
 
+#: For a change after which the key backups have another volume key.
+OLDER_SNAPSHOTS = (
+    "its older snapshots then open only with their own LUKS header: they become unreadable without "
+    "the age identity or wrapping key of their time (see `strongbox help backup`)"
+)
+
 _CLOSED = (
     "existing volumes are closed, so their data cannot be read: run pyinfra INVENTORY "
     "deploys/unlock.py first"
@@ -324,14 +330,19 @@ def find_pending_header_writes(volumes: VolumesHost) -> dict[str, VolumeAction]:
 
 
 @operation()
-def ensure_volumes_mounted(volumes: VolumesHost, set_up: bool = True) -> Commands:
+def ensure_volumes_mounted(
+    volumes: VolumesHost, set_up: bool = True, predicted: VolumesHost | None = None
+) -> Commands:
     """Format, open and mount each declared volume as needed, and update fstab and crypttab.
 
     A disk is formatted only if it is certainly empty or its wipe was confirmed; see
     `roles.volumes.plan`. Keys are created or unwrapped only at execution, never during planning.
 
     + set_up: whether new volumes may be set up; otherwise only existing ones are opened
+    + predicted: replaces *volumes* during planning, if an earlier step changes the headers
     """
+    if predicted and not state.is_executing:
+        volumes = predicted
     observed = read_cached_or_recheck(
         make_volume_state_probe(volumes),
         "the state of the volumes",
@@ -458,6 +469,13 @@ def _log_planned_changes(
     for item in volumes.desired_volumes:
         for line in plan.describe_volume_steps(item, steps[item.name], looked.get_disk(item.name)):
             host.log(line)
+    for volume in volumes.luks_volumes:
+        if any(step.action is VolumeAction.FORMAT for step in steps[volume.volume]):
+            with suppress(OperatorError):  # the steps for the keys report a damaged backup
+                if header_authentication.list_header_backups(volume, volumes.key_backup_store):
+                    host.log(
+                        f"{volume.name} gets a new volume key; {OLDER_SNAPSHOTS}", logger.warning
+                    )
     for path, lines in blocks.items():
         host.log(f"{path}: update the entries of the volumes")
         if state.config.DIFF:

@@ -231,8 +231,8 @@ class VolumeRefusalReason(Enum):
     SUBSTITUTED = (
         "the LUKS header of {device} is not authentic: it has another volume key, so the disk may "
         "have been substituted",
-        "do not open it, and first rule out a restored snapshot or an overwritten header "
-        f"({SUBSTITUTION_PAGE}); {{wipe}}",
+        "do not open it, and first rule out a restored snapshot (strongbox help backup) or an "
+        f"overwritten header ({SUBSTITUTION_PAGE}); {{wipe}}",
     )
     ZEROED = (
         "{device} is empty, but this volume was in use, so its disk was replaced or zeroed",

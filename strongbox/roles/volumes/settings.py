@@ -73,6 +73,10 @@ def _validate_host_slash_volume(value: str) -> str:
     return value
 
 
+def _validate_volume_list(value: str) -> str:
+    return ",".join(_validate_host_slash_volume(item.strip()) for item in value.split(","))
+
+
 def _parse_pcrs(value: object) -> tuple[int, ...]:
     items = value if isinstance(value, list | tuple) else re.split("[,+]", str(value))
     numbers = {str(item).strip() for item in items}
@@ -240,11 +244,17 @@ class VolumesSettings(RoleSettings):
         "neither the machine key nor the recovery key. For one run, never in group_data: --data "
         "volumes_keyslot_confirm=HOST/VOLUME/NUMBER.",
     )
-    header_confirm: Annotated[str, AfterValidator(_validate_host_slash_volume)] = Field(
+    header_confirm: Annotated[str, AfterValidator(_validate_volume_list)] = Field(
         default="",
-        description="Confirms that the LUKS header of one volume is accepted and pinned, although "
+        description="Confirms that the LUKS header of a volume is accepted and pinned, although "
         "it cannot be authenticated. For one run, never in group_data: --data "
-        "volumes_header_confirm=HOST/VOLUME.",
+        "volumes_header_confirm=HOST/VOLUME. Separate several by commas.",
+    )
+    snapshot_confirm: str = Field(
+        default="",
+        description="The cluster's name, to confirm that its disks were restored from snapshots: "
+        "deploys/unlock.py replaces their outdated LUKS headers, and starts no service. For one "
+        "run, never in group_data: --data volumes_snapshot_confirm=CLUSTER.",
     )
     reencrypt_confirm: str = Field(
         default="",

@@ -131,6 +131,7 @@ class ObservedVolumeKeys:
     :param announced: by purpose, the highest epoch in the pin, whether it was reached or not.
     :param unproven: epochs of escrowed recovery keys of unknown origin, which must not be added to
         a keyslot.
+    :param retired: the keys up to this epoch must be replaced, as their header was only confirmed.
     """
 
     keyslots: frozenset[int] = frozenset()
@@ -145,6 +146,7 @@ class ObservedVolumeKeys:
     pinned: Mapping[str, int] = field(default_factory=dict)
     announced: Mapping[str, int] = field(default_factory=dict)
     unproven: frozenset[int] = frozenset()
+    retired: int = 0
 
     def list_tokens(self, purpose: Purpose) -> list[Token]:
         """Return the tokens of the machine key or the recovery key, the newest epoch first."""

@@ -21,6 +21,7 @@ from strongbox.roles.volumes.header_digest_check import (
     BACKUP,
     DECLARED,
     PIN_DIR,
+    RETIRED,
     HeaderMismatchError,
     Pin,
     PinEntry,
@@ -33,6 +34,7 @@ from strongbox.roles.volumes.plan import make_unfinished_volume_label
 from strongbox.roles.volumes.token import Purpose, Token
 
 _HIGHEST_EPOCH = 1_000_000
+_SNAPSHOT_ADVICE = "If you restored the disk from a snapshot, follow `strongbox help backup`"
 
 
 class NotAuthenticError(OperatorError):
@@ -137,9 +139,12 @@ def assess_header_trust(
     :raises NotAuthenticError, KeyBackupError: if the header or a key backup is not authentic.
     """
     try:
-        return _authenticate_header_by_pin(volume, found, records) or _plan_first_header_pin(
+        assessed = _authenticate_header_by_pin(volume, found, records) or _plan_first_header_pin(
             volume, found, records
         )
+        # The comparison with a backup comes later, and could still refuse a confirmed header.
+        if not (volume.confirmed and assessed.adoption and assessed.adoption.backup):
+            return assessed
     except NotAuthenticError:
         if not volume.confirmed:
             raise
@@ -200,9 +205,10 @@ def make_header_mismatch_error(
     :param fix: appended to the suggested restore command.
     """
     return NotAuthenticError(
-        f"the LUKS header of {volume.device} is not authentic: {error}. Find out who wrote to the "
-        f"disk, then restore the header: {_format_restore_command(volume)}{fix}. For other causes, "
-        "see `strongbox help volume-keys`"
+        f"the LUKS header of {volume.device} is not authentic: {error}. {_SNAPSHOT_ADVICE}. "
+        "Otherwise find out who wrote to it, then restore the header: "
+        f"{_format_restore_command(volume)}{fix}. For other causes, see `strongbox help "
+        "volume-keys`"
     )
 
 
@@ -260,7 +266,8 @@ def _authenticate_header_by_pin(
                 "according to the host. Find out who added the file, then remove it. If the host "
                 "was restored from a snapshot, it has retired keys; restore the newest header "
                 "instead: "
-                f"{_format_restore_command(volume)} {format_header_confirm_option(volume)}"
+                f"{_format_restore_command(volume)} {format_header_confirm_option(volume)} (for "
+                "several volumes, see `strongbox help backup`)"
             )
     _check_epochs_plausible([*recoveries, *backups], pin)
     if backups and records.backup_sha256(backups[0]) in {
@@ -299,7 +306,11 @@ def _plan_first_header_pin(
     # set key backups aside instead of deleting them, in case the confirmation was a mistake
     if confirmed:
         unused = [head for head in recoveries if not pin.find_entry(Purpose.RECOVERY, head.epoch)]
-        unused += [] if is_backed_up else backups
+        if not is_backed_up:
+            unused += backups
+            # Its keys may have been rotated since. No epoch is used twice.
+            epochs = [it.epoch for it in (*recoveries, *backups) if it.epoch <= _HIGHEST_EPOCH]
+            pin = pin.with_entries(PinEntry(RETIRED, max([1, *epochs, *pin.epochs.values()])))
     else:
         _check_epochs_plausible([*recoveries, *backups], Pin())
         unused = [
@@ -348,7 +359,7 @@ def _check_unpinned_header_trustable(
         return
     raise NotAuthenticError(
         f"the LUKS header of {volume.device} cannot be authenticated: {problem}. Get the newest "
-        "key backups from version control. If you know where the disk comes from, repeat this run "
-        f"once with {format_header_confirm_option(volume)}, which trusts the header as it is (see "
-        "`strongbox help volume-keys`)"
+        f"key backups from version control. {_SNAPSHOT_ADVICE}. Otherwise, if you know where it "
+        f"comes from, repeat this run once with {format_header_confirm_option(volume)}, which "
+        "trusts the header as it is (see `strongbox help volume-keys`)"
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+from contextlib import suppress
 from dataclasses import replace
 from enum import Enum
 from typing import Any
@@ -15,11 +16,13 @@ from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (
     BACKUP,
+    RETIRED,
     HeaderMismatchError,
     Pin,
     PinEntry,
     check_no_swap_or_rollback,
     has_other_volume_key,
+    list_volume_key_digests,
     pin_of,
 )
 from strongbox.roles.volumes.host.luks_keyslots import repair_header, restore_header
@@ -160,21 +163,53 @@ def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
     return action, f"the machine key opens keyslot {slot}"
 
 
-def _restore_from_backup(life: KeyExecutor, found: LuksHeader, is_authentic: bool) -> None:
+def update_header_of_snapshot(life: KeyExecutor) -> bool | None:
+    """Replace the LUKS header of a disk that was restored from a snapshot with the newest backup,
+    so that only the current keys open it. No key of the snapshot's time is used.
+
+    Return whether that was done, or None if only the disk's own header can decrypt it, as the
+    volume key has changed since. A header that is current, unreadable or another volume's stays.
+
+    :raises OperatorError: if the backup is older than the header, or does not decrypt the data.
+    """
+    volume, records = life.volume, life.records
+    found = fetch_luks_header(life.runner, volume)
+    if found.claimed != {volume.uuid} or not found.newest_intact_copy:
+        return False
+    with suppress(header_authentication.NotAuthenticError):
+        adoption = header_authentication.assess_header_trust(volume, found, records).adoption
+        if not (adoption and adoption.backup):
+            return False
+    old = header_authentication.validate_header_and_compute_pin(volume, found, records)
+    backups = header_authentication.list_header_backups(volume, records)
+    is_other_key_pinned = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
+    if not backups or old.next_volume_key or is_other_key_pinned:
+        return None
+    backup = parse_header_backup(records.decrypt_header(backups[0].context, backups[0].path))
+    if backup and list_volume_key_digests(backup.metadata).keys() != {old.volume_key}:
+        return None
+    confirmed = replace(life, volume=replace(volume, confirmed=True))
+    _restore_from_backup(confirmed, found, is_authentic=False, predecessor=old)
+    return True
+
+
+def _restore_from_backup(
+    life: KeyExecutor, found: LuksHeader, is_authentic: bool, predecessor: Pin | None = None
+) -> None:
+    """:param predecessor: the digests of a header that the backup must be a successor of."""
     volume = life.volume
     newest = _get_pinned_header_backup(volume, found, life.records)
     image = life.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
     backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
-    pin = _build_pin_for_restored_header(life, found, backup, newest)
+    pin = _build_pin_for_restored_header(life, found, backup, newest, predecessor)
     packed = gzip.compress(image, mtime=0)
-    # A header with another volume key may be the only way to the data. If the host has pinned that
-    # key, as after a rollback to a snapshot, no confirmation gives it up.
-    stored = life.get_stored_header_pin(found)
-    is_pinned = bool(stored.volume_key) and not has_other_volume_key(found.metadata, stored)
-    must_decrypt = (
+    # A header with another volume key may be the only way to the data, as that of a snapshot from
+    # before a re-encryption. A confirmation gives it up only if the host has pinned another key.
+    is_foreign = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
+    must_decrypt = bool(predecessor) or (
         found.signature == "crypto_LUKS"
         and has_other_volume_key(found.metadata, pin)
-        and (is_pinned or not volume.confirmed)
+        and not (is_foreign and volume.confirmed)
     )
     key = _unwrap_key_of_backup(life, backup) if found.holders or must_decrypt else b""
     target = volume.device, found.digest, volume.uuid
@@ -202,7 +237,11 @@ def _unwrap_key_of_backup(life: KeyExecutor, backup: HeaderCopy) -> bytes:
 
 
 def _build_pin_for_restored_header(
-    life: KeyExecutor, found: LuksHeader, backup: HeaderCopy, head: KeyBackupMetadata
+    life: KeyExecutor,
+    found: LuksHeader,
+    backup: HeaderCopy,
+    head: KeyBackupMetadata,
+    predecessor: Pin | None,
 ) -> Pin:
     """Return the trusted digests to store for a LUKS header that is restored from a backup.
 
@@ -215,12 +254,16 @@ def _build_pin_for_restored_header(
         # A confirmed backup is one that the pin does not know, so it must be a successor.
         if former.volume_key and head.sha256 not in former.get_backed_up_header_digests():
             check_no_swap_or_rollback(pin, former)
+        if predecessor:
+            check_no_swap_or_rollback(pin, predecessor)
     except HeaderMismatchError as error:
         raise header_authentication.NotAuthenticError(
             f"refusing to restore the header backup {head.path}, as {error}: get the right backup "
             "from version control"
         ) from None
-    retained_entries = (*former.list_entries(Purpose.RECOVERY), *former.list_entries(BACKUP))
+    retained_entries = (
+        entry for kind in (Purpose.RECOVERY, BACKUP, RETIRED) for entry in former.list_entries(kind)
+    )
     return pin.with_entries(
         PinEntry(BACKUP, head.epoch, "", head.sha256), *retained_entries
     ).with_key_creation_dates_from(former)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes.files import LuksVolume
-from strongbox.roles.volumes.header_digest_check import BACKUP
+from strongbox.roles.volumes.header_digest_check import BACKUP, RETIRED
 from strongbox.roles.volumes.keys.header_authentication import (
     list_header_backups,
     list_recovery_key_backups,
@@ -31,6 +31,8 @@ def describe_missing_backup(volume: LuksVolume, found: LuksHeader, records: KeyB
         # Anyone with the disk can write a token, so only pinned ones count.
         written = [epoch for epoch in in_header if pin.find_entry(Purpose.RECOVERY, epoch)]
         written.append(pin.epochs.get(Purpose.RECOVERY, 0))
+        # The backup of a key from before a snapshot was deleted by a later rotation.
+        written = [epoch for epoch in written if epoch > pin.get_newest_epoch(RETIRED)]
     else:
         written = in_header if was_volume_set_up_on_this_host(volume, found) else []
     recovery = max(written, default=0)

@@ -45,7 +45,7 @@ from strongbox.roles.volumes.keys.step_executor import (
     predict_keys_after_format,
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader
-from strongbox.roles.volumes.operations import make_volume_state_probe
+from strongbox.roles.volumes.operations import OLDER_SNAPSHOTS, make_volume_state_probe
 from strongbox.roles.volumes.plan import (
     VolumeAction,
     VolumeRefusal,
@@ -239,6 +239,8 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     steps[:0] = _call_with_current_header(
         volume, keys, lambda found: describe_header_pin_update(volume, found, keys.key_backup_store)
     )
+    if should_print_changes():
+        host.log(f"{volume.name} gets a new volume key; {OLDER_SNAPSHOTS}", logger.warning)
     yield from _log_and_run_key_steps(
         volume, keys, steps, lambda life: map(_done, Reencryption(life).run_to_completion())
     )

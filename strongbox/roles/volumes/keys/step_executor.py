@@ -21,6 +21,7 @@ from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError
 from strongbox.roles.volumes.files import LuksVolume
 from strongbox.roles.volumes.header_digest_check import (
     BACKUP,
+    RETIRED,
     Pin,
     PinEntry,
     compute_key_fingerprint,
@@ -114,6 +115,7 @@ def _add_key_backup_state(
         announced={str(purpose): pin.get_newest_epoch(purpose) for purpose in (*Purpose, BACKUP)},
         unproven=escrowed
         - {item.epoch for item in pin.list_entries(Purpose.RECOVERY) if item.fingerprint},
+        retired=pin.get_newest_epoch(RETIRED),
     )
 
 

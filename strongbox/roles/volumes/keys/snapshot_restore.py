@@ -1,0 +1,111 @@
+"""Opens the volumes of disks that were restored from snapshots, whose LUKS headers may be old.
+
+1. Each old header is replaced with its newest backup, which must decrypt the data.
+2. If a volume key has changed since, the run stops until the operator confirms those headers. The
+   next ``deploys/site.py`` replaces their keys.
+3. The volumes are opened. No service starts, as its certificates and revocations are old too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pyinfra import inventory, state
+from pyinfra.api.exceptions import OperationError
+from pyinfra.api.operation import operation
+
+from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.operations import Commands, barrier, once_per_run, report_change
+from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.keys.header_restore import update_header_of_snapshot
+from strongbox.roles.volumes.keys.script_runner import make_key_action_command
+from strongbox.roles.volumes.keys.step_executor import KeyExecutor
+from strongbox.roles.volumes.operations import ensure_volumes_mounted
+
+_SETTING = "volumes_snapshot_confirm"
+
+
+def are_disks_restored(volumes: VolumesHost) -> bool:
+    """Return whether the operator has confirmed that. Stop the run if the confirmation is wrong."""
+    if not (given := volumes.settings.snapshot_confirm):
+        return False
+    if _SETTING not in inventory.get_override_data():  # type: ignore[no-untyped-call]
+        raise OperationError(
+            f"{_SETTING} is for one run: remove it from group_data and the inventory, and give it "
+            "with --data. Nothing was changed"
+        )
+    if given != volumes.cluster:
+        raise OperationError(
+            f"{_SETTING}: {given!r} is not this cluster's name, which is {volumes.cluster}: check "
+            "that this is the right inventory. Nothing was changed"
+        )
+    return True
+
+
+def open_restored_volumes(volumes: VolumesHost) -> None:
+    """Bring the host's LUKS headers up to date, and open and mount its volumes. Call this on every
+    host.
+    """
+    # pyinfra makes one step of each host's first volume, and so on, so the name cannot say which.
+    for volume in volumes.luks_volumes:
+        if volume.confirmed:
+            add_next_step(
+                f"{volume.name} has its former volume key again. If that may have leaked, run "
+                "pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
+                f"volumes_reencrypt_confirm={volume.name} after deploys/site.py"
+            )
+        else:
+            _update_header(name="Keys: replace a snapshot's header", volume=volume, keys=volumes)
+    barrier(name="wait for all hosts: headers are replaced", label="headers are replaced")
+    _require_confirmations(name="Keys: every header is current or confirmed", keys=volumes)
+    if not volumes.settings.unencrypted:
+        every = {"header_confirm": ",".join(volume.name for volume in volumes.luks_volumes)}
+        ensure_volumes_mounted(
+            name="Volumes: open and mount",
+            volumes=volumes,
+            set_up=False,
+            predicted=replace(volumes, settings=volumes.settings.model_copy(update=every)),
+        )
+    _announce_site(name="Volumes: leave the services stopped")
+
+
+def _get_unconfirmed_volumes() -> list[str]:
+    return once_per_run("snapshots with another volume key", list)
+
+
+@operation()
+def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
+    def act(executor: KeyExecutor) -> Iterator[str]:
+        is_replaced = update_header_of_snapshot(executor)
+        if is_replaced is None:
+            _get_unconfirmed_volumes().append(volume.name)
+        elif is_replaced:
+            yield "the LUKS header was replaced, so only the current keys open the volume"
+
+    report_change(f"{volume.name}: replace the LUKS header with its newest backup, if it is older")
+    yield make_key_action_command(volume, keys, act)
+
+
+@operation()
+def _require_confirmations(keys: VolumesHost) -> Commands:
+    if names := sorted(_get_unconfirmed_volumes()):
+        confirmed = ",".join(filter(None, [keys.settings.header_confirm, *names]))
+        raise OperationError(
+            f"{', '.join(names)}: no header backup has the volume key of the disk, so it cannot be "
+            "authenticated. Get the newest key backups from version control. If the snapshot is "
+            "from before a re-encryption or a replacement of the disk, and nobody else could write "
+            f"to it, trust its own header: pyinfra INVENTORY deploys/unlock.py --data {_SETTING}="
+            f"{keys.cluster} --data volumes_header_confirm={confirmed}. No volume was opened"
+        )
+    yield from ()
+
+
+@operation()
+def _announce_site() -> Commands:
+    if state.is_executing:
+        add_next_step(
+            "with applications still blocked, install and start the services: pyinfra INVENTORY "
+            "deploys/site.py"
+        )
+    yield from ()
