@@ -83,7 +83,8 @@ def _host(item: _state.Host, group: str) -> tuple[str, dict[str, object]]:
         | number
         | _volumes(item)
         | _kernel
-        | (_of_brokers if group == "brokers" else {}),
+        | (_of_brokers if group == "brokers" else {})
+        | ({"connect_beside_broker": True} if group == "connect" != item.role else {}),
     )
 
 

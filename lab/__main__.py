@@ -103,6 +103,7 @@ SIZE = [
     ),
     click.Option(["--shared-controllers"], default=0, help="The same for KRaft controllers."),
     click.Option(["--workers"], default=0, help="Number of Kafka Connect workers."),
+    click.Option(["--shared-workers"], default=0, help="As --shared-zookeepers, for workers."),
     click.Option(
         ["--driver"], type=click.Choice(list(lifecycle.DRIVERS)),
         help="What runs the hosts: uml (a kernel and disks of their own) or nspawn (containers,"
@@ -124,6 +125,10 @@ SIZE = [
     click.Option(
         ["--two-networks"], is_flag=True,
         help="Give a new lab's hosts a second address, 10.78.0.N, which only this machine reaches.",
+    ),
+    click.Option(
+        ["--ipv6"], is_flag=True,
+        help="Give a new lab's hosts only IPv6 addresses, fd77::N in place of 10.77.0.N.",
     ),
 ]  # fmt: skip
 

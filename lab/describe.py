@@ -7,7 +7,7 @@ from typing import Any
 
 from lab import network
 from lab.driver import HostDriver
-from lab.state import DOMAIN, GATEWAY, INVENTORY, NETWORK, PREFIX_LENGTH, USER, Lab
+from lab.state import DOMAIN, INVENTORY, USER, Lab
 
 #: The listener of each client bundle.
 CLIENTS = {"admin": "INTERNAL", "demo": "CLIENT"}
@@ -23,9 +23,9 @@ def describe(lab: Lab, drive: HostDriver) -> dict[str, Any]:
         "namespace": lab.namespace,
         "namespace_exists": network.exists(lab),
         "network": {
-            "subnet": f"{NETWORK}.0/{PREFIX_LENGTH}",
+            "subnet": str(lab.gateway.network),
             "bridge": network.BRIDGE,
-            "bridge_address": GATEWAY,
+            "bridge_address": str(lab.gateway.ip),
             "domain": DOMAIN,
         },
         # Command prefixes that enter the lab's network, without and with its host names.

@@ -50,7 +50,8 @@ def plan(
     lab: Lab, zookeepers: int | None, brokers: int | None, driver: str | None,
     data_disks: int | None, debian: str | None = None, controllers: int = 0, workers: int = 0,
     corporate: bool = False, shared_zookeepers: int = 0, shared_controllers: int = 0,
-    hosts: str | None = None, two_networks: bool = False,
+    hosts: str | None = None, two_networks: bool = False, ipv6: bool = False,
+    shared_workers: int = 0,
 ) -> Plan:  # fmt: skip
     """Return the lab's new configuration. An existing lab keeps its driver and disks.
 
@@ -61,13 +62,14 @@ def plan(
     :param corporate: gives a new lab the configuration of `lab.corporate`, which it keeps.
     :param hosts: one of `HOST_COUNTS`, in place of the numbers of servers.
     :param two_networks: gives a new lab's hosts a second address, which they keep.
+    :param ipv6: gives a new lab IPv6 addresses in place of IPv4 ones, which it keeps.
     :raises LabError: if the options conflict with each other or with the existing lab.
     """
     kept = lab.plan()
     chosen = os.environ.get("STRONGBOX_LAB_DRIVER") or DEFAULT_DRIVER
     driver = driver or (kept.driver if kept else chosen)
     has_quorum = controllers or shared_zookeepers or shared_controllers
-    has_numbers = has_quorum or (zookeepers, brokers) != (None, None)
+    has_numbers = has_quorum or shared_workers or (zookeepers, brokers) != (None, None)
     if hosts and has_numbers:
         raise LabError("--hosts sets the numbers of all servers: leave out the other numbers")
     if hosts in ("1", "3"):
@@ -79,9 +81,17 @@ def plan(
         workers=workers,
         shared_zookeepers=shared_zookeepers,
         shared_controllers=shared_controllers,
+        shared_workers=shared_workers,
     )
+    if ipv6 := ipv6 or lab.has_ipv6:
+        planned = [host.on_ipv6() for host in planned]
     # One of these sizes cannot become another in one step.
-    if kept and kept.hosts != planned and (hosts or (_is_shared(kept.hosts) and not has_numbers)):
+    if (
+        kept
+        and kept.ipv6 == ipv6
+        and kept.hosts != planned
+        and (hosts or (_is_shared(kept.hosts) and not has_numbers))
+    ):
         raise LabError(
             f"lab {lab.name!r} has other hosts ({' '.join(host.name for host in kept.hosts)}): "
             "repeat the size that it was created with, or remove it first with 'make lab-down'"
@@ -99,7 +109,10 @@ def plan(
         debian or (kept.debian if kept else image.release()),
         corporate or lab.is_corporate,
         two_networks or lab.has_two_networks,
+        ipv6,
     )
+    if wanted.ipv6 and wanted.two_networks:
+        raise LabError("the second network has only IPv4: choose --ipv6 or --two-networks")
     _driver(wanted.driver, lab)
     if kept is not None and _kind(kept) != _kind(wanted):
         raise LabError(
@@ -120,7 +133,8 @@ def _is_shared(hosts: Sequence[Host]) -> bool:
 def _kind(plan: Plan) -> str:
     corporate = " with --corporate" if plan.corporate else ""
     networks = " with --two-networks" if plan.two_networks else ""
-    return f"driver {plan.driver} (data disks: {plan.data_disks}){corporate}{networks}"
+    ipv6 = " with --ipv6" if plan.ipv6 else ""
+    return f"driver {plan.driver} (data disks: {plan.data_disks}){corporate}{networks}{ipv6}"
 
 
 def up(lab: Lab, asked: Callable[[], Plan], say: Say) -> None:

@@ -7,7 +7,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from lab.state import GATEWAY, PREFIX_LENGTH, PUBLIC_GATEWAY, Lab, LabError
+from lab.state import PREFIX_LENGTH, PUBLIC_GATEWAY, Lab, LabError
 
 BRIDGE = "lab0"
 _CLONE_NEWNET = 0x40000000
@@ -82,11 +82,14 @@ def create(lab: Lab) -> None:
     run(*enter_it, "ip", "link", "set", "lo", "up")
     if run(*enter_it, "ip", "link", "show", BRIDGE, check=False).returncode != 0:
         run(*enter_it, "ip", "link", "add", BRIDGE, "type", "bridge")
-    for address in (GATEWAY, PUBLIC_GATEWAY) if lab.has_two_networks else (GATEWAY,):
-        run(*enter_it, "ip", "address", "replace", f"{address}/{PREFIX_LENGTH}", "dev", BRIDGE)
+    assign = (*enter_it, "ip", "address", "replace", "dev", BRIDGE)
+    # Duplicate address detection would leave an IPv6 address unusable for a second.
+    run(*assign, str(lab.gateway), *(["nodad"] if lab.has_ipv6 else []))
+    if lab.has_two_networks:
+        run(*assign, f"{PUBLIC_GATEWAY}/{PREFIX_LENGTH}")
     run(*enter_it, "ip", "link", "set", BRIDGE, "up")
     # Retry ARP after 0.1 s instead of 1 s, to find a booting host sooner. Only in this namespace.
-    retry = f"/proc/sys/net/ipv4/neigh/{BRIDGE}/retrans_time_ms"
+    retry = f"/proc/sys/net/ipv{lab.gateway.version}/neigh/{BRIDGE}/retrans_time_ms"
     run(*enter_it, "sh", "-c", f"echo 100 >{retry}")
 
 

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from lab import corporate
-from lab.state import PREFIX_LENGTH, PUBLIC_GATEWAY, USER, Host, Lab
+from lab.state import PUBLIC_GATEWAY, USER, Host, Lab
 from strongbox.operator_io import atomic_write
 
 
@@ -23,7 +23,8 @@ def configure(lab: Lab, host: Host, root: Path, interface: str) -> None:
     _put(
         root / "etc/systemd/network/10-lab.network",
         f"[Match]\nName={interface}\n[Network]\nLinkLocalAddressing=no\nIPv6AcceptRA=no\n"
-        f"Address={host.address}/{PREFIX_LENGTH}\n{public_network if lab.has_two_networks else ''}",
+        f"Address={host.address}/{lab.gateway.network.prefixlen}\n"
+        f"{public_network if lab.has_two_networks else ''}",
     )
     key = lab.host_key(host.name)
     _put(root / "etc/ssh" / key.name, key.read_text(), 0o600)

@@ -13,6 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import asdict, dataclass, field, replace
+from ipaddress import IPv4Interface, IPv6Interface, ip_interface
 from pathlib import Path
 from typing import ClassVar
 
@@ -25,6 +26,8 @@ GATEWAY = f"{NETWORK}.1"  # the lab's own end of the bridge; nothing is routed b
 #: With ``--two-networks``: a subnet on which the hosts reach this machine, but not each other.
 _PUBLIC_NETWORK = "10.78.0"
 PUBLIC_GATEWAY = f"{_PUBLIC_NETWORK}.1"
+#: With ``--ipv6``, this replaces `NETWORK`.
+_IPV6_NETWORK = "fd77::"
 USER, USER_ID = "deploy", 1000
 ADMIN = "labadmin"
 #: The applications that write and read the end-to-end encrypted topics.
@@ -120,6 +123,10 @@ class Host:
         """Its further address in a lab with two networks. No name resolves to it."""
         return f"{_PUBLIC_NETWORK}.{self.address.rpartition('.')[2]}"
 
+    def on_ipv6(self) -> Host:
+        """Return the host with the IPv6 address that ends in the same digits as its IPv4 one."""
+        return replace(self, address=_IPV6_NETWORK + self.address.rpartition(".")[2])
+
     def known_host(self, key: str) -> str:
         """Return the host's line for known_hosts, given its public SSH key."""
         kind, public, *_ = key.split()
@@ -140,11 +147,12 @@ def plan_hosts(
     workers: int = 0,
     shared_zookeepers: int = 0,
     shared_controllers: int = 0,
+    shared_workers: int = 0,
 ) -> list[Host]:
     """Return the hosts of a lab of that size. A host's address does not depend on the size.
 
     :param shared_zookeepers: that many brokers also run the ZooKeeper server with their number,
-        unless it has a dedicated host. Likewise `shared_controllers`.
+        unless it has a dedicated host. Likewise `shared_controllers` and `shared_workers`.
     :raises LabError: if the size is not supported.
     """
     shared = {
@@ -152,6 +160,7 @@ def plan_hosts(
         "controllers": range(controllers + 1, shared_controllers + 1),
     }
     quorum = zookeepers + controllers + sum(map(len, shared.values()))
+    shared["connect"] = range(workers + 1, shared_workers + 1)
     if (
         not 1 <= quorum <= MAX_QUORUM
         or not 0 <= brokers <= MAX_BROKERS
@@ -161,7 +170,7 @@ def plan_hosts(
             f"a lab has 1 to {MAX_QUORUM} ZooKeeper servers or controllers, 0 to "
             f"{MAX_BROKERS} brokers and 0 to {MAX_WORKERS} workers"
         )
-    if (most := max(shared_zookeepers, shared_controllers)) > brokers:
+    if (most := max(shared_zookeepers, shared_controllers, shared_workers)) > brokers:
         raise LabError(f"{most} shared hosts need as many brokers: add --brokers {most}")
 
     def shared_with(role: str, number: int) -> tuple[str, ...]:
@@ -222,6 +231,8 @@ class Plan:
     corporate: bool = False
     #: Whether each host also has its `Host.public_address`.
     two_networks: bool = False
+    #: Whether the lab's network has only IPv6 addresses.
+    ipv6: bool = False
 
     @property
     def has_zookeeper(self) -> bool:
@@ -340,6 +351,17 @@ class Lab:
     def has_two_networks(self) -> bool:
         plan = self.plan()
         return bool(plan and plan.two_networks)
+
+    @property
+    def has_ipv6(self) -> bool:
+        plan = self.plan()
+        return bool(plan and plan.ipv6)
+
+    @property
+    def gateway(self) -> IPv4Interface | IPv6Interface:
+        """This machine's address on the bridge, with the lab's subnet."""
+        ipv4, ipv6 = f"{GATEWAY}/{PREFIX_LENGTH}", f"{_IPV6_NETWORK}1/64"
+        return ip_interface(ipv6 if self.has_ipv6 else ipv4)
 
     @property
     def has_zookeeper(self) -> bool:

@@ -7,6 +7,7 @@ import os
 import random
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
 
 from lab import disk_image, fetch, kernel, preflight, processes, rootfs
@@ -127,7 +128,7 @@ class Uml(HostDriver):
             self.lab.namespace, str(runtime))  # fmt: skip
         disks = self.lab.disks(host)
         # A fixed MAC address keeps the other hosts' ARP caches valid after a restart.
-        mac = "02:00:" + ":".join(f"{int(part):02x}" for part in host.address.split("."))
+        mac = "02:00:" + ip_address(host.address).packed[-4:].hex(":")
         names = ",".join(f"ubd{letters[disk.name]}:{disk.name}" for disk in disks)
         # nice, taskset, the launcher and the kernel exec one another, so the PID survives reboots.
         self._launch(

@@ -254,6 +254,29 @@ def test_driver_comes_from_the_option_the_environment_or_the_default(
         lifecycle.plan(lab, 1, 1, None, None)
 
 
+def test_ipv6_lab_keeps_its_addresses_when_it_grows(lab: Lab) -> None:
+    lab.write_plan(lifecycle.plan(lab, 1, 1, None, None, ipv6=True))
+    grown = lifecycle.plan(lab, 1, 2, None, None)
+    assert [host.address for host in grown.hosts] == ["fd77::11", "fd77::101", "fd77::102"]
+    assert str(lab.gateway) == "fd77::1/64"
+
+
+def test_ipv6_is_refused_for_an_existing_lab_and_with_two_networks(lab: Lab) -> None:
+    one_host = partial(lifecycle.plan, lab, None, None, None, None, hosts="1")
+    with pytest.raises(LabError, match="choose --ipv6 or --two-networks"):
+        one_host(ipv6=True, two_networks=True)
+    lab.write_plan(one_host())
+    with pytest.raises(LabError, match=r"asked for is .* with --ipv6"):
+        one_host(ipv6=True)
+
+
+def test_shared_workers_run_on_the_first_brokers(lab: Lab) -> None:
+    planned = lifecycle.plan(lab, 1, 3, None, None, shared_workers=2)
+    assert [host.name for host in planned.hosts if "connect" in host.groups] == ["kafka1", "kafka2"]
+    with pytest.raises(LabError, match="add --brokers 2"):
+        lifecycle.plan(lab, 1, 1, None, None, shared_workers=2)
+
+
 def test_existing_lab_refuses_another_driver_or_disk_count(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
