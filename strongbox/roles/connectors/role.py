@@ -102,7 +102,9 @@ class ConnectorsHostRole(HostRole):
             return {}
         return {
             self.host.worker.keystore_base_path(f"connector-{name}"): StoreSpec(
-                certificate_profiles.client(self.host.worker.cluster, name=name), kafka_client=True
+                certificate_profiles.client(self.host.worker.cluster, name=name),
+                kafka_client=True,
+                owner=USER,
             )
             for name in self.host.names
         }

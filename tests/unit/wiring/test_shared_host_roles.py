@@ -116,6 +116,17 @@ def test_shared_host_runs_each_check_once_and_reports_the_weaker_settings_of_eve
     assert [line for line in expected.weaker if line.startswith("connect_beside_broker")]
 
 
+def test_stores_belong_to_the_service_in_whose_folder_they_are_also_with_a_connector(tmp_path):
+    connector = {"class": "org.example.Source", "produces": ["numbers"]}
+    certificates = build_host(tmp_path, connectors={"numbers": connector}).certificates
+    stores = certificates.list_service_stores()
+    assert f"{BASE}/kafka-connect/tls/connector-numbers" in stores
+    for base in stores:
+        unit = base.split("/")[3]
+        assert certificates.get_owner(base) == unit
+        assert base in certificates.list_service_stores(unit)
+
+
 def test_report_of_one_host_says_that_it_has_no_redundancy(tmp_path):
     one = {"kafka_default_replication_factor": 1, "kafka_min_insync_replicas": 1}
     expected = build_expected_hosts(declare_shared(tmp_path, hosts=1, **one))["node1"]
