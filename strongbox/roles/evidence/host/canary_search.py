@@ -106,8 +106,17 @@ def capture_packets(ready_path: str, end_marker: bytes, seconds: int, canary: by
 
 def send_end_marker(marker: bytes, hostname: str) -> None:
     """Send the plaintext packet that ends another host's capture, to its discard port."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
-        sender.sendto(marker, (hostname, 9))
+    errors = []
+    targets = socket.getaddrinfo(hostname, 9, type=socket.SOCK_DGRAM)
+    # To each address, as a name may also have one that this host cannot reach.
+    for family, kind, _, _, address in targets:
+        try:
+            with socket.socket(family, kind) as sender:
+                sender.sendto(marker, address)
+        except OSError as error:
+            errors.append(error)
+    if len(errors) == len(targets):
+        raise errors[0]
 
 
 def find_ebs_disks(volumes: list[str]) -> dict[str, str]:

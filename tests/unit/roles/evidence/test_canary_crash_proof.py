@@ -1,6 +1,7 @@
 """The steps of `strongbox prove`, on simulated hosts and on this machine."""
 
 import os
+import socket
 import subprocess
 from unittest.mock import Mock
 
@@ -48,6 +49,20 @@ def prove(monkeypatch, readiness, timeout_s=HANGS_S, ready=host_call(is_ready)):
     monkeypatch.setattr(canary_crash_proof, "_POLL_S", 0)
     brokers = dict.fromkeys(HOSTS, CrashTestBroker(lambda: None, ready, timeout_s, ()))
     return canary_crash_proof.run_crash_tests(HOSTS, brokers), calls
+
+
+def test_end_marker_reaches_a_name_whose_only_usable_address_is_ipv6(monkeypatch):
+    with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as receiver:
+        receiver.bind(("::1", 0))
+        receiver.settimeout(HANGS_S)
+        unusable = (socket.AF_INET, socket.SOCK_DGRAM, 0, "", ("127.0.0.1", 0))
+        found = [unusable, (socket.AF_INET6, socket.SOCK_DGRAM, 0, "", receiver.getsockname())]
+        monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
+        canary_search.send_end_marker(b"end", "localhost")
+        assert receiver.recv(9) == b"end"
+    del found[1]
+    with pytest.raises(OSError, match="Invalid argument"):
+        canary_search.send_end_marker(b"end", "localhost")
 
 
 def test_canary_never_appears_in_a_command_line_that_sudo_logs(monkeypatch):
