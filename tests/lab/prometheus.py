@@ -29,10 +29,13 @@ RULES = {
 
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Unpacked, not installed: that would start a Prometheus on this machine."""
-    folder = tmp_path_factory.mktemp("prometheus")
     # Since Debian 13 promtool has a package of its own.
     names = "prometheus $(apt-cache pkgnames promtool)"
+    return unpack_packages(names, tmp_path_factory.mktemp("prometheus"))
+
+
+def unpack_packages(names: str, folder: Path) -> Path:
+    """Return the folder with their programs. Installing them would start servers here."""
     fetch = f"apt-get -qq -oAPT::Sandbox::User=root download {names}"
     unpack = "for file in *.deb; do dpkg-deb -x $file . || exit; done"
     script = f"{fetch} || {{ apt-get -qq update && {fetch}; }} && {unpack}"

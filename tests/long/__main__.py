@@ -14,7 +14,7 @@ from tests.jobs import LABS, PASSED, Job, reuse_results, run_jobs
 from tests.long import changes, selection
 
 # The cheapest come first.
-_FOLDERS = ("tests/unit", "tests/fake", "tests/machine", "tests/lab")
+_FOLDERS = ("tests/unit", "tests/fake", "tests/machine", "tests/lab", "tests/scenarios/long")
 _NEED_LIBRARIES = {"tests/lab/test_database.py", "tests/lab/test_messages_clients.py"}
 # Not the developer's own lab, which would be removed.
 _LAB = "testx"

@@ -53,6 +53,8 @@ def cluster(request, ready):
     scenario = Scenario(Lab(f"s{name[:7]}"), ready=ready)
     if variant := request.config.getoption("variant", None):  # a long test, with its job's lab
         scenario = VariedScenario(lab_beside("v"), ready=ready, variant=variant)
+    elif request.path.parent.name == "long":
+        scenario = Scenario(lab_beside("l"), ready=ready)
     continued = request.config.getoption("from", None)
     if not continued:
         scenario.hang_up()

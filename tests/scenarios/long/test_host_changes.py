@@ -1,0 +1,212 @@
+"""Three shared hosts on IPv6 serve other vendors' software, and are replaced and renumbered."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from dataclasses import replace
+
+import pytest
+
+from lab import lifecycle
+from tests.examples import takes_long
+from tests.lab.kraft_support import followers
+from tests.lab.verify_support import answers, verify
+from tests.scenarios import kraft_support as support
+from tests.scenarios.long import third_party_support as third_party
+from tests.scenarios.scenario_support import LEDGER
+from tests.speed import until
+
+pytestmark = [
+    takes_long,
+    pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not in PATH"),
+]
+_HOSTS = ("--driver", "nspawn", "--ipv6", "--brokers", "3", "--shared-controllers", "3")
+_PRINCIPALS = ("billing", "partner")  # with a certificate, and with SCRAM
+_SELECTOR = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+_STOP = "systemctl stop kafka && systemctl stop kafka-controller kafka-connect"
+
+
+def test_install_on_ipv6(cluster):
+    cluster.up(*_HOSTS, "--shared-workers", "2")
+    assert {*cluster.everywhere("ip -4 -o address show scope global").values()} == {""}
+    cluster.declare("connect", connect_plugins={"debezium": third_party.pack_debezium(cluster)})
+    cluster.declare(
+        "brokers",
+        kafka_listeners={"PARTNERS": {"port": support.SCRAM_PORT, "auth": "scram"}},
+        kafka_users={"partner": {"sha512_file": support.new_secret(cluster, "partner")}},
+    )
+    topics = ["orders", "compressed"]
+    uses = {"produces": topics, "consumes": topics, "groups": [f"{it}-*" for it in topics]}
+    support.declare_more(
+        cluster,
+        access_topics={name: {"partitions": 1} for name in (*topics, "signals")},
+        access_acls=dict.fromkeys(_PRINCIPALS, uses),
+    )
+    cluster.install()
+    workers = cluster.everywhere("systemctl is-active kafka-connect || :")
+    assert [it.strip() for it in workers.values()] == ["active", "active", "inactive"]
+    cluster.assert_in_step()
+
+
+def test_go_and_node_clients_use_unchanged_bundles(cluster):
+    support.issue(cluster, "billing")
+    support.issue(cluster, "partner", "--listener", "PARTNERS")
+    clients = third_party.build_clients(cluster)
+    # Confluent's client is last, as only it applies the bundle's compression.type.
+    for name in ("kafkajs", *third_party.GO_CLIENTS):
+        for principal in _PRINCIPALS:
+            before = support.records(cluster, "orders")
+            result = third_party.send_and_read(cluster, clients[name], principal, "orders")
+            assert result.returncode == 0, (name, principal, result.stderr)
+            assert result.stdout.split()[:-1] == before
+            assert result.stdout.split() == support.records(cluster, "orders")
+
+    # librdkafka compresses only what gets smaller.
+    (record := cluster.lab.folder / "record").write_text("a" * 1000)
+    support.client(cluster, "billing").kcat("-P", "-t", "compressed", str(record))
+    for name, command in clients.items():
+        result = third_party.send_and_read(cluster, command, "billing", "compressed")
+        if name == "kafkajs":
+            assert "LZ4 compression not implemented" in result.stderr
+        else:
+            assert result.stdout.split()[:1] == [record.read_text()], (name, result.stderr)
+
+
+def test_victoria_metrics_scrapes_every_service(cluster):
+    cluster.strongbox("metrics")
+    with third_party.victoria_metrics(
+        cluster, cluster.folder / "metrics/lab/prometheus.yml"
+    ) as ask:
+        until(lambda: len(ask("up == 1")) == 3, "all targets", 3)
+        services = {it["service"] for it in ask("node_textfile_mtime_seconds")}
+        assert services >= {"kafka", "kafka-controller", "kafka-connect"}
+
+
+def _read_ids(cluster):
+    """Return the ID of each row that Debezium has sent, as often as it was sent."""
+    admin = support.client(cluster, "admin")
+    if "shop.shop.items" not in support.topics(cluster):
+        return []
+    keys = admin.kcat("-C", "-e", "-t", "shop.shop.items", "-f", r"%k\n").splitlines()
+    return sorted(json.loads(key)["payload"]["id"] for key in keys)
+
+
+def test_debezium_beside_a_broker_uses_its_history_and_signal_topics(cluster):
+    password = support.new_secret(cluster, "shop-db")
+    connector = {
+        "plugin": "debezium",
+        "class": "io.debezium.connector.mysql.MySqlConnector",
+        "produces": ["shop.*"],
+        "secrets": {"database.password": {"file": password}},
+        "settings": {
+            "database.hostname": "db1",
+            "database.user": "debezium",
+            "database.server.id": 2,
+            "database.include.list": "shop",
+            "topic.prefix": "shop",
+            "schema.history.internal.kafka.topic": "shop-history",
+            "signal.enabled.channels": "kafka",
+            "signal.kafka.topic": "signals",
+        },
+    }
+    cluster.everywhere(f"echo {cluster.lab.gateway.ip} db1 >>/etc/hosts")
+    cluster.declare("connect", connectors={"shop-db": connector})
+    with third_party.mysql(cluster) as execute:
+        execute(f"""
+            create user debezium identified by '{(cluster.folder / password).read_text()}';
+            grant all on *.* to debezium; create database shop;
+            create table shop.items (id int primary key); insert into shop.items values (1)""")
+        for deploy in ("site", "access", "connectors"):
+            cluster.deploy(deploy)
+        until(lambda: _read_ids(cluster) == [1], "the snapshot", 3)
+        execute("alter table shop.items add colour text; insert into shop.items values (2, 'red')")
+        until(lambda: _read_ids(cluster) == [1, 2], "the change", 3)
+        assert "colour" in "".join(support.records(cluster, "shop-history"))
+
+        # A task that starts again can read the binary log only with the history.
+        cluster.strongbox("connectors", "restart", "shop-db")
+        execute("insert into shop.items values (3, 'blue')")
+        until(lambda: _read_ids(cluster) == [1, 2, 3], "the change after the restart", 3)
+
+        snapshot = {"type": "blocking", "data-collections": ["shop.items"]}
+        signal = cluster.lab.folder / "record"
+        signal.write_text(json.dumps({"type": "execute-snapshot", "data": snapshot}))
+        support.client(cluster, "admin").kcat("-P", "-t", "signals", "-k", "shop", str(signal))
+        until(lambda: _read_ids(cluster) == [1, 1, 2, 2, 3, 3], "the requested snapshot", 3)
+        cluster.assert_verified()
+
+        cluster.declare("connect", connectors=None)
+        cluster.deploy("connectors", connectors_complete=True)
+
+
+def test_replace_a_shared_host(cluster):
+    host, before = cluster.lab.host("kafka2"), followers(cluster)
+    with cluster.loses_nothing():
+        cluster.hang_up(host.name)
+        lifecycle.driver(cluster.lab).destroy(host)
+        cluster.resize(*_HOSTS, "--shared-workers", "2")
+        assert cluster.ssh(host.name, "ls -A /srv") == ""
+        cluster.deploy("site")
+    after = followers(cluster)
+    assert [node for node in before if after[node] != before[node]] == [1002]
+    assert support.in_sync_replicas(cluster, "ledger") == [{1, 2, 3}] * 3
+    assert {*answers(verify(cluster)[0], "finding")} == {("audit.chain", host.name)}
+    reset = ("--audit-reset", host.name, "--audit-reset-reason", "kafka2 was rebuilt")
+    cluster.strongbox("run", "verify", *reset)
+
+
+def test_remove_a_worker_from_a_shared_host(cluster):
+    before = cluster.pids()
+    cluster.ssh("kafka2", "systemctl disable --now kafka-connect")
+    cluster.resize(*_HOSTS, "--shared-workers", "1")
+    cluster.deploy("site")
+    left = cluster.ssh(
+        "kafka2", "ls /srv/strongbox/kafka-connect /etc/systemd/system/kafka-connect* || :"
+    )
+    assert {*left.split()} <= {"/srv/strongbox/kafka-connect:", "audit"}
+    assert cluster.pids() == before
+
+
+def _renumber(cluster, name, address):
+    """Change a running host's address, and what its name resolves to everywhere."""
+    plan, old = cluster.lab.plan(), cluster.address(name)
+    cluster.ssh(
+        name,
+        f"sed -i s/{old}/{address}/ /etc/systemd/network/10-lab.network && "
+        "systemd-run --on-active=1 --timer-property=AccuracySec=1 networkctl reload",
+    )
+    cluster.hang_up(name)
+    hosts = [replace(it, address=address) if it.name == name else it for it in plan.hosts]
+    lifecycle.up(cluster.lab, lambda: replace(plan, hosts=hosts), print)
+    cluster.info = json.loads(cluster.tool("info", "--json"))
+    assert old not in cluster.ssh(name, "ip address")
+
+
+def test_change_the_address_of_a_shared_host(cluster):
+    others, address = cluster.pids(["kafka2", "kafka3"]), "fd77::201"
+    with cluster.loses_nothing():
+        cluster.ssh("kafka1", _STOP)
+        _renumber(cluster, "kafka1", address)
+        cluster.deploy("unlock")
+        cluster.deploy("site")
+    assert support.in_sync_replicas(cluster, "ledger") == [{1, 2, 3}] * 3
+    assert followers(cluster).keys() == {1001, 1002, 1003}
+    assert cluster.pids(others) == others
+    checked = cluster.within(
+        "openssl", "s_client", "-connect", f"[{address}]:{support.SCRAM_PORT}", "-verify_ip",
+        address, "-CAfile", str(cluster.lab.clients / "partner/truststore.pem"),
+    )  # fmt: skip
+    assert "Verification: OK" in checked.stdout, checked.stdout
+
+
+def test_consumers_fetch_from_the_follower_in_their_rack(cluster):
+    for number, host in enumerate(cluster.hosts, 1):
+        cluster.declare(host, kafka_rack=f"site{number}")
+    with (cluster.folder / "group_data/lab.py").open("a") as file:
+        file.write(f"kafka_config['replica.selector.class'] = {_SELECTOR!r}\n")
+    cluster.deploy("site")
+    (partition, *_) = support.topics(cluster)[LEDGER]
+    for broker in {1, 2, 3} - {partition["leader"]}:
+        where = ("-t", LEDGER, "-p", str(partition["partition"]), "-X", f"client.rack=site{broker}")
+        assert json.loads(cluster.kcat("-C", "-c", "1", "-J", *where))["broker"] == broker
