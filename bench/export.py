@@ -12,6 +12,7 @@ from typing import Any
 
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from bench.hosts import list_installed_packages
 from lab.state import USER, Lab
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.inventory.cluster import Cluster
@@ -43,7 +44,7 @@ def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any
     life, running = here.service.life, here.service_role_input
     wanted = life.render_files(running)
     files = [item for item in wanted if isinstance(item, ManagedFile)]
-    trusted = _stores(here)
+    trusted, installed = _stores(here), list_installed_packages(lab, name)
     for path, content in [
         *((file.path, file.content) for file in files),
         *((store["truststore"], store.pop("trusted")) for store in trusted),
@@ -56,10 +57,10 @@ def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any
         "ansible_user": USER,
         "ansible_ssh_private_key_file": str(lab.key),
         "ansible_ssh_common_args": f"-o UserKnownHostsFile={lab.known_hosts} -F /dev/null",
-        # Ansible takes no alternatives; the first is for the lab's Debian release.
+        # Ansible takes no alternatives, so it gets the one that site.py has installed.
         "packages": [
-            name.partition("|")[0]
-            for name in DEBIAN.resolve_package_names(here.host_prerequisites.packages)
+            next((it for it in names.split("|") if it in installed), names.partition("|")[0])
+            for names in DEBIAN.resolve_package_names(here.host_prerequisites.packages)
         ],
         "account": here.host_prerequisites.accounts[0],
         "software": here.archive.directory,

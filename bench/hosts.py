@@ -63,6 +63,11 @@ def _ssh(lab: Lab, host: str, command: str, stdin: bytes = b"") -> str:
     return result.stdout.decode()
 
 
+def list_installed_packages(lab: Lab, host: str) -> set[str]:
+    lines = _ssh(lab, host, "dpkg-query -W -f '${db:Status-Status} ${Package}\\n'").splitlines()
+    return {line.split()[1] for line in lines if line.startswith("installed ")}
+
+
 def count_sessions(lab: Lab, hosts: Sequence[str]) -> None:
     """Make sshd log the sessions that `measure` counts."""
     with ThreadPoolExecutor(4) as pool:
