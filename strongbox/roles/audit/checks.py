@@ -59,7 +59,8 @@ def _explain_no_siem(it: CheckInput) -> str:
     "PCI 10.2.1", "164.312(b)", "AU-2", "AU-12",
 )  # fmt: skip
 def check_written(it: CheckInput) -> CheckResult:
-    return evidence.check_log_written(it.status, it.name, it.host)
+    accepted = it.find_previous_evidence(check_written.check.id)
+    return evidence.check_log_written(it.status, it.name, it.host, accepted)
 
 
 @define_check(

@@ -24,7 +24,7 @@ from strongbox.roles.audit import event_format
 from strongbox.roles.audit.chain_comparison import ChainComparison, compare_chains
 from strongbox.roles.audit.checkpoints import ChainBaseline, Checkpoint, checkpoints_by_log
 from strongbox.roles.audit.files import CONFIG, AuditHost
-from strongbox.roles.audit.host.event_fields import JOURNAL_OF_REPLACED_HOST
+from strongbox.roles.audit.host.event_fields import JOURNAL_GAP, JOURNAL_OF_REPLACED_HOST
 from strongbox.roles.audit.host.hash_chain import ChainReport
 from strongbox.roles.audit.host.log_status import (
     AuditLogStatus,
@@ -93,9 +93,14 @@ def _oldest_time(checkpoints: Sequence[Checkpoint]) -> int:
     return min((item.time for item in checkpoints), default=0)
 
 
-def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> CheckResult:
+def check_log_written(
+    seen: AuditLogStatus, name: str, host: AuditHost, accepted: Sequence[str] = ()
+) -> CheckResult:
     """Check that the forwarder runs, and that the host and its services log events without
     losses.
+
+    :param accepted: the baseline: the gaps in the journal that a reset has accepted. A new host
+        with old volumes has one, as the journal stayed on the old root disk.
     """
     further = [item.service for item in host.further if not item.is_idle]
     silent = ([host.service] if seen.silent else []) + [
@@ -115,16 +120,20 @@ def check_log_written(seen: AuditLogStatus, name: str, host: AuditHost) -> Check
             f"{unit} has written no audit event since it started, or for two periods "
             f"(audit_period_s): see journalctl -u {unit}, and check that the volume has space"
         )
-    exempt = []
+    exempt, baseline = [], []
     for loss in seen.losses:
         line = event_format.describe_event_loss(loss)
         if host.replaces and loss.reason.endswith(JOURNAL_OF_REPLACED_HOST):
             exempt.append(f"volumes_host = {host.replaces!r}: {line}")
+        elif line in accepted or (name in host.settings.reset and JOURNAL_GAP in loss.reason):
+            exempt.append(f"audit_reset has accepted: {line}")
+            baseline.append(line)
         else:
             findings.append(f"{line}: see `strongbox help audit`")
     unknowns = [f"{unit} is not running, so it writes no audit events" for unit in stopped]
     text = f"a test event was logged, and no log reports {'another' if exempt else 'a'} loss"
-    return CheckResult(findings, PassEvidence(seen.logs, text), unknowns, exempt)
+    result = CheckResult(findings, PassEvidence(seen.logs, text), unknowns, exempt)
+    return replace(result, baseline=baseline) if baseline or accepted else result
 
 
 def check_hash_chains(

@@ -21,6 +21,7 @@ _YEAR_9999_MS = 253_370_764_800_000
 
 #: Ends the message of the loss that a host reports when it continues another host's log.
 JOURNAL_OF_REPLACED_HOST = "those after the last event stayed on the host that this one replaces"
+JOURNAL_GAP = "of the journal are missing"
 
 Fields = dict[str, Any]
 

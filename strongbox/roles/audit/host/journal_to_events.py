@@ -13,6 +13,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from strongbox.roles.audit.host.event_fields import JOURNAL_GAP
 from strongbox.system.possessive_regex import compile_possessive_pattern
 
 Entry = Mapping[str, Any]
@@ -208,9 +209,7 @@ def _parse_systemd_event(entry: Entry, rules: Rules) -> dict[str, Any] | None:
     if message_id == DROPPED and sender_program(entry).startswith("systemd-journal"):
         count = entry_field_as_int(entry, "N_DROPPED", 1)
         amount = f"{count} lines" if "N_DROPPED" in entry else "Lines"
-        return build_events_lost_event(
-            entry, count, f"{amount} of the journal are missing: {message}"
-        )
+        return build_events_lost_event(entry, count, f"{amount} {JOURNAL_GAP}: {message}")
     if message_id == DROPPED or entry_field_as_text(entry, "_PID") != "1":
         return None
     activity, status = (3, 1) if message_id == STARTED else (4, _ENDED[message_id])
