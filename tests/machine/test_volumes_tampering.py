@@ -621,7 +621,9 @@ def test_header_is_restored_over_another_only_if_it_decrypts_the_data(host, temp
     assert host.stored() == before
 
 
-@pytest.mark.parametrize("root_disk", ["new", "current", "old"])
+@pytest.mark.parametrize(
+    "root_disk", ["new", *(pytest.param(it, marks=takes_long) for it in ("current", "old"))]
+)
 def test_snapshot_gets_the_newest_header_and_its_old_keys_stop_working(host, template, root_disk):
     write_first_block(host, host.key(Purpose.VOLUME))
     current = {purpose: host.key(purpose) for purpose in Purpose}
@@ -659,13 +661,13 @@ def test_snapshot_keeps_its_header_if_the_backup_is_older_or_does_not_decrypt_it
     assert host.stored() == before
 
 
-@pytest.mark.parametrize("root_disk", ["new", pytest.param("current", marks=takes_long)])
+@takes_long
+@pytest.mark.parametrize("root_disk", ["new", "current"])
 def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host, root_disk):
     write_first_block(host, host.key(Purpose.VOLUME))
     old_keys = [host.key(purpose) for purpose in Purpose]
     snapshot = read_start(host.device, LUKS_DATA_OFFSET + 4096)
     list(Reencryption(host.life(), offline=True).run_to_completion())
-    host.site(BOTH)
     used = max(int(path.stem.split("-")[1]) for path in host.folder.glob("*"))
     write_start(host.device, snapshot)
     if root_disk == "new":
@@ -686,8 +688,30 @@ def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in old_keys)
     assert min(int(token["epoch"]) for token in metadata(host.device)["tokens"].values()) > used
+    recovery_key = host.key(Purpose.RECOVERY)
+    list(Reencryption(host.life(), offline=True).run_to_completion())
+    assert opens(host.device, recovery_key)
 
 
+def test_snapshot_loses_a_removed_keyslot_and_an_empty_disk_needs_a_confirmation(host):
+    add_keyslot(host, 7, STRANGERS)
+    assert header_restore.update_header_of_snapshot(host.life()) is True
+    assert not opens(host.device, STRANGERS)
+    write_start(host.device, bytes(LUKS_DATA_OFFSET))
+    assert header_restore.update_header_of_snapshot(host.life()) is None
+
+
+@takes_long
+def test_confirmed_header_opens_although_another_disks_recovery_key_has_its_epoch(host, template):
+    old_header(host, template)
+    host.moved()
+    shutil.rmtree(host.folder)
+    strangers_record(host, template, epoch=1)
+    host.confirmed.site()
+    assert host.findings() == []
+
+
+@takes_long
 def test_confirmed_header_is_not_compared_with_a_newer_backup(host):
     """Only the machine key is newer, which planning cannot see."""
     old_key, snapshot = host.key(Purpose.VOLUME), read_start(host.device, LUKS_DATA_OFFSET)
@@ -700,6 +724,7 @@ def test_confirmed_header_is_not_compared_with_a_newer_backup(host):
     assert host.findings() == [] and not opens(host.device, old_key)
 
 
+@takes_long
 def test_snapshot_from_the_middle_of_a_reencryption_keeps_its_header(host):
     steps = Reencryption(host.life(), offline=True).run_to_completion()
     while not fetch_luks_header(local, host.keys).mandatory_requirements:

@@ -307,9 +307,10 @@ def _plan_first_header_pin(
     if confirmed:
         unused = [head for head in recoveries if not pin.find_entry(Purpose.RECOVERY, head.epoch)]
         if not is_backed_up:
-            unused += backups
+            # After an erasure, even a recovery key of the same epoch is another disk's.
+            unused, recoveries = [*recoveries, *backups], []
             # Its keys may have been rotated since. No epoch is used twice.
-            epochs = [it.epoch for it in (*recoveries, *backups) if it.epoch <= _HIGHEST_EPOCH]
+            epochs = [it.epoch for it in unused if it.epoch <= _HIGHEST_EPOCH]
             pin = pin.with_entries(PinEntry(RETIRED, max([1, *epochs, *pin.epochs.values()])))
     else:
         _check_epochs_plausible([*recoveries, *backups], Pin())

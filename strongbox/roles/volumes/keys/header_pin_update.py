@@ -5,6 +5,7 @@ It gives a volume without a pin its first one, and verifies key backups that wer
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -133,7 +134,8 @@ def _create_first_header_pin(
         if adoption.backup:
             _check_header_against_backup(life, found, adoption.backup)
         if adoption.prove:
-            pin = pin.with_entries(*_test_token_keys_on_keyslots(life, unpinned, pin))
+            tested = _test_token_keys_on_keyslots(life, unpinned, pin, adoption.records)
+            pin = pin.with_entries(*tested)
     except HeaderMismatchError as error:
         raise header_authentication.make_header_mismatch_error(
             volume, error, f" {header_authentication.format_header_confirm_option(volume)}"
@@ -187,7 +189,9 @@ def _check_header_against_backup(
     check_header(found.metadata, backup_pin)
 
 
-def _test_token_keys_on_keyslots(life: KeyExecutor, found: LuksHeader, pin: Pin) -> list[PinEntry]:
+def _test_token_keys_on_keyslots(
+    life: KeyExecutor, found: LuksHeader, pin: Pin, unused: Collection[KeyBackupMetadata]
+) -> list[PinEntry]:
     """Test each available key against its keyslot, and return a record of each key's trusted digest
     and fingerprint.
 
@@ -196,6 +200,7 @@ def _test_token_keys_on_keyslots(life: KeyExecutor, found: LuksHeader, pin: Pin)
     escrowed = {
         head.epoch
         for head in header_authentication.list_recovery_key_backups(life.volume, life.records)
+        if head not in unused
     }
     if (
         found.mandatory_requirements

@@ -167,21 +167,24 @@ def update_header_of_snapshot(life: KeyExecutor) -> bool | None:
     """Replace the LUKS header of a disk that was restored from a snapshot with the newest backup,
     so that only the current keys open it. No key of the snapshot's time is used.
 
-    Return whether that was done, or None if only the disk's own header can decrypt it, as the
-    volume key has changed since. A header that is current, unreadable or another volume's stays.
+    Return whether that was done, or None if no backup fits the disk: it has no header, or the
+    volume key has changed since. A header that is current, damaged or another volume's stays.
 
     :raises OperatorError: if the backup is older than the header, or does not decrypt the data.
     """
     volume, records = life.volume, life.records
     found = fetch_luks_header(life.runner, volume)
+    backups = header_authentication.list_header_backups(volume, records)
+    if found.there and not found.claimed and backups:
+        return None
     if found.claimed != {volume.uuid} or not found.newest_intact_copy:
         return False
-    with suppress(header_authentication.NotAuthenticError):
-        adoption = header_authentication.assess_header_trust(volume, found, records).adoption
-        if not (adoption and adoption.backup):
+    # An authentic header can still be old: a pin does not cover other programs' keyslots.
+    if not backups or backups[0].sha256 == found.image:
+        with suppress(header_authentication.NotAuthenticError):
+            header_authentication.assess_header_trust(volume, found, records)
             return False
     old = header_authentication.validate_header_and_compute_pin(volume, found, records)
-    backups = header_authentication.list_header_backups(volume, records)
     is_other_key_pinned = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
     if not backups or old.next_volume_key or is_other_key_pinned:
         return None

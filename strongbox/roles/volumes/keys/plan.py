@@ -61,7 +61,9 @@ def compute_target_key_epochs(
 
 def _compute_target_epoch(seen: ObservedVolumeKeys, purpose: Purpose, rotate: bool) -> int:
     current, top = seen.get_current_token(purpose), seen.get_highest_epoch(purpose)
-    if rotate or (seen.retired and (current or _NO_TOKEN).epoch <= seen.retired):
+    # After a re-encryption, the recovery key is not current until it has a keyslot again.
+    added = max((it.epoch for it in seen.list_tokens(purpose) if not it.staged), default=0)
+    if rotate or (seen.retired and added <= seen.retired):
         # Above the keys of abandoned rotations too, so that the pin drops them.
         return max(top, seen.announced.get(purpose, 0), seen.retired) + 1
     announced = bool(seen.list_staged_tokens(purpose)) or (

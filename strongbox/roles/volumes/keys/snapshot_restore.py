@@ -51,7 +51,7 @@ def open_restored_volumes(volumes: VolumesHost) -> None:
     for volume in volumes.luks_volumes:
         if volume.confirmed:
             add_next_step(
-                f"{volume.name} has its former volume key again. If that may have leaked, run "
+                f"if the former volume key of {volume.name} may have leaked, run "
                 "pyinfra INVENTORY deploys/reencrypt_volumes.py --data "
                 f"volumes_reencrypt_confirm={volume.name} after deploys/site.py"
             )
@@ -92,11 +92,12 @@ def _require_confirmations(keys: VolumesHost) -> Commands:
     if names := sorted(_get_unconfirmed_volumes()):
         confirmed = ",".join(filter(None, [keys.settings.header_confirm, *names]))
         raise OperationError(
-            f"{', '.join(names)}: no header backup has the volume key of the disk, so it cannot be "
-            "authenticated. Get the newest key backups from version control. If the snapshot is "
-            "from before a re-encryption or a replacement of the disk, and nobody else could write "
-            f"to it, trust its own header: pyinfra INVENTORY deploys/unlock.py --data {_SETTING}="
-            f"{keys.cluster} --data volumes_header_confirm={confirmed}. No volume was opened"
+            f"{', '.join(names)}: no volume was opened, as no header backup fits the disk. Check "
+            "that it was made from the snapshot (lsblk -f), and that the key backups are the "
+            "newest. If the snapshot is from before a re-encryption or replacement and nobody else "
+            "could write to it, or if it is lost and deploys/site.py is to format the empty disk, "
+            f"confirm that: pyinfra INVENTORY deploys/unlock.py --data {_SETTING}={keys.cluster} "
+            f"--data volumes_header_confirm={confirmed}"
         )
     yield from ()
 
