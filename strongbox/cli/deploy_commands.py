@@ -23,6 +23,7 @@ from strongbox.cli.common import (
 from strongbox.cli.deploy_catalog import list_deploys
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.run_output_lines import format_step
+from strongbox.services.dynamic_settings import UNDECLARED
 
 
 class _DriftCommand(InventoryFirstCommand):
@@ -45,14 +46,16 @@ class _DriftCommand(InventoryFirstCommand):
 @click.option("--skip-hosts", multiple=True, metavar="HOST,...",
               help="Hosts that are down. Without drift on the others, exit with 1.")  # fmt: skip
 @json_option
-@click.option("-q", "--quiet", is_flag=True, help="Print nothing if there is no drift.")
+@click.option("-q", "--quiet", is_flag=True,
+              help="Print nothing if there is no drift and no undeclared setting.")  # fmt: skip
 def drift(
     inventory: str, deploy: str | None, skip_hosts: Sequence[str], as_json: bool, quiet: bool
 ) -> None:
     """Show what a deploy would change on the hosts.
 
     Runs DEPLOY as a dry run and changes nothing. DEPLOY is a file or a name as for `strongbox run`;
-    the default is site.
+    the default is site. A broker property that was set at run time, and is not declared, gets a
+    warning. With kafka_config_complete, it is drift.
 
     \b
     Exit codes:
@@ -71,14 +74,17 @@ def drift(
     except drift_check.DriftUnknownError as error:
         click.echo(f"strongbox: could not check for drift: {error}", err=True)
         sys.exit(EXIT_UNKNOWN)
+    undeclared = [line for line in dry_run_output.splitlines(True) if UNDECLARED in line]
+    messages = "".join(undeclared) if quiet else dry_run_output
     if as_json:
-        click.echo("" if quiet else dry_run_output, err=True, nl=False)
+        click.echo(messages, err=True, nl=False)
         print_json([{"step": change.operation, "hosts": change.hosts} for change in drifts])
         sys.exit(EXIT_FINDINGS if drifts else EXIT_OK)
     if not drifts:
+        click.echo(messages, err=True, nl=False)
         if not quiet:
-            click.echo(dry_run_output, err=True, nl=False)
-            click.echo("in sync: every host is as declared")
+            but = ", but see the undeclared settings above" if undeclared else ""
+            click.echo(f"in sync: every host is as declared{but}")
         sys.exit(EXIT_OK)
     click.echo(dry_run_output, nl=False)
     for change in drifts:

@@ -1,7 +1,8 @@
-"""Finds the dynamic broker settings that override declared or enforced ones. Pure."""
+"""Describes the dynamic settings that override declared ones, or are not declared. Pure."""
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 from collections.abc import Mapping
@@ -9,7 +10,15 @@ from contextlib import suppress
 from decimal import Decimal, InvalidOperation
 
 from strongbox.operator_io.secret_definition import may_name_secret
+from strongbox.services.kafka_config_validation import load_config_definitions
+from strongbox.services.record_retention import (
+    RETENTION_DEFAULTS,
+    derive_topic_retention,
+    describe_deleted_records,
+)
 
+#: Is in every line about an undeclared setting, so that `strongbox drift` can find the warnings.
+UNDECLARED = "and is not declared"
 # strongbox enforces these, whether or not server.properties has them.
 _SECURITY = re.compile(
     r"(.*\.)?(ssl|sasl|security)\..*|.*listener.*|authorizer\..*|super\.users|principal\..*"
@@ -27,6 +36,14 @@ _FALLBACKS = {
     "log.roll.ms": {"log.roll.hours": 3_600_000},
     "log.roll.jitter.ms": {"log.roll.jitter.hours": 3_600_000},
 }
+# A partition reassignment sets these for single brokers, and removes them when it ends.
+_OF_REASSIGNMENTS = (
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+    "cordoned.log.dirs",
+)
+# Kafka accepts these at run time, but kafka_config refuses them.
+_NOT_DECLARABLE = re.compile(r"remote\.log\..*")
 
 
 def describe_override(
@@ -40,18 +57,10 @@ def describe_override(
     :param declared: the broker's server.properties.
     """
     is_enforced = bool(_SECURITY.fullmatch(name))
-    units = {name: 1, **_FALLBACKS.get(name, {})}
-    overridden = next((key for key in units if key in declared), "")
-    if not (overridden or is_enforced):
+    overridden = _find_overridden(name, declared)
+    if not (overridden or is_enforced) or _repeats_declaration(name, value, declared):
         return ""
-    if overridden and _is_as_declared(name, value, declared[overridden], units[overridden]):
-        return ""
-    scope = "all brokers" if broker is None else f"broker {broker}"
-    entity = "--entity-default" if broker is None else f"--entity-name {broker}"
-    remove = (
-        f"on a broker, run sudo kafka-cli configs --alter --entity-type brokers {entity} "
-        f"--delete-config {shlex.quote(name)}"
-    )
+    scope, remove = _format_scope(broker), _format_broker_removal(name, value, broker, declared)
     if is_enforced:
         return f"{name} was changed at run time for {scope}, but strongbox manages it; {remove}"
     return (
@@ -59,6 +68,94 @@ def describe_override(
         f"declared {_format_property(overridden, declared[overridden])}; declare that value if "
         f"strongbox allows it, or {remove}"
     )
+
+
+def describe_undeclared(
+    name: str, value: str | None, broker: int | None, declared: Mapping[str, str]
+) -> str:
+    """Return a line, with how to declare or remove it, for a broker's dynamic setting on which the
+    declaration is silent; else empty. The parameters are those of `describe_override`.
+    """
+    if _SECURITY.fullmatch(name) or _find_overridden(name, declared):
+        return ""
+    if broker is not None and name in _OF_REASSIGNMENTS:
+        return ""
+    declare = ""
+    if name in load_config_definitions("broker") and not _NOT_DECLARABLE.fullmatch(name):
+        owner = "kafka_config" if broker is None else "that broker's kafka_config"
+        declare = f"add {_format_entry(name, value)} to {owner}, or "
+    return (
+        f"{_format_property(name, value)} was set at run time for {_format_scope(broker)}, "
+        f"{UNDECLARED}; {declare}{_format_broker_removal(name, value, broker, declared)}"
+    )
+
+
+def describe_controller_setting(
+    name: str, value: str | None, node: int, server: str, declared: Mapping[str, str]
+) -> str:
+    """Return a line for a property that was set for a controller's ID, and how to remove it; empty
+    if it only repeats the declared value.
+
+    :param server: the controller's ``host:port``.
+    :param declared: its controller.properties.
+    """
+    if _repeats_declaration(name, value, declared):
+        return ""
+    entity = f"--entity-type brokers --entity-name {node} --bootstrap-controller {server}"
+    return (
+        f"{_format_property(name, value)} was set at run time for controller {node}, {UNDECLARED}; "
+        f"{_format_removal(entity, name)}"
+    )
+
+
+def describe_topic_setting(topic: str, name: str, value: str) -> str:
+    """Return a line for a declared topic's undeclared property, and how to declare or remove it."""
+    risk = "if the brokers' default may delete its records" if name in RETENTION_DEFAULTS else ""
+    entity = f"--entity-type topics --entity-name {shlex.quote(topic)}"
+    return (
+        f"{_format_property(name, value)} was set at run time for topic {topic}, {UNDECLARED}; add "
+        f"{_format_entry(name, value)} to that topic in access_topics, or "
+        f"{_format_removal(entity, name, risk)}"
+    )
+
+
+def describe_unread(host: str, problem: str) -> str:
+    """Return the line for a host whose server responds, but did not report its dynamic settings."""
+    return f"the dynamic settings of {host} could not be read ({problem}); run again when it serves"
+
+
+def _format_scope(broker: int | None) -> str:
+    return "all brokers" if broker is None else f"broker {broker}"
+
+
+def _format_broker_removal(
+    name: str, value: str | None, broker: int | None, declared: Mapping[str, str]
+) -> str:
+    lost = ""
+    with suppress(ValueError):  # a broker may report any text
+        before = derive_topic_retention({**declared, name: value} if value else declared)
+        lost = describe_deleted_records(before, derive_topic_retention(declared))
+    entity = "--entity-default" if broker is None else f"--entity-name {broker}"
+    risk = f"if Kafka may delete {lost}" if lost else ""
+    return _format_removal(f"--entity-type brokers {entity}", name, risk)
+
+
+def _format_removal(entity: str, name: str, condition: str = "") -> str:
+    return (
+        f"{f'{condition}, ' if condition else ''}on a broker, run sudo kafka-cli configs --alter "
+        f"{entity} --delete-config {shlex.quote(name)}"
+    )
+
+
+def _find_overridden(name: str, declared: Mapping[str, str]) -> str:
+    """Return the declared property that a dynamic one takes precedence over; empty if none."""
+    return next((key for key in (name, *_FALLBACKS.get(name, ())) if key in declared), "")
+
+
+def _repeats_declaration(name: str, value: str | None, declared: Mapping[str, str]) -> bool:
+    key = _find_overridden(name, declared)
+    unit = _FALLBACKS.get(name, {}).get(key, 1)
+    return bool(key) and _is_as_declared(name, value, declared[key], unit)
 
 
 def _is_as_declared(name: str, value: str | None, declared: str, unit: int) -> bool:
@@ -77,6 +174,17 @@ def _is_as_declared(name: str, value: str | None, declared: str, unit: int) -> b
     return [*map(str.strip, value.split(","))] == [*map(str.strip, declared.split(","))]
 
 
+def _is_printable(name: str, value: str | None) -> bool:
+    return value is not None and bool(_PRINTABLE.fullmatch(value)) and not may_name_secret(name)
+
+
 def _format_property(name: str, value: str | None) -> str:
-    is_printable = value is not None and _PRINTABLE.fullmatch(value)
-    return f"{name}={value}" if is_printable and not may_name_secret(name) else name
+    return f"{name}={value}" if _is_printable(name, value) else name
+
+
+def _format_entry(name: str, value: str | None) -> str:
+    """Return a property as an entry of a Python dictionary, or ``it`` if its value is withheld."""
+    if not _is_printable(name, value):
+        return "it"
+    is_number = re.fullmatch(r"-?(0|[1-9]\d*)", value or "")
+    return f"{json.dumps(name)}: {value if is_number else json.dumps(value)}"

@@ -381,6 +381,7 @@ def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
         owner=owner.rfc4514_string(),
         properties=server_properties,
         levels=here.broker.log.parse_logger_levels(log4j_properties),
+        is_config_complete=here.broker.settings.config_complete,
     )
 
 

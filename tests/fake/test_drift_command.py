@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import drift, main
 from strongbox.cli.drift_check import Drift, detect_drift
+from strongbox.services.dynamic_settings import describe_undeclared
 from tests.fake.conftest import ended
 
 DRIFT = ("-m", "strongbox", "drift")
@@ -44,6 +45,15 @@ def test_quiet_prints_nothing_when_in_sync(monkeypatch):
     )
     result = CliRunner().invoke(main, ["drift", "a", "b", "-q"])
     assert (result.exit_code, result.output) == (0, "")
+
+
+@pytest.mark.parametrize("options", [[], ["-q"], ["-q", "--json"]])
+def test_undeclared_setting_is_printed_even_if_quiet_and_exits_with_0(monkeypatch, options):
+    warning = describe_undeclared("log.retention.ms", "7200000", None, {})
+    monkeypatch.setattr("strongbox.cli.drift_check.dry_run_deploy", lambda *_: ([], f"{warning}\n"))
+    result = CliRunner().invoke(main, ["drift", "a", "b", *options])
+    assert (result.exit_code, result.stderr) == (0, f"{warning}\n")
+    assert ("but see the undeclared settings" in result.stdout) is not bool(options)
 
 
 def test_quiet_prints_only_the_drift_and_exits_with_2(inventory, pyinfra, tmp_path):

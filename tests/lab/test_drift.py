@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
+import re
+
 import pytest
 
 from tests.examples import THOROUGH, takes_long
-from tests.lab.conftest import KRAFT, ZOOKEEPER, Cluster, on
+from tests.lab.conftest import INVENTORY, KRAFT, ZOOKEEPER, Cluster, on
 from tests.lab.drift_support import snapshot
 
 TLS = "/srv/strongbox/kafka/tls"
@@ -94,6 +97,70 @@ def test_the_diff_shows_configuration_and_certificates_but_no_secret(cluster: Cl
     assert canary not in output
     assert "+subject CN=controller1.lab.test,OU=controllers,O=lab" in output
     assert "SANs DNS:controller1.lab.test IP:10.77.0.21" in output
+
+
+@on(KRAFT, ZOOKEEPER)
+def test_undeclared_dynamic_settings_are_reported_with_commands_that_remove_them(
+    cluster: Cluster,
+) -> None:
+    def alter(*words: str) -> None:
+        cluster.kafka("configs", "--alter", "--entity-type", "brokers", *words)
+
+    def dry_run(is_complete: bool) -> tuple[list[str], bool]:
+        result = cluster.pyinfra(
+            "--dry", "--json", "--data", f"kafka_config_complete={is_complete}"
+        )
+        assert result.returncode == 0, result.stderr[-3000:]
+        assert "CANARY" not in result.stderr + result.stdout
+        lines = [line for line in result.stderr.splitlines() if "at run time" in line]
+        return lines, any(item["hosts_with_change"] for item in json.loads(result.stdout)["plan"])
+
+    throttle = "leader.replication.throttled.rate"
+    alter("--entity-default", "--add-config", "log.retention.ms=7200000")
+    alter("--entity-name", "1", "--add-config", f"plugin.token=CANARY,{throttle}=1000000000")
+    expected = [
+        "log.retention.ms=7200000 was set at run time for all brokers",
+        "plugin.token was set at run time for broker 1",
+    ]
+    if cluster.controllers:
+        server = f"{cluster.lab.host('controller1').fqdn}:9096"
+        alter("--entity-name", "1001", "--bootstrap-controller", server,
+              "--add-config", "max.connections=5000")  # fmt: skip
+        expected.append("max.connections=5000 was set at run time for controller 1001")
+
+    warnings, is_drift = dry_run(is_complete=False)
+    try:
+        assert sorted(line.partition(",")[0] for line in warnings) == sorted(expected)
+        assert not is_drift
+        assert dry_run(is_complete=True)[1]
+    finally:
+        for line in warnings:
+            cluster.ssh("kafka1", line[line.index("sudo kafka-cli") :])
+        alter("--entity-name", "1", "--delete-config", throttle)
+    assert dry_run(is_complete=True) == ([], False)
+
+
+def test_undeclared_property_of_a_declared_topic_is_a_warning_with_a_command_that_removes_it(
+    cluster: Cluster,
+) -> None:
+    def dry_run() -> str:
+        topics = json.dumps({"drifted": {"segment.ms": 3600000}})
+        result = cluster.python(
+            "-m", "strongbox", "run", "access", "-i", INVENTORY, "--dry",
+            "--data", f"access_topics={topics}",
+        )  # fmt: skip
+        assert result.returncode == 0, result.stderr[-3000:]
+        return result.stderr
+
+    cluster.kafka("topics", "--create", "--topic", "drifted",
+                  "--config", "segment.ms=3600000", "--config", "retention.ms=7200000")  # fmt: skip
+    try:
+        (line,) = re.findall(r".*at run time.*", dry_run())
+        assert 'add "retention.ms": 7200000 to that topic in access_topics' in line
+        cluster.ssh("kafka1", line[line.index("sudo kafka-cli") :])
+        assert "at run time" not in dry_run()
+    finally:
+        cluster.kafka("topics", "--delete", "--topic", "drifted")
 
 
 @takes_long

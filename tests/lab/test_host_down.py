@@ -173,12 +173,13 @@ def test_dynamic_broker_configs_are_drift_until_the_printed_commands_have_run(sm
     drift = folder.strongbox("drift", 2, SITE)
     assert "size=9000000 was set at run time for all brokers, and overrides the declared" in drift
     assert "unclean.leader.election.enable=true was set at run time for broker 2" in drift
-    assert "message.max.bytes" not in drift and "size=8388608 was set" not in drift
+    assert "message.max.bytes=2000000 was set at run time for all brokers, and is not" in drift
+    assert "size=8388608 was set" not in drift
     findings = answers(json.loads(folder.attempt(VERIFY, "--json").stdout), "finding")
     assert {*findings} == {("kafka.settings", broker) for broker in small.brokers}
 
     steps = folder.run(SITE).partition("to do next:\n")[2].splitlines()
-    assert len(steps) == 2
+    assert len(steps) == 3
     for step in steps:
         small.ssh(ALIVE, step[step.index("sudo kafka-cli") :])
     folder.strongbox("drift", 0, SITE)

@@ -29,6 +29,7 @@ def test_only_new_folders_get_the_stricter_settings(tmp_path):
     settings, former = (runpy.run_path(str(path)) for path in (new, existing))
     added = {key: settings[key] for key in settings.keys() - former.keys()}
     assert added == {
+        "kafka_config_complete": True,
         "metrics_name_per_host": True,
         "volumes_unlock_pcrs": [7],
         "common_refuse_tracked_secrets": True,

@@ -12,6 +12,7 @@ ssh_strict_host_key_checking = "yes"
 # Stricter than the defaults, which keep older folders working.
 common_refuse_tracked_secrets = True
 common_refuse_unknown_bastions = True
+kafka_config_complete = True
 
 # With metrics_port: keeps one host's node_exporter from passing as another's.
 metrics_name_per_host = True

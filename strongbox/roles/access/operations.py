@@ -31,9 +31,10 @@ from strongbox.roles.access.host.reconcile import (
 )
 from strongbox.roles.access.host.usage_log import UsageLog, read_usage_log
 from strongbox.roles.access.plan import PARTS, DesiredAccess
+from strongbox.services.dynamic_settings import UNDECLARED, describe_topic_setting
 from strongbox.services.host.own_broker import BrokerReport
 
-_MAX_CHANGES_SHOWN = 50
+_MAX_CHANGES_SHOWN, _MAX_SETTINGS_SHOWN = 50, 10
 _LABELS = {"rights": "ACLs"}
 _LONG_S = 60
 _LIMIT_S = 3600  # ten thousand ACLs take minutes
@@ -134,6 +135,7 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
     if should_print_changes():
         _log_diff(diff)
+        _warn_of_undeclared_topic_settings(diff, wanted)
     if diff.changes:
         report_change(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
         yield from change_access(question, wanted, diff.lasts_s)
@@ -160,6 +162,22 @@ def add_missing_acls(question: ServerConnection | str, wanted: DesiredAccess) ->
         return
     report_change("; ".join(changes))
     yield from change_access(question, wanted)
+
+
+def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess) -> None:
+    lines = [
+        describe_topic_setting(topic, name, value)
+        for topic in sorted(wanted.topics)
+        for name, value in sorted(found.topic_settings.get(topic, {}).items())
+    ]
+    shown = lines if host.state.print_noop_info else lines[:_MAX_SETTINGS_SHOWN]
+    for line in shown:
+        logger.warning(line)
+    if omitted := len(lines) - len(shown):
+        logger.warning(
+            f"and {omitted} more, each of which was set at run time {UNDECLARED}: "
+            "deploys/access.py --dry -v prints them"
+        )
 
 
 def _log_diff(found: AccessDiff) -> None:

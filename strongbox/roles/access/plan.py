@@ -186,6 +186,24 @@ def undeclared_acls(found: ObservedAccess, wanted: DesiredAccess) -> set[Acl]:
     }
 
 
+def find_undeclared_topic_settings(
+    found: ObservedAccess, wanted: DesiredAccess
+) -> dict[str, dict[str, str]]:
+    """Return the properties that declared topics keep although they are not declared."""
+    if "topics" in wanted.complete:
+        return {}
+    by_topic = {
+        name: {
+            key: value
+            for key, value in found.topics[name].settings.items()
+            if key not in item.settings and key not in REASSIGNMENT_PROPERTIES
+        }
+        for name, item in wanted.topics.items()
+        if name in found.topics
+    }
+    return {name: settings for name, settings in by_topic.items() if settings}
+
+
 def revocation_acls(principal: str) -> set[Acl]:
     """Return the DENY ACLs with which `strongbox revoke` blocks a principal on every resource."""
     resources = {"TOPIC": "*", "GROUP": "*", "TRANSACTIONAL_ID": "*", "CLUSTER": CLUSTER}

@@ -22,6 +22,7 @@ from strongbox.roles.controller.operations import (
     is_running_enabled_or_has_data,
     remove_controller_config,
     remove_voters,
+    report_controller_dynamic_settings,
     require_quorum_status,
     set_min_isr,
     stop_and_wipe_controller,
@@ -97,6 +98,11 @@ def roll_controllers(
         raise OperationError("\n    ".join([*problems, "Nothing was changed."]))
     start_stopped(controllers, brokers_have_data, lambda _: False)
     CONTROLLER.rolling_restart(controllers, stores_due)
+    if host.name in controllers:
+        report_controller_dynamic_settings(
+            name="Kafka controller: dynamic settings to resolve by hand",
+            node=controllers[host.name],
+        )
 
 
 def set_min_isr_and_unregister_old(controllers: Controllers) -> None:

@@ -10,10 +10,11 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.file_plan import NodeRefusal
+from strongbox.engine.file_plan import ManagedFile, NodeRefusal
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, report_change, should_print_changes
+from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum
 from strongbox.roles.controller import restart_safety
 from strongbox.roles.controller.facts import (
@@ -27,6 +28,8 @@ from strongbox.roles.controller.files import (
     render_controller_files,
 )
 from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, QuorumAccess
+from strongbox.services.dynamic_settings import describe_controller_setting, describe_unread
+from strongbox.services.dynamic_settings_report import DynamicFindings, report_dynamic_settings
 from strongbox.services.host.quorum_admin import (
     apply_cluster_min_isr,
     make_quorum_dynamic,
@@ -270,6 +273,33 @@ def set_min_isr(controllers: Controllers) -> Commands:
         return
     report_change(f"set {MIN_ISR} of all brokers to {desired}")
     yield _change_quorum(host_call(apply_cluster_min_isr, node.quorum.client, desired), desired)
+
+
+@operation()
+def report_controller_dynamic_settings(node: ControllerHost) -> Commands:
+    """Report the properties that were set at run time for this controller's ID.
+
+    The brokers report the cluster-wide defaults.
+    """
+
+    def describe() -> DynamicFindings:
+        seen = CONTROLLER.observe_host_state(host.name, {host.name: node})
+        if seen.dynamic_problem:
+            return DynamicFindings([], [describe_unread(host.name, seen.dynamic_problem)])
+        if not seen.dynamic:
+            return DynamicFindings([], [])
+        (file,) = (it for it in render_controller_files(node) if it.path == node.properties)
+        assert isinstance(file, ManagedFile)
+        declared = parse_java_properties(file.content.decode())
+        lines = (
+            describe_controller_setting(
+                name, value, node.settings.id, node.quorum.client.own, declared
+            )
+            for name, value, _ in sorted(seen.dynamic, key=lambda item: item.name)
+        )
+        return DynamicFindings([], [*filter(None, lines)])
+
+    yield from report_dynamic_settings(describe, node.is_config_complete)
 
 
 @operation()

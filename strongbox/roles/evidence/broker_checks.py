@@ -24,7 +24,7 @@ from strongbox.roles.evidence.model import (
     InspectionError,
 )
 from strongbox.services import record_size_limit
-from strongbox.services.dynamic_settings import describe_override
+from strongbox.services.dynamic_settings import describe_override, describe_undeclared
 
 T = TypeVar("T")
 # The znodes that Kafka creates and protects. Left out are /consumers, which Kafka leaves open for
@@ -175,17 +175,17 @@ def check_authorizer_logging(declared: ExpectedHost, seen: HostState) -> CheckRe
     "PCI 2.2.6", "CM-6", where=lambda declared: declared.broker,
 )  # fmt: skip
 def check_no_security_overrides(declared: ExpectedHost, seen: HostState) -> CheckResult:
-    properties = _get_expected_broker(declared).properties
+    broker = _get_expected_broker(declared)
     configs = _parse_broker_response(declared, seen, 0, kafka_api.parse_config_entries)
-    broker = _get_expected_broker(declared).id
-    overrides = (
-        describe_override(
-            it.name, it.value, broker if it.source == kafka_api.OF_BROKER else None, properties
-        )
+    dynamic = [
+        (it.name, it.value, broker.id if it.source == kafka_api.OF_BROKER else None)
         for it in configs
         if it.source in kafka_api.DYNAMIC
-    )
-    findings = [*filter(None, overrides)]
+    ]
+    lines = [describe_override(*it, broker.properties) for it in dynamic]
+    if broker.is_config_complete:
+        lines += [describe_undeclared(*it, broker.properties) for it in dynamic]
+    findings = [*filter(None, lines)]
     return CheckResult(
         sorted(findings), PassEvidence(len(configs), f"{len(configs)} settings of the broker")
     )

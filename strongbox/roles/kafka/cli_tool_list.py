@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 
@@ -35,6 +36,8 @@ TOOLS = [
     CliTool("acls", "who may do what", "kafka.admin.AclCommand", _SERVERS, _CONFIG),
     CliTool("consumer-groups", "list groups, show their lag, reset offsets",
          f"{_KAFKA}.consumer.group.ConsumerGroupCommand", _SERVERS, _CONFIG),
+    CliTool("streams-application-reset", "make a Kafka Streams application process its input again",
+         f"{_KAFKA}.StreamsResetter", _SERVERS, "--config-file"),
     CliTool("console-producer", "send lines of standard input to a topic",
          "kafka.tools.ConsoleProducer", _SERVERS, "--producer.config"),
     CliTool("console-consumer", "print a topic's records",
@@ -67,6 +70,19 @@ TOOLS = [
          "kafka.admin.ZkSecurityMigrator", "--zookeeper.connect"),
 ]  # fmt: skip
 
+_NEW_IN_4 = [
+    CliTool("groups", "list groups of all types: consumer, share and Streams",
+         f"{_KAFKA}.GroupsCommand", _SERVERS, _CONFIG),
+    CliTool("share-groups", "list share groups, show their lag, reset offsets",
+         f"{_KAFKA}.consumer.group.ShareGroupCommand", _SERVERS, _CONFIG),
+    CliTool("streams-groups", "list Streams groups, show their lag, reset offsets",
+         f"{_KAFKA}.streams.StreamsGroupCommand", _SERVERS, _CONFIG),
+    CliTool("console-share-consumer", "print a topic's records, as a member of a share group",
+         f"{_KAFKA}.consumer.ConsoleShareConsumer", _SERVERS, _CONFIG),
+    CliTool("share-consumer-perf-test", "load of one share consumer",
+         f"{_KAFKA}.ShareConsumerPerformance", _SERVERS, _CONFIG),
+]  # fmt: skip
+
 #: The tools of Kafka 4, which has them all in one package and with the same options.
 TOOLS_4 = [
     replace(
@@ -76,7 +92,7 @@ TOOLS_4 = [
     )
     for tool in TOOLS
     if "zookeeper" not in tool.name
-]
+] + _NEW_IN_4
 
 #: Additional tools in KRaft mode, for either release.
 KRAFT_TOOLS = [
@@ -85,3 +101,18 @@ KRAFT_TOOLS = [
     CliTool("features", "what the cluster's metadata allows, and its upgrade",
          f"{_KAFKA}.FeatureCommand", _SERVERS, _CONFIG),
 ]  # fmt: skip
+
+
+def explain_missing_tools(offered: Iterable[CliTool]) -> dict[str, list[str]]:
+    """Return the names of the tools that only other clusters have, by what they need."""
+    names = {tool.name for tool in offered}
+    missing: dict[str, list[str]] = {}
+    for reason, tools in {
+        "needs ZooKeeper, and this broker uses KRaft": TOOLS,
+        "needs KRaft, and this broker uses ZooKeeper": KRAFT_TOOLS,
+        "needs Kafka 4, and this broker has 3.9, whose groups are all shown by "
+        "kafka-cli consumer-groups": _NEW_IN_4,
+    }.items():
+        if absent := [tool.name for tool in tools if tool.name not in names]:
+            missing[reason] = absent
+    return missing

@@ -9,6 +9,7 @@ from typing import Any
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.clients.application_token_rules import render_listener_token_rules
 from strongbox.roles.kafka import principal_mapping
+from strongbox.roles.kafka.cli_tool_list import explain_missing_tools
 from strongbox.roles.kafka.layout import CLI, BrokerHost, broker_directories
 from strongbox.roles.kafka.oidc_settings import MECHANISM
 from strongbox.roles.kafka.scram_user_settings import MECHANISMS
@@ -62,12 +63,13 @@ def render_broker_files(host: BrokerHost) -> list[ManagedDirectory | ManagedFile
             if listener.provider
         ).encode()
     )
+    cli = rendered.render_template(
+        "kafka-cli", tools=host.cli_tools, missing=explain_missing_tools(host.cli_tools)
+    )
     return [
         *broker_directories(host.common.base_dir, host.data_volumes, host.is_host_shared),
         *rendered.render_config_files("cli-log4j.properties", "cli.properties"),
-        ManagedFile(
-            CLI, rendered.render_template("kafka-cli", tools=host.cli_tools), "root", "root", "755"
-        ),
+        ManagedFile(CLI, cli, "root", "root", "755"),
         # A running broker rereads this file, even if it still has a listener that was removed.
         ManagedFile(host.principal_mapping_path, mapping_text, "root", host.layout.service),
         *_render_service_files(rendered)[0],

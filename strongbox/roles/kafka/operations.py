@@ -15,14 +15,12 @@ from pyinfra.api.operation import operation
 
 from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
-from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
     is_host_in_limit,
     once_per_run,
     report_change,
 )
-from strongbox.engine.run_options import get_run_options
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.secret_source import SecretError
 from strongbox.operator_io.text import abbreviate, escape_unprintable
@@ -61,7 +59,12 @@ from strongbox.roles.kafka.shell_commands import (
 )
 from strongbox.roles.kafka.shell_commands import make_in_sync_call as make_in_sync_call
 from strongbox.services.broker_confirmation import confirm_on_brokers_of_run
-from strongbox.services.dynamic_settings import describe_override
+from strongbox.services.dynamic_settings import (
+    describe_override,
+    describe_undeclared,
+    describe_unread,
+)
+from strongbox.services.dynamic_settings_report import DynamicFindings, report_dynamic_settings
 from strongbox.services.host.own_broker import BrokerReport
 from strongbox.services.lifecycle import BatchRestartHooks, ServiceLifecycle
 from strongbox.services.restart_batches import ReplicaPlacement
@@ -407,41 +410,28 @@ def check_restarts_possible(
 
 @operation()
 def report_dynamic_overrides(node: BrokerHost) -> Commands:
-    """Report the dynamic settings that override declared or enforced ones: as drift in a dry run,
-    and else as next steps.
-
-    None is removed, as it may be what keeps the cluster working in an incident.
-    """
-    is_dry = get_run_options().dry
-    lines = _describe_dynamic_overrides(node) if is_dry or state.is_executing else []
-    for line in lines:
-        if is_dry:
-            logger.info(f"{host.print_prefix}{line}")
-        else:
-            add_next_step(line)
-    if is_dry and lines:
-        yield StringCommand(":")
-    else:
-        host.noop("no dynamic setting is changed")
+    """Report the dynamic settings that override declared or enforced ones, or are undeclared."""
+    describe = partial(_describe_dynamic_settings, node)
+    yield from report_dynamic_settings(describe, node.settings.config_complete)
 
 
-def _describe_dynamic_overrides(node: BrokerHost) -> list[str]:
+def _describe_dynamic_settings(node: BrokerHost) -> DynamicFindings:
     seen = KAFKA.observe_host_state(host.name, {host.name: node})
     if seen.dynamic_problem:
-        return [
-            f"the dynamic settings of {host.name} could not be read ({seen.dynamic_problem}); run "
-            "again when its broker serves"
-        ]
+        return DynamicFindings([describe_unread(host.name, seen.dynamic_problem)], [])
     if not seen.dynamic:
-        return []
+        return DynamicFindings([], [])
     declared = parse_java_properties(render_server_properties(node).decode())
-    lines = (
-        describe_override(name, value, node.settings.broker_id if is_own else None, declared)
+    settings = [
+        (name, value, node.settings.broker_id if is_own else None, declared)
         for name, value, is_own in sorted(seen.dynamic, key=lambda item: item.name)
         # The controllers keep this default, and a run sets it to the declared value.
         if is_own or name != MIN_ISR or not node.is_kraft_mode
+    ]
+    return DynamicFindings(
+        [line for item in settings if (line := describe_override(*item))],
+        [line for item in settings if (line := describe_undeclared(*item))],
     )
-    return [*filter(None, lines)]
 
 
 @operation()

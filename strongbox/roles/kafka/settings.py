@@ -488,6 +488,11 @@ class KafkaSettings(ServiceSettings):
         "invalid values, and other values than strongbox enforces are refused. Controllers get "
         "those that concern them, and then restart too.",
     )
+    config_complete: bool = Field(
+        default=False,
+        description="Count a broker or controller property that was set at run time, and is not "
+        "declared, as drift. Otherwise it gets a warning. It is never removed.",
+    )
 
     joins: AdoptedCluster | None = Field(
         default=None,

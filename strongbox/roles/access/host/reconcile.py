@@ -10,7 +10,7 @@ import subprocess
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
@@ -66,6 +66,7 @@ from strongbox.roles.access.plan import (
     estimate_throttling_s,
     find_partition_decreases,
     find_replication_factor_mismatches,
+    find_undeclared_topic_settings,
     is_super_user_quota,
     plan_access_changes,
     undeclared_acls,
@@ -100,6 +101,7 @@ class AccessDiff:
     :param absent: topics that are to be deleted but do not exist.
     :param lasts_s: the minimum time that Kafka needs to create and delete the partitions.
     :param losses: a line for each topic of which the changes delete stored records.
+    :param topic_settings: by declared topic, the undeclared properties that are left in place.
     """
 
     changes: Sequence[str]
@@ -110,6 +112,7 @@ class AccessDiff:
     absent: Sequence[str]
     lasts_s: float = 0
     losses: Sequence[str] = ()
+    topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if not self.kept.keys() == self.others.keys() == {*PARTS}:
@@ -305,6 +308,10 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
             format_quota_entity(entity)
             for entity in state.quotas.keys() - wanted.quotas.keys()
             if not is_super_user_quota(entity, wanted)
+        ) + sorted(
+            f"{key} of {format_quota_entity(entity)}"
+            for entity, quotas in wanted.quotas.items()
+            for key in state.quotas.get(entity, {}).keys() - quotas.keys()
         ),
     }  # fmt: skip
     changing = changes.settings.keys() | changes.partitions.keys()
@@ -322,6 +329,7 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
         absent=sorted(wanted.delete - state.topics.keys()),
         lasts_s=estimate_throttling_s(state, wanted, changes),
         losses=find_record_losses(connection, changes),
+        topic_settings=find_undeclared_topic_settings(state, wanted),
     )
 
 

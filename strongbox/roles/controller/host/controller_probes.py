@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from strongbox.engine.host.probe_helpers import call_with_timeout, read_file_lines
+from strongbox.protocol.any_server_query import query_any_server
 from strongbox.protocol.kafka_api import ObservedQuorum
+from strongbox.services.host.dynamic_config import DynamicSetting, fetch_own_dynamic_settings
 from strongbox.services.host.quorum_admin import QuorumClient, QuorumReport, observe_quorum
 from strongbox.services.host.service_state import ServiceState, read_common_service_state
 
@@ -22,12 +25,16 @@ class ObservedController(ServiceState):
 
     ``quorum`` is the active controller's view, or None if none answered. ``node_id`` comes from
     meta.properties, ``port`` and ``listener`` from the configuration; each is None if absent.
+    ``dynamic`` has the properties that were set at run time for its ID, and ``dynamic_problem`` why
+    a controller that responds did not report them.
     """
 
     quorum: ObservedQuorum | None = None
     node_id: int | None = None
     port: int | None = None
     listener: str | None = None
+    dynamic: tuple[DynamicSetting, ...] = ()
+    dynamic_problem: str = ""
 
 
 def probe_controller(
@@ -49,6 +56,7 @@ def probe_controller(
     node = re.search(r"^node[.]id=(\d+)$", "\n".join(read_file_lines(meta_file)), re.MULTILINE)
     text = "\n".join(read_file_lines(configuration))
     listens = re.search(r"^listeners=([A-Z0-9]*)://:(\d+)", text, re.MULTILINE)
+    dynamic, problem = _read_dynamic(quorum, node[1]) if node and response.answers else ((), "")
     return ObservedController(
         **unit_fields,
         has_data=meta_file.exists(),
@@ -57,7 +65,20 @@ def probe_controller(
         node_id=int(node[1]) if node else None,
         port=int(listens[2]) if listens else None,
         listener=listens[1] if listens else None,
+        dynamic=dynamic,
+        dynamic_problem=problem,
     )
+
+
+def _read_dynamic(
+    quorum: QuorumClient | Mapping[str, Any], node: str
+) -> tuple[tuple[DynamicSetting, ...], str]:
+    client = QuorumClient.of(quorum)
+    own = client.connection.to(*filter(None, [client.own]))
+    try:
+        return query_any_server(own, partial(fetch_own_dynamic_settings, node)), ""
+    except OSError as error:
+        return (), str(error) or type(error).__name__
 
 
 def probe_quorum(quorum: QuorumClient | Mapping[str, Any]) -> ObservedQuorum | None:

@@ -7,18 +7,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import date
 from pathlib import Path
-from typing import NamedTuple
 
 from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
     BROKER,
     DYNAMIC,
-    OF_BROKER,
     ProtocolError,
     Transport,
     fetch_configs,
 )
+from strongbox.services.host.dynamic_config import DynamicSetting, fetch_own_dynamic_settings
 from strongbox.services.host.service_state import (
     ServiceState,
     read_common_service_state,
@@ -26,17 +25,6 @@ from strongbox.services.host.service_state import (
 )
 
 _BROKER_RESPONSE_S = 5.0
-
-
-class DynamicSetting(NamedTuple):
-    """A property that was set at run time, for one broker or as the default of all.
-
-    ``value`` is None if Kafka withholds it.
-    """
-
-    name: str
-    value: str | None
-    is_per_broker: bool
 
 
 @dataclass(frozen=True)
@@ -187,10 +175,10 @@ def query_running_broker(
 
 def fetch_dynamic_settings(ask: Transport, broker: str) -> tuple[DynamicSetting, ...]:
     """Return the cluster-wide defaults, also those that the broker overrides, and its own."""
-    defaults, own = (fetch_configs(ask, BROKER, name) for name in ("", broker))
+    defaults = fetch_configs(ask, BROKER, "")
     return (
         *(DynamicSetting(it.name, it.value, False) for it in defaults if it.source in DYNAMIC),
-        *(DynamicSetting(it.name, it.value, True) for it in own if it.source == OF_BROKER),
+        *fetch_own_dynamic_settings(broker, ask),
     )
 
 

@@ -33,6 +33,7 @@ from strongbox.roles.access.plan import (
     find_partition_decreases,
     find_replication_factor_mismatches,
     find_revocation_acls,
+    find_undeclared_topic_settings,
     parse_desired_access,
     plan_access_changes,
     revocation_acls,
@@ -461,3 +462,11 @@ def test_reconciliation_stops_when_the_run_lock_is_released(
         with pytest.raises(CallError, match="the run that started this change has ended"):
             reconcile.reconcile_access({}, DesiredAccess(acls=frozenset({right("a")})), holder)
     assert kafka.asked == [CREATE_ACLS]
+
+
+def test_undeclared_properties_of_declared_topics_are_found_unless_a_run_removes_them():
+    kept = {"retention.ms": "1", "segment.ms": "2", REASSIGNMENT_PROPERTIES[0]: "*"}
+    found = ObservedAccess({name: ExistingTopic([[1]], kept) for name in ("orders", "other")})
+    wanted = DesiredAccess({"orders": Topic(settings={"segment.ms": "3"}), "new": Topic()})
+    assert find_undeclared_topic_settings(found, wanted) == {"orders": {"retention.ms": "1"}}
+    assert find_undeclared_topic_settings(found, replace(wanted, complete={"topics"})) == {}

@@ -86,9 +86,9 @@ def test_brokers_and_controllers_share_quorum_super_user_and_authorizer_settings
 def test_kraft_broker_files_do_not_mention_zookeeper():
     broker = replace(in_kraft(), release=KAFKA_4)
     files = [item for item in render_broker_files(broker) if isinstance(item, ManagedFile)]
-    # kafka-cli knows the options of both releases.
-    named = re.compile(b"(?<!--)zookeeper", re.IGNORECASE)
-    assert [item.path for item in files if named.search(item.content)] == []
+    # kafka-cli knows the options of both releases, and refuses ZooKeeper's tools by name.
+    known = re.compile(rb"--zookeeper|zookeeper-shell\|.*\n.*needs ZooKeeper")
+    assert [it.path for it in files if b"zookeeper" in known.sub(b"", it.content).lower()] == []
 
 
 @pytest.mark.parametrize("kind", StoreType)

@@ -418,6 +418,16 @@ def test_cli_refuses_an_unknown_tool(cli):
     assert "there is no tool 'topisc'" in result.stderr
 
 
+@pytest.mark.parametrize(
+    ("tool", "needs"),
+    [("share-groups", "Kafka 4"), ("kafka-groups.sh", "Kafka 4"), ("features", "KRaft")],
+)
+def test_cli_says_what_a_tool_of_other_clusters_needs(cli, tool, needs):
+    result = cli.run(tool, "--list")
+    assert (result.returncode, result.stdout) == (64, "")
+    assert f" needs {needs}, and this broker " in result.stderr
+
+
 def test_cli_drops_root_to_the_service_user_and_tells_others_to_use_sudo(tmp_path):
     result = Cli(tmp_path, "root", 0).run("topics", "--list")
     folder = "/srv/strongbox/kafka/tmp"
