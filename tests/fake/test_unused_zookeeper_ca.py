@@ -51,9 +51,10 @@ def zookeeper_certificates(folder):
 )
 def test_unused_zookeeper_ca_is_retired_and_not_replaced(rotate, data):
     folder, run = rotate(kraft=True)
-    ended(run("--dry", *data), 0, "the zookeeper CA is retired")
+    ended(run("--dry", *data), 0, "the zookeeper CA is retired", "would change something")
+    ended(run(*data), 1, "use -y to apply")
     assert zookeeper_certificates(folder) == ["zookeeper-g1.crt"]
-    ended(run("-y", *data), 0)
+    ended(run("-y", *data), 0, "CA zookeeper g1 was retired", "changed something")
     assert zookeeper_certificates(folder) == ["zookeeper-g1.retired.crt"]
     authorities = load_cluster_cas(folder.parent, folder.name)
     assert "zookeeper" not in str([*list_ca_inventory_entries(authorities)])

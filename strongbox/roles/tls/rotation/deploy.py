@@ -306,7 +306,10 @@ def run_create_cas_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
     """
     names = sorted(foreseen.announces)
     update_trust_anchor(fleet.hosts[host.name], convert=bool(names))
-    run_once_on_operator_machine(fleet, "TLS: create new CAs", create_planned_cas, names)
+    run_once_on_operator_machine(
+        fleet, "TLS: create new CAs", create_planned_cas, names,
+        is_change=lambda: bool(names or list_unused_ca_generations(fleet)),
+    )  # fmt: skip
     if fleet.renew_if_issued_before_by_ca() and not foreseen.changes[RotationStep.ISSUE]:
         add_next_step(
             f"no key was replaced, as all are less than {fleet.settings.again_after_minutes} "
@@ -386,9 +389,11 @@ def run_advance_ca_stages_step(fleet: RotationHosts, after: RotationStep) -> Non
 
     Call this once all hosts have loaded their keystores and truststores.
     """
+    load, siem_trusts = partial(load_rotation_participants, fleet), fleet.settings.siem_trusts
     run_once_on_operator_machine(
-        fleet, f"TLS: advance the CA rotation ({after})", advance_cas_and_update_anchor
-    )
+        fleet, f"TLS: advance the CA rotation ({after})", advance_cas_and_update_anchor,
+        is_change=partial(operations.can_advance_ca_rotation, fleet.hosts, load, siem_trusts),
+    )  # fmt: skip
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 
@@ -413,14 +418,19 @@ def _is_rotating_any_ca(fleet: RotationHosts) -> bool:
 
 
 def run_once_on_operator_machine(
-    fleet: RotationHosts, name: str, work: Callable[..., None], *more: object
+    fleet: RotationHosts,
+    name: str,
+    work: Callable[..., None],
+    *more: object,
+    is_change: Callable[[], bool] = lambda: False,
 ) -> None:
     """Schedule one call of *work* on the operator's machine, however many hosts the run has.
 
-    *work* receives the rotation's hosts, followed by *more*.
+    *work* receives the rotation's hosts, followed by *more*. See `run_on_operator_machine` for
+    *is_change*.
     """
     if host.name == min(fleet.hosts):
-        run_on_operator_machine(name=name, work=partial(work, fleet, *more))
+        run_on_operator_machine(name=name, work=partial(work, fleet, *more), is_change=is_change)
 
 
 def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from cryptography import x509
 from pyinfra import host, state
+from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
@@ -39,14 +40,20 @@ _STAGE_MESSAGES = {
 
 
 @operation()
-def run_on_operator_machine(work: Callable[[], None]) -> Commands:
+def run_on_operator_machine(
+    work: Callable[[], None], is_change: Callable[[], bool] = lambda: False
+) -> Commands:
     """Call *work* on the operator's machine when this operation executes. Changes nothing on the
     host.
+
+    + is_change: whether *work* will change a CA. The run then asks first, and counts the step.
     """
+    if is_change():
+        yield FunctionCommand(lambda: None, (), {})
+    else:
+        host.noop("nothing to do on the host")
     if state.is_executing:
         work()
-    host.noop("nothing to do on the host")
-    yield from ()
 
 
 def create_successor_cas(
@@ -92,6 +99,14 @@ def retire_unused_cas(unused: Sequence[CertificateAuthority], settings: TlsSetti
         host.log(f"CA {item.name} g{item.generation} was retired")
         add_next_step(f"commit {item.path.parent}")
         _add_key_destruction_step(retired, settings)
+
+
+def can_advance_ca_rotation(hosts: Hosts, load: Load, siem_trusts: str = "") -> bool:
+    """Return whether `advance_ca_rotation_stages` has a CA to move. False while the run is planned,
+    as that depends on the steps before it.
+    """
+    rotations = _fetch_rotations_in_progress(hosts, load, siem_trusts) if state.is_executing else {}
+    return any(rotation.next_stage_change() for rotation in rotations.values())
 
 
 def advance_ca_rotation_stages(
