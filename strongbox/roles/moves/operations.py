@@ -26,10 +26,15 @@ from strongbox.roles.moves import admin_client, executor, reassignment_assessmen
 from strongbox.roles.moves.admin_client import BrokerRelay, RelayHost
 from strongbox.roles.moves.host.kafka_request_relay import relay_requests
 from strongbox.roles.moves.host.unit_state import is_stopped_and_disabled
+from strongbox.roles.moves.plan import LITTLE, TOLERATED
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.roles.moves.replication_precheck import replicate_test_topic
 
 _LIMIT_S = 300
+_BALANCED = (
+    f"nothing to move: every broker and disk is within {TOLERATED:.0%} or {LITTLE >> 20} MiB of "
+    "its share of the data, or no partition's move would bring it closer"
+)
 
 
 def make_kafka_request_relay(name: str, question: ServerConnection | str) -> BrokerRelay:
@@ -88,6 +93,8 @@ def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     if refused := reassignment_assessment.find_reassignment_problems(assessment):
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
     if not (assessment.has_pending_moves or assessment.left.brokers or assessment.left.topics):
+        if should_print_changes() and not wanted.off:
+            logger.info(f"{host.print_prefix}{_BALANCED}")
         host.noop("no partition needs to be reassigned")
         return
     if should_print_changes():
