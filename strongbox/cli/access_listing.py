@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table
 
 from strongbox.cli import common
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import escape_unprintable
@@ -71,7 +72,7 @@ def print_acl_usage(inventory: str, plaintext: bool = False) -> None:
 
     usage = access_query.fetch_usage_report(inventory, plaintext)
     for line in usage.unknown:
-        click.echo(line, err=True)
+        echo_advice(line, err=True)
     rows = [
         (
             name,
@@ -93,7 +94,7 @@ def print_acl_usage(inventory: str, plaintext: bool = False) -> None:
         *([common.build_table(heads, rows)] if rows else ["nobody"]),
     )
     for line in usage.locked_out:
-        click.echo(escape_unprintable(line), err=True)
+        echo_advice(escape_unprintable(line), err=True)
     lines = (
         f"    {json.dumps(name)}: {json.dumps(suggest_acl_entry(name, uses))},\n"
         for name, uses in usage.applications.items()

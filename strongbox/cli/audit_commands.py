@@ -16,6 +16,7 @@ import click
 from click.core import ParameterSource
 from rich.console import Console
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import (
     EXIT_FINDINGS,
     EXIT_OK,
@@ -224,7 +225,7 @@ def _escape_unprintable(line: str) -> str:
 
 
 def _print_warning(line: str) -> None:
-    click.echo(escape_unprintable(line), err=True)
+    echo_advice(escape_unprintable(line), err=True)
 
 
 @audit.command(name="check")
@@ -415,5 +416,5 @@ def _query_files_or_hosts(
     if errors and not results:
         raise CliError("\n".join(errors))
     for line in errors:
-        click.echo(line, err=True)
+        echo_advice(line, err=True)
     return results, not errors

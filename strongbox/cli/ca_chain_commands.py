@@ -13,6 +13,7 @@ import click
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
@@ -170,7 +171,7 @@ def ca_import(inventory: str, files: Sequence[Path], yes: bool) -> None:
             click.echo(
                 f"{ca.id}: has no chain yet; for its CSR, run `strongbox ca request {ca.name}`"
             )
-    click.echo(
+    echo_advice(
         f"next: commit {directory.cas.folder} and {directory.anchor_path}, and run "
         + ("`strongbox run rotate-certs`" if cluster.brokers else "your deploy"),
         err=True,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.roles.tls.key_services.settings import get_key_service_client
 
@@ -28,7 +29,7 @@ def ca_policy(inventory: str) -> None:
         )
     click.echo(get_key_service_client(service).policy(cluster.name))
     if service.aws_kms:  # JSON has no comments
-        click.echo(
+        echo_advice(
             "Create each of these with `aws iam create-policy --policy-name NAME --policy-document "
             "JSON`. Attach -sign to the renewal timer's role, -read to the role that runs "
             "deploys/verify.py, and both -sign and -create for `strongbox ca init` and rotate=ca.",

@@ -75,7 +75,7 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
         else EXIT_OK
     )
     if as_json:
-        click.echo(replace_inventory_placeholder(certs_report.format_overview_json(overview)))
+        click.echo(certs_report.format_overview_json(overview))
     elif code != EXIT_OK or not quiet:
         # No markup: the name of an external CA can contain any character.
         console = Console(
@@ -84,7 +84,7 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
         )  # fmt: skip
         console.print(certs_report.build_certificate_table(overview))
         for line in certs_report.format_certificates_in_use(overview):
-            console.print(line)
+            console.print(replace_inventory_placeholder(line))
         for remedy in certs_report.list_certificate_fixes(overview):
             console.print(f"to do: {replace_inventory_placeholder(remedy)}")
     for host, reason in overview.unknown.items():

@@ -15,6 +15,7 @@ from cryptography import x509
 from rich.table import Table
 
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.tls.expiry_report import (
     CertificateLocation,
@@ -71,11 +72,12 @@ def format_overview_json(overview: CertificateReport) -> str:
                 asdict(item)
                 | {
                     "not_after": item.not_after.isoformat(),
+                    "remedy": rewrite_commands(item.remedy),
                     "last_used": item.last_used.isoformat(timespec="seconds"),
                 }
                 for item in overview.in_use
             ],
-            "unknown": dict(overview.unknown),
+            "unknown": {host: rewrite_commands(why) for host, why in overview.unknown.items()},
         },
         indent=2,
     )
@@ -102,7 +104,7 @@ def _certificate_entry_to_dict(
         **details,
         "renew_from": entry.renew_from and entry.renew_from.isoformat(timespec="seconds"),
         "problem": entry.problem,
-        "remedy": entry.remedy,
+        "remedy": rewrite_commands(entry.remedy),
     }
 
 

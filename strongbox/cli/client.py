@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
 from strongbox.inventory.cluster import Cluster
@@ -205,6 +206,11 @@ def write_bundle(
     if application.reads or not operator:
         warn_of_unsigned_roots_and_keys(proven())
     notes = list_signing_key_setup_steps(application, inventory, signing_keys)
+    if compression and not (renew or previous):
+        notes.append(
+            f"it compresses with {compression}: if a consumer cannot read that, such as KafkaJS, "
+            f"remove {client_bundle.COMPRESSION}"
+        )
     if new_signing_key and signing_keys:
         notes.append(
             "readers accept the previous signing key until you remove it: see "
@@ -228,7 +234,7 @@ def write_bundle(
         for line in summarize_certificate(bundle.certificate):
             click.echo(f"  {line}")
     for line in notes:
-        click.echo(f"  {line}")
+        echo_advice(f"  {line}")
 
 
 def _create_and_deliver(
@@ -373,7 +379,7 @@ def _remove_from_issued_list(
         ) from None
     for identity in removed:
         scope = f" for {identity.listener}" if identity.listener else ""
-        click.echo(
+        echo_advice(
             f"{principal} was removed from the list of issued certificates{scope}. "
             f"{_describe_remaining_access(identity, outside)}"
         )

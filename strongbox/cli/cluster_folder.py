@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import chdir, contextmanager
@@ -12,6 +13,7 @@ from pathlib import Path
 from strongbox.cli.common import CliError, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.suggested_commands import CommandForm, use_command_form
 
 
 @dataclass(frozen=True)
@@ -41,18 +43,27 @@ class ClusterFolder:
         """The words that precede a deploy's name on the command line."""
         return ["pyinfra", *(["--chdir", str(self.other)] if self.other else []), self.inventory]
 
+    def format_run(self, deploy: str) -> str:
+        """Return the command that runs a deploy on this cluster, from the current folder."""
+        if self.other:  # `strongbox run` works only in its own folder
+            return shlex.join([*self.pyinfra_command, f"deploys/{deploy}.py"])
+        form = CommandForm(self.inventory, is_strongbox=True)
+        return form.rewrite(f"pyinfra INVENTORY deploys/{deploy}.py")
+
     @contextmanager
     def entered(self) -> Iterator[None]:
-        """Make it the current folder, and name it in errors, as their paths are relative."""
-        if self.other is None:
-            yield
-            return
-        try:
-            with chdir(self.other):
-                yield
-        except OperatorError as error:
-            lines = (f"in {self.other}: {line}" for line in str(error).splitlines())
-            raise CliError("\n".join(lines)) from None
+        """Make it the current folder, and name it in errors, as their paths are relative.
+
+        The commands that errors suggest are for its inventory.
+        """
+        with use_command_form(CommandForm(self.inventory, is_strongbox=True)):
+            try:
+                with chdir(self.other or "."):
+                    yield
+            except OperatorError as error:
+                place = f"in {self.other}: " if self.other else ""
+                lines = (f"{place}{line}" for line in str(error).splitlines())
+                raise CliError("\n".join(lines)) from None
 
     def load(self) -> Cluster:
         """Return the declared cluster. Modules that it imports from the folder are forgotten

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from strongbox.operator_io.interrupts import unwind_on_interrupt
+from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import escape_controls
 
 if TYPE_CHECKING:
@@ -25,20 +26,20 @@ INVENTORY_KEY = "strongbox.inventory"
 
 
 def replace_inventory_placeholder(text: str) -> str:
-    """Replace the placeholder ``INVENTORY`` in a message with the path given on the
-    command line.
-    """
-    context = click.get_current_context(silent=True)
-    if context is None or INVENTORY_KEY not in context.meta:
-        return text
-    return text.replace("INVENTORY", context.meta[INVENTORY_KEY])
+    """Return a message with its commands in the form of this command line, and its inventory."""
+    return rewrite_commands(text)
+
+
+def echo_advice(message: str, err: bool = False) -> None:
+    """Print a message that may suggest a command."""
+    click.echo(rewrite_commands(message), err=err)
 
 
 class CliError(click.ClickException):
     """An error that is printed with ``strongbox:`` before each line and exits with code 1."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(replace_inventory_placeholder(message))
+        super().__init__(rewrite_commands(message))
 
     def show(self, file: object = None) -> None:
         for line in self.message.splitlines():

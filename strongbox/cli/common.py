@@ -6,7 +6,6 @@ import json
 import os
 import shlex
 from collections.abc import Callable, Iterable, Sequence
-from pathlib import Path
 from typing import Any, TypeVar
 
 import click
@@ -18,6 +17,7 @@ from strongbox.cli.command_group import EXIT_UNKNOWN as EXIT_UNKNOWN
 from strongbox.cli.command_group import INVENTORY_KEY
 from strongbox.cli.command_group import CliError as CliError
 from strongbox.cli.command_group import CliGroup as CliGroup
+from strongbox.cli.command_group import echo_advice as echo_advice
 from strongbox.cli.command_group import (
     replace_inventory_placeholder as replace_inventory_placeholder,
 )
@@ -25,29 +25,29 @@ from strongbox.engine.setting_aliases import alias_conflict_message
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
+from strongbox.operator_io.suggested_commands import (
+    INVENTORY_VARIABLE,
+    CommandForm,
+    use_command_form,
+)
+from strongbox.operator_io.suggested_commands import list_inventories as list_inventories
 from strongbox.operator_io.text import abbreviate, escape_unprintable
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
 
-_VARIABLE = "STRONGBOX_INVENTORY"
 # The command groups that need only keys and CAs, and so also serve users of single roles.
 _FOR_SINGLE_ROLES = ("ca", "custody")
 _F = TypeVar("_F", bound=Callable[..., Any])
 
 
-def list_inventories() -> list[str]:
-    """Return the inventories of the current folder. Those of editors and helpers are left out."""
-    return [str(path) for path in sorted(Path("inventories").glob("[!_.]*.py")) if path.is_file()]
-
-
 def choose_inventory(context: click.Context, given: str | None) -> str:
     """Return the inventory that was given, or else $STRONGBOX_INVENTORY, or the folder's only one.
 
-    It also becomes the value of ``INVENTORY`` in messages.
+    The commands that messages suggest then use it too.
     """
     # An empty value, as from a script's unset variable, must not select another cluster.
     if given == "":
         raise click.UsageError("the inventory's name is empty: name its file", context)
-    inventory = given or os.environ.get(_VARIABLE)
+    inventory = given or os.environ.get(INVENTORY_VARIABLE)
     if not inventory:
         found = list_inventories()
         if len(found) != 1:
@@ -60,6 +60,7 @@ def choose_inventory(context: click.Context, given: str | None) -> str:
             )
         (inventory,) = found
     context.meta[INVENTORY_KEY] = shlex.quote(inventory)
+    context.find_root().with_resource(use_command_form(CommandForm(inventory, is_strongbox=True)))
     return inventory
 
 
@@ -76,7 +77,8 @@ _INVENTORY_OPTION: dict[str, Any] = {
     "shell_complete": lambda _context, _option, start: [
         path for path in list_inventories() if path.startswith(start)
     ],
-    "help": f"Inventory of the cluster. Default: ${_VARIABLE}, or the only one in inventories/.",
+    "help": f"Inventory of the cluster. Default: ${INVENTORY_VARIABLE}, or the only one in "
+    "inventories/.",
 }
 inventory_option = click.option(
     "-i", "--inventory", callback=_require_inventory, **_INVENTORY_OPTION

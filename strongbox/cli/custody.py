@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 import sys
 from contextlib import suppress
 from functools import partial
@@ -13,6 +12,7 @@ from typing import Any
 import click
 from rich.console import Console
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import (
     CliError,
     CommandWithAliases,
@@ -25,6 +25,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io import git
+from strongbox.operator_io.suggested_commands import CommandForm
 from strongbox.roles.custody import age, age_identity, kms_policy, recovery_key_format
 from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
 from strongbox.roles.custody.kms_policy import KmsKeyPrincipals
@@ -96,11 +97,11 @@ def init(inventory: str, path: Path) -> None:
     click.echo(f"  custody_recipients = {json.dumps([*existing_recipients, recipient])}")
     click.echo(f"  custody_identity_file = {json.dumps(str(path))}")
     if existing_recipients:
-        click.echo(
+        advice = (
             "the new identity cannot unwrap existing keys until an existing operator runs "
-            f"`strongbox custody rewrap -i {shlex.quote(inventory)}` and `pyinfra "
-            f"{shlex.quote(inventory)} deploys/rotate_volume_keys.py`"
+            "`strongbox custody rewrap -i INVENTORY` and deploys/rotate_volume_keys.py"
         )
+        click.echo(CommandForm(inventory, is_strongbox=True).rewrite(advice))
 
 
 @custody.command()
@@ -228,7 +229,7 @@ def rewrap(inventory: str) -> None:
             backups = (*records.list_recovery_keys(context), *records.list_header_backups(context))
             wrapped += [item.wrapped for item in backups]
     for line in describe_new_holders(wrapper, wrapped):
-        click.echo(line, err=True)
+        echo_advice(line, err=True)
     changed, failed, is_unreachable = 0, [], False
     for context in contexts:
         try:

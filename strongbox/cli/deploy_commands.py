@@ -16,11 +16,13 @@ from strongbox.cli.common import (
     EXIT_OK,
     EXIT_UNKNOWN,
     InventoryFirstCommand,
+    echo_advice,
     inventory_argument,
     json_option,
     print_json,
 )
 from strongbox.cli.deploy_catalog import list_deploys
+from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.run_output_lines import format_step
 from strongbox.services.dynamic_settings import UNDECLARED
@@ -72,7 +74,7 @@ def drift(
     try:
         drifts, dry_run_output = drift_check.dry_run_deploy(inventory, deploy, ",".join(skip_hosts))
     except drift_check.DriftUnknownError as error:
-        click.echo(f"strongbox: could not check for drift: {error}", err=True)
+        echo_advice(f"strongbox: could not check for drift: {error}", err=True)
         sys.exit(EXIT_UNKNOWN)
     undeclared = [line for line in dry_run_output.splitlines(True) if UNDECLARED in line]
     messages = "".join(undeclared) if quiet else dry_run_output
@@ -115,4 +117,5 @@ def prove(inventory: str, confirm: str) -> None:
     """
     argv = [inventory, "deploys/prove.py", "--data", f"evidence_prove={confirm}"]
     # As `strongbox run` does: a child would go on crashing brokers after a SIGTERM.
+    os.environ[STARTED_BY_STRONGBOX] = "1"
     os.execv(sys.executable, [sys.executable, "-m", "pyinfra", "-y", *argv])

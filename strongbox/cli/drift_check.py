@@ -16,6 +16,7 @@ from typing import NoReturn
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.loader import read_cluster
+from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.runtime.process_secrets import (
     exit_forked_process,
     remove_passphrase_from_env,
@@ -59,7 +60,7 @@ def parse_dry_run_changes(text: str) -> list[Drift]:
     except (ValueError, KeyError, TypeError):
         raise DriftUnknownError(
             "pyinfra's dry run printed no complete plan and may have been interrupted: run "
-            "again, or run the deploy with pyinfra --dry to see why"
+            "again, or run the deploy with --dry to see why"
         ) from None
 
 
@@ -136,7 +137,7 @@ def _run_pyinfra(words: Sequence[str]) -> tuple[int, str, str]:
 
 def _start_pyinfra(words: Sequence[str], outputs: dict[int, int]) -> int:
     """Start pyinfra with its file descriptors redirected to `outputs`, and return its PID."""
-    variables = os.environ | {"PYINFRA_PROGRESS": "off"}
+    variables = os.environ | {"PYINFRA_PROGRESS": "off", STARTED_BY_STRONGBOX: "1"}
     # With PYINFRA_YES set pyinfra would skip change detection and report "no change".
     variables.pop("PYINFRA_YES", None)
     if not _IS_FORK_SAFE:

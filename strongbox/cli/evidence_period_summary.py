@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import click
 from rich.console import Console
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import (
     EXIT_FINDINGS,
     EXIT_OK,
@@ -119,7 +120,7 @@ def evidence(
         click.echo(f"strongbox: invalid report, not counted: {root / name}: {reason}", err=True)
     # Otherwise, removing all signatures would hide every change.
     if is_unsigned := signing.is_in_use and not stored.reports[-1].signer:
-        click.echo(
+        echo_advice(
             f"strongbox: {root} has no report with a valid signature: if signing was just set up, "
             "run deploys/verify.py; otherwise restore the reports from your archive",
             err=True,

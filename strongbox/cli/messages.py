@@ -13,8 +13,10 @@ from typing import NoReturn
 
 import click
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.clients.client_bundle import MESSAGES, ClientCertIssuer
 from strongbox.roles.custody.kms_policy import LIMIT, fill_account_in_role_arn, format_policy_json
@@ -93,7 +95,7 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
     signing_keys = application.list_public_signing_keys()
     if application.writes and not signing_keys:
         raise CliError(
-            f"{name} has no signing key yet: run `strongbox clients issue -i {inventory} {name}`, "
+            f"{name} has no signing key yet: run `strongbox clients issue -i INVENTORY {name}`, "
             "with --listener if it does not use the CLIENT listener"
         )
     if application.writes and not bundle_path:
@@ -105,7 +107,7 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
         nl=False,
     )
     for line in list_signing_key_setup_steps(application, inventory, signing_keys):
-        click.echo(f"strongbox: {line}", err=True)
+        echo_advice(f"strongbox: {line}", err=True)
 
 
 def _authenticate_writer_keys(cluster: Cluster) -> TrustAnchor:
@@ -122,7 +124,7 @@ def warn_of_unsigned_roots_and_keys(found: TrustAnchor) -> None:
             f"strongbox: {found.path} does not exist, so these are used without authentication: "
             f"{'; '.join(found.unproven)}. To create it, {HOW_TO_CONVERT}"
         )
-        click.echo(warning, err=True)
+        echo_advice(warning, err=True)
 
 
 @messages.command()
@@ -267,7 +269,8 @@ def _run_topic_scanner(
     """
     # Omit defaults: a default is not always valid as an explicit value.
     declared = settings.model_dump_json(exclude_defaults=True)
-    files = {client: f"create it with `strongbox clients issue -i {inventory} --operator admin`"}
+    issue = rewrite_commands("strongbox clients issue -i INVENTORY --operator admin")
+    files = {client: f"create it with `{issue}`"}
     run_module_and_exit(module, files, declared=declared, client=str(client), **asked)
 
 
@@ -301,7 +304,8 @@ def list_signing_key_setup_steps(
     """
 
     def replace_step(name: str) -> str:
-        command = f"strongbox messages settings -i {inventory} {name}"
+        form = CommandForm(inventory, is_strongbox=True)
+        command = form.rewrite(f"strongbox messages settings -i INVENTORY {name}")
         return f"replace {MESSAGES} of {name} with the output of `{command}`"
 
     name = application.name

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.operator_io import atomic_write
 from strongbox.roles.clients import client_bundle
@@ -108,7 +109,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
     if in_doubt:
         click.echo(f"  {client_bundle.guessed_install_path_warning(folder)}")
     if previous and not had_server_name:
-        click.echo(
+        echo_advice(
             f"  The scrape job checks server_name {EXPORTER_NAME}. After an upgrade of strongbox, "
             "run deploys/site.py before Prometheus loads it: see `strongbox help metrics`"
         )

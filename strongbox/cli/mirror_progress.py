@@ -213,7 +213,7 @@ def find_unmirrored_ranges(
     parts = source.fetch_offset_ranges(topic)
     if not parts:
         raise CliError(
-            f"{topic}: there is no such topic in {source.name}: run deploys/access.py for that "
+            f"{topic}: there is no such topic in {source.name}: apply the access_topics of that "
             "cluster"
         )
     newest = _read_latest_messages(topic, target)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from hashlib import sha256
 from itertools import chain
@@ -238,7 +237,7 @@ def _reset_resume_offset_files(
         file = out / target.name / "places" / f"{mirror_connector_names(source.name)[0]}.json"
         file.unlink(missing_ok=True)
         if source.name in target.connector_settings.mirrors:
-            start = shlex.join([*folder.pyinfra_command, "deploys/connectors.py"])
+            start = folder.format_run("connectors")
             by_cluster[target.name] = str(file.absolute() if folder.other else file), start
     return by_cluster
 

@@ -5,7 +5,6 @@ The process becomes pyinfra, so prompts, checks, signals and exit codes are exac
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import shlex
@@ -21,6 +20,7 @@ from strongbox.cli.common import CliError, CliGroup, inventory_option
 from strongbox.cli.deploy_catalog import list_deploys, list_packaged_deploys, read_docstring
 from strongbox.cli.setting_rows import SettingRow, list_setting_rows
 from strongbox.inventory.loader import WRONG_FOLDER_HINT
+from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX, encode_data_value
 from strongbox.operator_io.text import escape_controls
 from strongbox.runtime.host_selection import split_patterns
 from strongbox.runtime.run_diff import FULL_DIFF
@@ -205,15 +205,7 @@ def _list_overrides(settings: Sequence[SettingRow], values: Mapping[str, Any]) -
             value = [name.strip() for item in value for name in item.split(",") if name.strip()]
         if keys & {row.key, *row.former} or (isinstance(value, tuple) and len(value) > 1):
             raise click.UsageError(f"{_flag_of(row.key)} is given twice: give it one value")
-        yield f"{row.key}={_encode_value(value[0] if isinstance(value, tuple) else value)}"
-
-
-def _encode_value(value: object) -> str:
-    """Return a value for ``--data``, which would turn a serial number such as 007 into 7."""
-    is_plain = isinstance(value, str) and re.fullmatch(r"[a-zA-Z][\w./:-]*", value)
-    if is_plain and str(value).lower() not in ("true", "false", "null", "nan", "infinity"):
-        return str(value)
-    return json.dumps(value)
+        yield f"{row.key}={encode_data_value(value[0] if isinstance(value, tuple) else value)}"
 
 
 def _run_pyinfra(name: str, settings: Sequence[SettingRow], /, **values: Any) -> None:
@@ -236,6 +228,7 @@ def _run_pyinfra(name: str, settings: Sequence[SettingRow], /, **values: Any) ->
     if values["print_command"]:
         click.echo(shlex.join([*map("=".join, variables.items()), "pyinfra", *words]))
         return
+    variables[STARTED_BY_STRONGBOX] = "1"
     # -P: as with pyinfra's own script, files in the folder do not replace installed modules.
     os.execve(
         sys.executable, [sys.executable, "-P", "-m", "pyinfra", *words], os.environ | variables

@@ -39,6 +39,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.operator_io.interrupts import replace_pyinfra_handler
 from strongbox.roles.tls.pki import ca_passphrase
+from strongbox.runtime.command_form import follow_command_line
 from strongbox.runtime.host_selection import match_hosts, validate_selection
 from strongbox.runtime.process_secrets import disable_core_dumps
 from strongbox.runtime.ssh.known_hosts import load_known_hosts
@@ -95,6 +96,7 @@ def _read_run_options() -> None:
     ca_passphrase.pop_passphrase_from_environ(ca_passphrase.DEFAULT_VARIABLE)
     pyinfra_patches.silence_duplicate_tracebacks()
     options = _parse_command_line()
+    follow_command_line(options)
     for option, reason in (
         ("no_wait", "it exits with 0 even when every host failed"),
         ("serial", "the roles rely on pyinfra's order; give your own operations _serial=True"),

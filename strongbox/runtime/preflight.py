@@ -5,7 +5,6 @@ Third-party deploys on inventories without strongbox's groups are not checked.
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
@@ -31,8 +30,10 @@ from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.skipped_hosts import find_reasons_not_to_skip, format_skip_advice
 from strongbox.operator_io.interrupts import exit_on_interrupt
+from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.runtime import deploys_on_command_line, run_output_lines, run_reporter
+from strongbox.runtime.command_form import follow_command_line
 from strongbox.runtime.deploy_startup import announce_or_refuse_skipping
 from strongbox.runtime.host_selection import validate_selection
 from strongbox.runtime.process_secrets import (
@@ -72,6 +73,8 @@ def install_pyinfra_hooks() -> None:
     pyinfra_patches.silence_duplicate_tracebacks()
     if pyinfra_patches.are_connect_and_plan_wrapped():
         return
+    if context := click.get_current_context(silent=True):
+        follow_command_line(context.params)
     reporter = run_reporter.install_run_output()
     at_exit = ExitStack()
     exit_on_interrupt(partial(_end_interrupted_run, reporter, at_exit))
@@ -85,7 +88,7 @@ def install_pyinfra_hooks() -> None:
             set_operator_deploy_tag(Path(operations[0]).name if operations else "")
         )
         steps = collect_next_steps(state)
-        at_exit.callback(_print_next_steps, state, context.params["inventory"], steps)
+        at_exit.callback(_print_next_steps, state, steps)
         context.call_on_close(at_exit.close)
         deploys = deploys_on_command_line.load_deploy_needs(operations)
         client.apply_bastion_setting(state.inventory)
@@ -131,11 +134,11 @@ def _end_interrupted_run(told: run_reporter.RunReporter | None, at_exit: ExitSta
     at_exit.close()
 
 
-def _print_next_steps(state: Any, inventory: str, steps: Sequence[str]) -> None:
+def _print_next_steps(state: Any, steps: Sequence[str]) -> None:
     """Print what the operator must do after this run, if it got as far as applying changes."""
     if steps and state.is_executing:
         text = "\n    ".join(["to do next:", *steps])
-        print_message(text.replace("INVENTORY", shlex.quote(inventory)), "yellow")
+        print_message(rewrite_commands(text), "yellow")
 
 
 def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) -> None:

@@ -32,6 +32,7 @@ from pyinfra_cli import prints
 from strongbox import version
 from strongbox.engine import pyinfra_patches
 from strongbox.engine.run_session import hosts_changed_by_operation
+from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime import (
     confirmation_prompt,
@@ -153,8 +154,6 @@ class RunReporter(BaseStateCallback, logging.Handler):
         # The host in whose context the record was logged, if any.
         host = ctx_host.get() if ctx_host.isset() else None  # type: ignore[no-untyped-call]
         operation = (host.current_op_hash or host.executing_op_hash or "") if host else ""
-        if record.levelno >= logging.WARNING:
-            text = self._replace_inventory_placeholder(text)
         if record.levelno >= logging.ERROR and host:
             name = name or host.name  # pyinfra does not name the host of a failed upload
             error_stores = [self.causes]
@@ -347,12 +346,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
                 [host.name for host in state.failed_hosts], "failed"
             )
         for line in getattr(state, "strongbox_failure_note", ()):
-            print_message(line, "yellow")
-        print_message(f"stopped: {self._replace_inventory_placeholder(message)}", "red")
-
-    def _replace_inventory_placeholder(self, text: str) -> str:
-        """Replace the placeholder ``INVENTORY`` in a message with this run's inventory."""
-        return text.replace("INVENTORY", self.inventory)
+            print_message(rewrite_commands(line), "yellow")
+        print_message(f"stopped: {rewrite_commands(message)}", "red")
 
     def _format_abort_message(self, hosts: Iterable[str], what: str) -> str:
         """Return a message that says which `hosts` ended the run, why, and how to continue."""

@@ -99,7 +99,7 @@ def _find_audit_reset_problem(cluster: Cluster, uninspected: Collection[str]) ->
     if stored := given - {*inventory.get_override_data()}:  # type: ignore[no-untyped-call]
         return (
             f"{min(stored)} would apply to every verification: remove it from the inventory and "
-            "group_data, and give it as an option of `strongbox run verify`"
+            "group_data, and give it on the command line of deploys/verify.py"
         )
     if len(given) == 1:
         return "a reset needs hosts and a reason: give --audit-reset HOST --audit-reset-reason TEXT"

@@ -198,8 +198,8 @@ def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
 
 def test_renew_command_names_the_inventory_in_a_hosts_greenlet():
     """click's context belongs to the main greenlet."""
-    forecast = CaRotationForecast({}, {}, 1, ("renew -i INVENTORY",))
+    forecast = CaRotationForecast({}, {}, 1, ("strongbox clients renew -i INVENTORY",))
     with ctx_state.use(State()):
         state.strongbox_options = RunOptions(inventory="prod.py")
         commands = plan_table.list_client_renew_commands({CaName.CLIENTS: forecast})
-    assert commands == ["renew -i prod.py"]
+    assert commands == ["strongbox clients renew -i prod.py"]

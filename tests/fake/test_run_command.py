@@ -97,6 +97,61 @@ def test_option_values_reach_the_deploy_unchanged_and_confirmation_is_still_aske
     )  # fmt: skip
 
 
+ADVISE = """
+from pyinfra import host, logger
+from pyinfra.api import operation
+from pyinfra.api.exceptions import OperationError
+from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.operations import show_diff
+
+@operation()
+def advise():
+    host.log("reason: run deploys/unlock.py")
+    show_diff("file", [], ["# deploys/unlock.py opens INVENTORY"])
+    logger.warning("topic INVENTORY: run pyinfra INVENTORY deploys/access.py")
+    add_next_step("next: pyinfra INVENTORY deploys/site.py")
+    raise OperationError("fix: pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca")
+    yield
+advise()
+"""
+
+
+@pytest.mark.parametrize("options", [["-y"], ["-y", "-v"]])
+@pytest.mark.parametrize(
+    ("words", "suggested"),
+    [
+        (
+            ["strongbox", "run", "advise"],
+            ["reason: run `strongbox run unlock`", "INVENTORY: run `strongbox run access`",
+             "next: strongbox run site\n", "fix: strongbox run rotate-certs --data rotate=ca"],
+        ),
+        (
+            ["pyinfra", "inventories/fake.py", "deploys/advise.py"],
+            ["reason: run deploys/unlock.py", "INVENTORY: run pyinfra inventories/fake.py deploys/",
+             "next: pyinfra inventories/fake.py deploys/site.py\n",
+             "fix: pyinfra inventories/fake.py deploys/rotate_certs.py --data rotate=ca"],
+        ),
+    ],
+    ids=["strongbox", "pyinfra"],
+)  # fmt: skip
+def test_run_suggests_commands_in_the_typed_form_and_leaves_diffs_alone(
+    folder, ready, tmp_path, words, suggested, options
+):
+    (folder / "deploys/advise.py").write_text(ADVISE)
+    result = forked_run(ready, tmp_path, [*words, *options, "--limit", "@fake/zk1"], cwd=folder)
+    ended(result, 1, *suggested, "+# deploys/unlock.py opens INVENTORY")
+
+
+def test_drift_suggests_strongbox_run_with_the_inventory_if_there_are_several(
+    folder, ready, tmp_path
+):
+    (folder / "deploys/advise.py").write_text(ADVISE)
+    (folder / "inventories/staging.py").touch()
+    words = ["strongbox", "drift", "inventories/fake.py", "advise"]
+    result = forked_run(ready, tmp_path, words, cwd=folder)
+    ended(result, 1, "fix: strongbox run rotate-certs -i inventories/fake.py --data rotate=ca")
+
+
 def test_every_data_key_in_the_manual_is_an_option_of_some_deploy():
     rows = [
         row for name in list_packaged_deploys() for row in run_deploy.list_deploy_settings(name)

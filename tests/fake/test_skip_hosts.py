@@ -314,8 +314,8 @@ def test_certs_suggests_unlock_for_a_locked_host(recorded, pyinfra):
     recorded.record()
     lock(recorded.inventory, CLUSTER)
     result = pyinfra(recorded.inventory, before=("-m", "strongbox", "certs"))
-    output = ended(result, 1, "@fake/kafka1: locked: volume main: run pyinfra /", "unlock.py")
-    assert "site.py" not in output
+    output = ended(result, 1, "@fake/kafka1: locked: volume main: run `strongbox run unlock -i /")
+    assert "run site" not in output
 
 
 def test_dynamic_broker_config_is_drift_with_a_removal_command_but_is_not_removed(cluster):

@@ -144,7 +144,7 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(small
         small.tool("start", DEAD)
         if DRIVER != NSPAWN:
             assert re.match("locked: volume main: run .*unlock.py$", folder.only_finding())
-            assert "deploys/unlock.py" in folder.strongbox("certs", 1)
+            assert "strongbox run unlock" in folder.strongbox("certs", 1)
             assert " ".join(SKIP) in said(folder.attempt(SITE))
             folder.run(ACCESS)  # through another broker, and the locked one is seen to be stopped
             assert "nothing changed" in folder.run(SITE, *SKIP)

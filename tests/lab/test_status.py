@@ -41,7 +41,7 @@ def first_finding(cluster, begins):
 
 
 def run_fix(cluster, fix):
-    words = shlex.split(fix[fix.rindex("pyinfra ") :])
+    words = shlex.split(fix[fix.rindex("strongbox run ") :].rstrip("`"))
     result = cluster.python("-m", *words, "-y")
     assert result.returncode == 0, (result.stdout + result.stderr)[-3000:]
 

@@ -7,6 +7,7 @@ partition, and in ext4 on an LVM logical volume.
 import base64
 import json
 import os
+import re
 import shlex
 import signal
 import struct
@@ -97,7 +98,7 @@ class Site:
         return json.loads(self.strongbox("status", "--json").stdout)["findings"]
 
     def run_fix(self, finding):
-        command = finding["fix"][finding["fix"].index("pyinfra ") :].partition(";")[0]
+        command = re.search("strongbox run [^`;]*", finding["fix"])[0]
         result = self.cluster.python("-m", *shlex.split(command), "-y")
         assert result.returncode == 0, result.stderr[-4000:]
 

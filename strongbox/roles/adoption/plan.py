@@ -229,7 +229,7 @@ def _next_phase_after_drain(of: AdoptionStatus, now: Phase, may_close: bool) -> 
         return "\n    ".join([
             "these ACLs and SCRAM users are not declared, and anyone could have created them: "
             'declare them, or remove them (set access_complete = ["acls"] and kafka_users_complete '
-            "= True, and run deploys/access.py and site.py)",
+            "= True, and run deploys/access.py and deploys/site.py)",
             *of.strange,
         ])  # fmt: skip
     return Phase.CLOSED if may_close else _format_confirmation_request("closes the plaintext ports")

@@ -21,6 +21,7 @@ from strongbox import version
 from strongbox.compliance.check_types import AUDIT_RESET_PREFIX
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.operator_io import atomic_write, git
+from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.roles.evidence.cbom import render_cbom
 from strongbox.roles.evidence.cluster_diagram import build_cluster_diagram
@@ -566,16 +567,17 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
         console.print(grid)
 
     print_table("findings", "red", (
-        (line.checks[0].id, report.names(line.hosts), line.text)
+        (line.checks[0].id, report.names(line.hosts), rewrite_commands(line.text))
         for line in report.group_evidence(CheckOutcome.FINDING)
     ))  # fmt: skip
     # The table wraps a long command, which then cannot be copied.
     for line in report.group_evidence(CheckOutcome.FINDING):
         if line.checks[0].id == "audit.chain" and (found := re.search("`([^`]+)`$", line.text)):
-            console.print(Text(f"\nonce the cause is known: {found[1]}"), soft_wrap=True)
+            command = rewrite_commands(found[0]).strip("`")
+            console.print(Text(f"\nonce the cause is known: {command}"), soft_wrap=True)
     print_table("unknown", "yellow", (
         (line.checks[0].id if len(line.checks) == 1 else f"{len(line.checks)} checks",
-         report.names(line.hosts), line.text)
+         report.names(line.hosts), rewrite_commands(line.text))
         for line in report.group_evidence(CheckOutcome.UNKNOWN)
     ))  # fmt: skip
     print_table(

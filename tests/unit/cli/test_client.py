@@ -123,7 +123,8 @@ def test_bundle_enables_lz4_compression_for_clients_that_may_produce(
     site, name, declared, is_compressed
 ):
     site.write(**declared | {"kafka_users": {}})
-    site.client(name, *(["--listener", "STAFF"] if "kafka_listeners" in declared else []))
+    output = site.client(name, *(["--listener", "STAFF"] if "kafka_listeners" in declared else []))
+    assert ("such as KafkaJS, remove compression.type" in output) is is_compressed
     assert {*compressions(site, name).values()} == {"lz4" if is_compressed else None}
 
 

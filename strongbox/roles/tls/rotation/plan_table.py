@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Collection, Iterator, Mapping
 
@@ -11,6 +10,7 @@ from rich.console import Console
 from rich.table import Table
 
 from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
+from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands
 from strongbox.roles.tls.pki.certificate_profiles import CaName, get_common_name
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.plan import StoreDecision
@@ -74,7 +74,7 @@ def list_client_renew_commands(forecasts: Mapping[CaName, CaRotationForecast]) -
     except SessionError:  # called outside a run
         options = RunOptions()
     return [
-        command.replace("INVENTORY", shlex.quote(options.inventory))
+        CommandForm(options.inventory).rewrite(rewrite_commands(command))
         for forecast in forecasts.values()
         for command in forecast.waits_for
         if command not in (SIEM, COMPANY_ROOT)
@@ -108,7 +108,7 @@ def print_rotation_plan(
         console.print(f"every certificate and truststore is up to date{left_alone}")
     for (host, base), decision in decisions.items():
         if decision.waits:
-            console.print(f"{host}: {base}: {decision.waits}", soft_wrap=True)
+            console.print(f"{host}: {base}: {rewrite_commands(decision.waits)}", soft_wrap=True)
     if renew_commands := list_client_renew_commands(forecasts):
         console.print("the run then stops until these clients are renewed and use their bundles:")
         for line in renew_commands:

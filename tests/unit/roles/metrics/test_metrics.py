@@ -129,7 +129,7 @@ def test_scrape_config_uses_only_tls_keys_that_old_prometheus_knows():
 def test_replacing_an_older_scrape_config_prints_a_notice(site):
     site.settings["metrics_port"] = 9100
     site.write()
-    notice = "run deploys/site.py before Prometheus loads it"
+    notice = "run `strongbox run site -i cluster.py` before Prometheus loads it"
     assert notice not in site.run("metrics", *INVENTORY).output
     config = site.folder / "metrics/payments/prometheus.yml"
     config.write_text(re.sub(r" +server_name: .*\n", "", config.read_text()))

@@ -1,0 +1,181 @@
+"""Rewrites the commands that a message suggests into the form that the operator typed.
+
+A message is written without knowing how the run was started. It names a deploy as
+``pyinfra INVENTORY deploys/NAME.py``, as ``deploys/NAME.py``, or as ``strongbox run NAME`` in
+backquotes, and gives other commands ``-i INVENTORY``. It is rewritten when it is printed, so stored
+reports and the files on hosts do not depend on who made them.
+
+`strongbox --help` loads this module, so it must import nothing heavy.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+
+INVENTORY_VARIABLE = "STRONGBOX_INVENTORY"
+#: Set by a ``strongbox`` command for the pyinfra process that it starts.
+STARTED_BY_STRONGBOX = "STRONGBOX_STARTED_PYINFRA"
+
+# A word of a command. Punctuation at its end belongs to the sentence.
+_WORD = r"""(?:'[^'\n]*'|"[^"\n]*"|[^\s`'"])+?(?=[.,;:)]*(?:[\s`]|$))"""
+_OPTIONS = rf"(?: (?:--(?:data|limit|exclude) {_WORD}|(?:--dry|--diff|-y|-v+)(?![\w-])))*"
+# Not a part of a longer path, of a quoted name or of a source location.
+_DEPLOY = re.compile(
+    r"""(?P<whole>pyinfra INVENTORY )?(?<![\w/.'"=-])deploys/(?P<name>\w+)\.py"""
+    rf"""(?![\w/'"-]|[.:]\w| line \d)(?P<options>{_OPTIONS})"""
+)
+_RUN = re.compile(r"`strongbox run (?P<name>[a-z-]+)(?P<options>(?: [^`\n]*)?)`")
+_PLACEHOLDER = re.compile(
+    r"(?P<command>\bstrongbox(?: [a-z][a-z-]*){1,2} -i|\bstrongbox (?:status|certs|drift|prove)"
+    r"|\bpyinfra) INVENTORY(?![\w/-]|\.\w)"
+)
+# The options that `strongbox run` and pyinfra share. Each other one is a setting.
+_SHARED_OPTIONS = re.compile(r"--(dry|diff|yes|json|data|limit|exclude)|-y|-v+")
+
+
+@dataclass(frozen=True)
+class CommandForm:
+    """How the operator has started this process.
+
+    :param inventory: its path, as typed.
+    :param is_strongbox: False for a ``pyinfra`` command.
+    :param chdir: pyinfra's option of that name.
+    """
+
+    inventory: str
+    is_strongbox: bool = False
+    chdir: str = ""
+
+    def rewrite(self, text: str) -> str:
+        """Return a message with its commands in this form."""
+        if self.is_strongbox and "strongbox run " in text:
+            text = _RUN.sub(self._add_inventory, text)
+        elif "strongbox run " in text:
+            text = _RUN.sub(self._run_as_pyinfra, text)
+        if self.is_strongbox and "deploys/" in text:
+            text = _DEPLOY.sub(self._deploy_as_run, text)
+        return _PLACEHOLDER.sub(self._fill_in, text) if "INVENTORY" in text else text
+
+    def _is_inventory_implied(self) -> bool:
+        """Return whether a ``strongbox`` command without ``-i`` would use this inventory."""
+        named = os.environ.get(INVENTORY_VARIABLE)
+        implied = [named] if named else list_inventories()
+        # Links are not followed, as the file's name selects its group_data.
+        paths = {os.path.abspath(it) for it in (*implied, self.inventory)}  # noqa: PTH100
+        return self.is_strongbox and len(implied) == len(paths) == 1
+
+    def _format_option(self) -> str:
+        return "" if self._is_inventory_implied() else f" -i {shlex.quote(self.inventory)}"
+
+    def _fill_in(self, found: re.Match[str]) -> str:
+        command = found["command"]
+        if command == "pyinfra" and self.chdir:
+            command += f" --chdir {shlex.quote(self.chdir)}"
+        elif command != "pyinfra" and self._is_inventory_implied():
+            return command.removesuffix(" -i")
+        return f"{command} {shlex.quote(self.inventory)}"
+
+    def _deploy_as_run(self, found: re.Match[str]) -> str:
+        if found["name"] not in _list_deploy_names():
+            return found[0]
+        before, after = found.string[: found.start()], found.string[found.end() :]
+        line = before.rpartition("\n")[2]
+        if not found["whole"] and re.search(r"\b(pyinfra|strongbox drift) (\S+ )?$", line):
+            return found[0]  # an argument of a command that is complete
+        name = found["name"].replace("_", "-")
+        command = f"strongbox run {name}{self._format_option()}{found['options']}"
+        is_in_prose = not found["whole"] or line.lower().endswith("run ")
+        is_delimited = line.count("`") % 2 or after.startswith((" &&", " --"))
+        return f"`{command}`" if is_in_prose and not is_delimited else command
+
+    def _add_inventory(self, found: re.Match[str]) -> str:
+        options = found["options"]
+        if named := re.match(rf" -i ({_WORD})", options):
+            if named[1] not in ("INVENTORY", shlex.quote(self.inventory)):
+                return found[0]
+            options = options[named.end() :]
+        return f"`strongbox run {found['name']}{self._format_option()}{options}`"
+
+    def _run_as_pyinfra(self, found: re.Match[str]) -> str:
+        name = found["name"].replace("-", "_")
+        with suppress(ValueError):
+            words = shlex.split(found["options"])
+            if words[:2] in (["-i", "INVENTORY"], ["-i", self.inventory]):
+                del words[:2]
+            if name in _list_deploy_names():
+                command = shlex.join([f"deploys/{name}.py", *_translate_options(words)])
+                return f"`pyinfra INVENTORY {command}`"
+        return found[0]
+
+
+def _translate_options(words: list[str]) -> Iterator[str]:
+    """Yield pyinfra's options for those of ``strongbox run``.
+
+    :raises ValueError: if there is no such translation.
+    """
+    while words:
+        option = words.pop(0)
+        value = [words.pop(0)] if words and not words[0].startswith("-") else []
+        is_list = option in ("--limit", "--exclude") and "," in "".join(value)
+        if _SHARED_OPTIONS.fullmatch(option) and not is_list:
+            yield from (option, *value)
+        elif is_list or not option.startswith("--") or option in ("--help", "--full-diff"):
+            raise ValueError(option)
+        else:
+            key = (option[2:] if value else option[2:].removeprefix("no-")).replace("-", "_")
+            data = value[0] if value else not option.startswith("--no-")
+            yield from ("--data", f"{key}={encode_data_value(data)}")
+
+
+def encode_data_value(value: object) -> str:
+    """Return a value for ``--data``, which would turn a serial number such as 007 into 7."""
+    is_plain = isinstance(value, str) and re.fullmatch(r"[a-zA-Z][\w./:-]*", value)
+    if is_plain and str(value).lower() not in ("true", "false", "null", "nan", "infinity"):
+        return str(value)
+    return json.dumps(value)
+
+
+def list_inventories() -> list[str]:
+    """Return the inventories of the current folder. Those of editors and helpers are left out."""
+    return [str(path) for path in sorted(Path("inventories").glob("[!_.]*.py")) if path.is_file()]
+
+
+@cache
+def _list_deploy_names() -> frozenset[str]:
+    return frozenset(it.stem for it in (Path(__file__).parents[1] / "deploys").glob("[!_]*.py"))
+
+
+# Not in click's context, which the hosts' greenlets cannot see.
+_forms: list[CommandForm] = []
+
+
+def set_command_form(form: CommandForm) -> None:
+    """Make `rewrite_commands` use this form for the rest of the process."""
+    _forms.append(form)
+
+
+@contextmanager
+def use_command_form(form: CommandForm) -> Iterator[None]:
+    """Make `rewrite_commands` use this form during the block."""
+    before = len(_forms)
+    set_command_form(form)
+    try:
+        yield
+    finally:
+        del _forms[before:]
+
+
+def rewrite_commands(message: str) -> str:
+    """Return a message with its commands in the operator's form; unchanged if that is unknown.
+
+    Do not pass it the content of files, diffs or audit events.
+    """
+    return _forms[-1].rewrite(message) if _forms else message
