@@ -10,7 +10,6 @@ import atexit
 import logging
 import os
 import re
-import shlex
 import sys
 import time
 from collections import defaultdict
@@ -109,7 +108,6 @@ class RunReporter(BaseStateCallback, logging.Handler):
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__()
         self.options = options
-        self.inventory = shlex.quote(options.get("inventory") or "INVENTORY")
         self.began = self.step_began = time.monotonic()
         self.running = ""
         self.position = self.changes = 0

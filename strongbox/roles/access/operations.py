@@ -11,6 +11,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
+from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
     fail_operation,
@@ -18,6 +19,7 @@ from strongbox.engine.operations import (
     report_change,
     should_print_changes,
 )
+from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
@@ -171,13 +173,16 @@ def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess)
         for name, value in sorted(found.topic_settings.get(topic, {}).items())
     ]
     shown = lines if host.state.print_noop_info else lines[:_MAX_SETTINGS_SHOWN]
-    for line in shown:
-        logger.warning(line)
     if omitted := len(lines) - len(shown):
-        logger.warning(
+        shown.append(
             f"and {omitted} more, each of which was set at run time {UNDECLARED}: "
             "deploys/access.py --dry -v prints them"
         )
+    for line in shown:
+        if get_run_options().dry:
+            logger.warning(line)
+        else:
+            add_next_step(line)
 
 
 def _log_diff(found: AccessDiff) -> None:
