@@ -140,6 +140,7 @@ def test_undeclared_dynamic_settings_are_reported_with_commands_that_remove_them
     assert dry_run(is_complete=True) == ([], False)
 
 
+@takes_long
 def test_undeclared_property_of_a_declared_topic_is_a_warning_with_a_command_that_removes_it(
     cluster: Cluster,
 ) -> None:

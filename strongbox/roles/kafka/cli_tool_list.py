@@ -79,8 +79,6 @@ _NEW_IN_4 = [
          f"{_KAFKA}.streams.StreamsGroupCommand", _SERVERS, _CONFIG),
     CliTool("console-share-consumer", "print a topic's records, as a member of a share group",
          f"{_KAFKA}.consumer.ConsoleShareConsumer", _SERVERS, _CONFIG),
-    CliTool("share-consumer-perf-test", "load of one share consumer",
-         f"{_KAFKA}.ShareConsumerPerformance", _SERVERS, _CONFIG),
 ]  # fmt: skip
 
 #: The tools of Kafka 4, which has them all in one package and with the same options.
