@@ -55,6 +55,8 @@ KAFKA_2, KAFKA_3, KAFKA_4 = (
 )
 #: Only MirrorMaker, which the archive of `KAFKA_4` lacks.
 MIRRORMAKER_4 = Release("4.3.0", Path(__file__).parent / "4.3.0")
+#: The patch release before `KAFKA_3`, for upgrade tests.
+KAFKA_3_PREVIOUS = Release("3.9.1", Path(__file__).parent / "3.9.1")
 
 
 def build(
@@ -142,7 +144,8 @@ def main() -> None:
         prog="python -m lab.dist",
         description="Builds Kafka's archive from Maven Central, unless it is there.",
     )
-    releases = {release.version: release for release in (KAFKA_2, KAFKA_3, KAFKA_4, MIRRORMAKER_4)}
+    known = (KAFKA_2, KAFKA_3_PREVIOUS, KAFKA_3, KAFKA_4, MIRRORMAKER_4)
+    releases = {release.version: release for release in known}
     parser.add_argument(
         "--release", choices=releases, default=KAFKA_3.version, help="of Kafka (%(default)s)"
     )
