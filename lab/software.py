@@ -26,7 +26,7 @@ RELEASES = (dist.KAFKA_3, dist.KAFKA_4)
 _JAVA = "/usr/bin/java"
 _SCRIPT = """
 set -eu
-image=$1 layer=$2 archive=$3 target=$4 renew=$5 install=$6 by_name=$7 as_found=$8
+image=$1 layer=$2 archive=$3 target=$4 renew=$5 by_name=$6 as_found=$7
 mount -t overlay overlay -o "lowerdir=$image,upperdir=$layer/root,workdir=$layer/work" /mnt
 mount -t proc proc /mnt/proc
 umask 022
@@ -34,7 +34,7 @@ mkdir -p "/mnt$target"
 tar --extract --gzip --no-same-owner --no-same-permissions --strip-components=1 \
   --directory "/mnt$target" --file "$archive"
 (cd "/mnt$target"; eval "$renew") <"$layer/jars"
-chroot /mnt sh -c "$install"
+for install in "$layer"/install-*.sh; do chroot /mnt sh -c "$(cat "$install")" <"$install.in"; done
 share() {
   chroot /mnt java -Xshare:dump -Xlog:disable -Xlog:all=error:stderr \
     -XX:SharedClassListFile=/dev/fd/3 -XX:SharedArchiveFile="$1" -cp "$2" 3<"$layer/classes"
@@ -50,8 +50,15 @@ chmod 755 "$layer/root"
 """
 
 
-def _make_redactor(release: dist.Release) -> Redactor:
-    return Redactor(load_redaction_rules(None), 2 if release == dist.KAFKA_4 else 1)
+def make_redactors(release: dist.Release) -> list[Redactor]:
+    """Return the classes of brokers and controllers and, if the release has it, of ZooKeeper."""
+    # Earlier releases, which lack that module, import this one with the lab's inventory.
+    from strongbox.services.replaced_classes import REPLACED_NAMES
+
+    rules, software = load_redaction_rules(None), release.pinned()[:16]
+    if release == dist.KAFKA_4:
+        return [Redactor(rules, 2, software=software)]
+    return [Redactor(rules, 1, software=software, apache_classes=it) for it in ((), REPLACED_NAMES)]
 
 
 def name(release: dist.Release | None = None) -> str:
@@ -59,10 +66,9 @@ def name(release: dist.Release | None = None) -> str:
     if os.environ.get("STRONGBOX_LAB_BARE"):
         return image.key()
     release = release or fetch.preinstalled_release()
-    pinned, redactor = f"{release.pinned()}{ZOOKEEPER}", _make_redactor(release)
-    install = redactor.build_install_command(_JAVA, "")
-    recipe = f"{pinned}{redactor.sources_and_rules_digest}{install}{_SCRIPT}"
-    recipe += classes.read(release)
+    # Each command names its directory, and so the digest of its sources.
+    installs = "".join(it.build_install_command(_JAVA, "") for it in make_redactors(release))
+    recipe = f"{release.pinned()}{ZOOKEEPER}{installs}{_SCRIPT}{classes.read(release)}"
     return f"{image.key()}-{hashlib.sha256(recipe.encode()).hexdigest()[:12]}"
 
 
@@ -98,16 +104,17 @@ def build(
 
 
 def _make(base: Path, software: Archive, release: dist.Release, work: Path) -> None:
-    redactor = _make_redactor(release)
     for folder in ("root", "work"):
         (work / folder).mkdir(parents=True)
-    install = redactor.build_install_command(_JAVA, software.libs_directory)
+    for number, redactor in enumerate(make_redactors(release)):
+        install = redactor.build_install_command(_JAVA, software.libs_directory)
+        (work / f"install-{number}.sh").write_text(install)
+        sources = base64.b64encode(redactor.build_source_archive())
+        (work / f"install-{number}.sh.in").write_bytes(sources)
     (work / "classes").write_text(classes.read(release))
     (work / "jars").write_text(software.packed_zookeeper_jars)
     image.run_script(
         "Kafka could not be put into the image", _SCRIPT,
         str(base), str(work), software.source, software.directory,
-        software.replace_zookeeper_jars_command,
-        install, classes.ARCHIVES[UML], classes.ARCHIVES[NSPAWN],
-        stdin=base64.b64encode(redactor.build_source_archive()).decode(),
+        software.replace_zookeeper_jars_command, classes.ARCHIVES[UML], classes.ARCHIVES[NSPAWN],
     )  # fmt: skip

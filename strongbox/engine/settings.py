@@ -353,7 +353,8 @@ class RoleSettings(Settings):
             if key in data
         }
         try:
-            settings = cls.model_validate(values)
+            # The context lets the validator of a nested key see the host's other settings.
+            settings = cls.model_validate(values, context=data)
         except ValidationError as error:
             problems += [
                 replace_setting_names(cls._format_validation_error(host, item), spelling)

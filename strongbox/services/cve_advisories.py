@@ -11,6 +11,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from strongbox.services.replaced_classes import APACHE_CLASSES_OPTION, parse_apache_classes
+
 DATE = "2026-12-26"
 """The day up to which the advisories were read."""
 START = "strongbox.Start"
@@ -54,6 +56,7 @@ class Advisory:
     :param gone: the first fixed release of each release line.
     :param closed: the mitigation for earlier releases, such as a setting or an argument that the
         process must have; empty if there is none.
+    :param replaced: the class of strongbox's that the mitigation needs.
     """
 
     software: str
@@ -61,6 +64,7 @@ class Advisory:
     means: str
     gone: tuple[str, ...]
     closed: str = ""
+    replaced: str = ""
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -85,11 +89,17 @@ OVERSIZED_RECORDS = Advisory(
     "one compressed record can exhaust a broker's memory",
     ("4.2.2", "4.3.2", "4.4.0"),
     "max.decompressed.message.bytes",
+    "Compression",
 )
 ADVISORIES = (
     OVERSIZED_RECORDS,
     Advisory(
-        "kafka", "CVE-2026-112375", "any client can read files on the brokers", ("4.4.0",), START
+        "kafka",
+        "CVE-2026-112375",
+        "any client can read files on the brokers",
+        ("4.4.0",),
+        START,
+        "ConfigTransformer",
     ),
     Advisory(
         "kafka",
@@ -97,6 +107,7 @@ ADVISORIES = (
         "a few requests can exhaust a broker's memory",
         ("4.4.0",),
         START,
+        "ByteBufferAccessor",
     ),
     Advisory(
         "kafka",
@@ -219,25 +230,38 @@ def list_unmitigated_cves(
     return [str(cve) for cve in find_open_cves(software, version, arguments)]
 
 
+def list_cves_with_apache_classes(version: str, apache_classes: Sequence[str]) -> list[str]:
+    """Return `list_unmitigated_cves` for a broker with that value of kafka_apache_classes."""
+    option = APACHE_CLASSES_OPTION + ",".join(apache_classes)
+    return list_unmitigated_cves("kafka", version, (*_ARGUMENTS, option))
+
+
 def find_open_cves(software: str, version: str, arguments: Sequence[str]) -> list[OpenCve]:
     """Return the advisories that affect a version and are not mitigated.
 
     :param arguments: the command line of the process, as some mitigations are arguments.
     """
     return [
-        advisory.as_open(
-            f"{software} {version}",
-            f"{'' if advisory.closed in (START, NO_OAUTH_URLS) else _REMEDIES[software]}"
-            "run deploys/site.py",
-        )
+        advisory.as_open(f"{software} {version}", remedy)
         for advisory in ADVISORIES
         if advisory.software == software
         and advisory.affects_version(version)
-        and (
-            not advisory.closed
-            or (advisory.closed in _ARGUMENTS and advisory.closed not in arguments)
-        )
+        and (remedy := _find_remedy(advisory, arguments))
     ]
+
+
+def _find_remedy(advisory: Advisory, arguments: Sequence[str]) -> str:
+    """Return what mitigates an advisory in a process; empty if it is mitigated."""
+    if advisory.replaced and advisory.replaced in parse_apache_classes(arguments):
+        return (
+            f"remove {advisory.replaced} from kafka_apache_classes or, if Apache has fixed it in "
+            "this release, say so in evidence_accepted"
+        )
+    if advisory.closed in (START, NO_OAUTH_URLS):
+        return "" if advisory.closed in arguments else "run deploys/site.py"
+    if not advisory.closed or (advisory.closed in _ARGUMENTS and advisory.closed not in arguments):
+        return f"{_REMEDIES[advisory.software]}run deploys/site.py"
+    return ""
 
 
 def _parse_version(version: str) -> list[int]:

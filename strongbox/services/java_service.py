@@ -18,8 +18,8 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, field_validator
 
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
-from strongbox.engine.settings import CommonSettings, RoleSettings
-from strongbox.services import jvm_option_validation
+from strongbox.engine.settings import WEAKER, CommonSettings, Names, RoleSettings
+from strongbox.services import jvm_option_validation, replaced_classes
 from strongbox.services.host.service_state import RENEWED as RENEWED
 from strongbox.services.host.service_state import STORES as STORES
 from strongbox.services.log4j_redaction import RedactedLogConfig
@@ -122,8 +122,15 @@ def load_role_templates(folder: Path) -> Environment:
         auto_reload=False,
     )
     templates.filters["systemd_word"] = jvm_option_validation.quote_for_systemd
+    templates.filters["property_value"] = _escape_property_value
     templates.tests["replacing_g1"] = jvm_option_validation.is_g1_replaced
     return templates
+
+
+def _escape_property_value(value: str) -> str:
+    """Escape a value for a Java properties file."""
+    escaped = value.replace("\\", "\\\\")
+    return f"\\{escaped}" if escaped.startswith(" ") else escaped
 
 
 def fail_as_unmounted_command(unit: str) -> str:
@@ -184,6 +191,31 @@ class ServiceSettings(RoleSettings):
         )
 
 
+class KafkaNodeSettings(ServiceSettings):
+    """The settings that brokers and controllers share. Their keys begin with ``kafka_``."""
+
+    apache_classes: Annotated[Names, AfterValidator(replaced_classes.validate_apache_classes)] = (
+        Field(
+            default=(),
+            json_schema_extra=WEAKER,
+            description="Weaker: brokers and controllers run Apache's version of these classes, "
+            "and not strongbox's. "
+            + " ".join(
+                f"{item.name} gives up {item.protection}." for item in replaced_classes.REPLACEMENTS
+            ),
+        )
+    )
+    reviewed_classes: Annotated[
+        dict[str, str], AfterValidator(replaced_classes.validate_reviewed_classes)
+    ] = Field(
+        default={},
+        json_schema_extra=WEAKER,
+        description="Weaker: brokers and controllers run strongbox's classes although the archive "
+        "has changed these originals, and so lack any fix in them. Each has the digest that the "
+        "refused run printed.",
+    )
+
+
 @dataclass(frozen=True, kw_only=True)
 class JavaServiceHost(ABC):
     """Everything needed to render a Java service's files for one host.
@@ -194,6 +226,7 @@ class JavaServiceHost(ABC):
     :param is_software_known: False if an archive is absent and cannot be identified. Then
         `software` is no real path, and the host's files cannot be compared with the declared ones.
     :param is_host_shared: the host runs a broker and further services.
+    :param new_properties: those of its properties that only its Kafka can validate.
     """
 
     folders: ClassVar[type[ServiceFolders]]
@@ -206,6 +239,7 @@ class JavaServiceHost(ABC):
     recorded: AuditOptions = AuditOptions()
     is_software_known: bool = field(default=True, kw_only=True)
     is_host_shared: bool = False
+    new_properties: tuple[str, ...] = ()
 
     def __str__(self) -> str:
         """Return the host name, which pyinfra prints among the arguments of a fact."""

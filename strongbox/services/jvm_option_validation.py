@@ -64,6 +64,7 @@ _REFUSED = (
      "it changes TLS outside of the configuration that strongbox manages: remove it"),
     (r"-Dzookeeper\.", "it would override the ZooKeeper configuration that strongbox manages"),
     (r"-Djute\.", "it must be the same on ZooKeeper servers and brokers, so it cannot be changed"),
+    (r"-Dstrongbox\.apache\.", "set kafka_apache_classes"),
     (r"-Dlog4j", "strongbox manages logging, so that logs are redacted"),
     (r"-Djava\.io\.tmpdir|-Dorg\.apache\.kafka\.automatic",
      "strongbox sets it in the service's unit"),

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
 from strongbox.engine.name_suggestions import find_close_name, format_suggestion, suggest_number
+from strongbox.engine.settings import split_comma_separated
+from strongbox.operator_io.secret_definition import is_plaintext_secret
 
 _TEMPLATES = Path(__file__).parent / "templates"
 RELEASES = ("3.9", "4.4")
+# A patch release or vendor's build, other than the archives that the definitions describe.
+_LATER_ARCHIVE = re.compile(r"(?!(3\.9\.[012]|4\.4\.0)\.tgz$)(3\.9|4\.4)\.\d[^/]*$")
+_NEW_NAME = re.compile(r"(?!strongbox\.|listener\.name\.)[a-z][a-z0-9]*(\.[a-z0-9_-]+)+")
 _BITS = {"short": 16, "int": 32, "long": 64}
 #: Matches the broker properties that can be set for one listener: its name, and the property.
 LISTENER_LIMIT = re.compile(
@@ -148,6 +153,56 @@ def find_config_problem(
         return ""
     hint = suggest_number(name, value) if reasons[0].endswith("without a unit") else ""
     return f"{name} {reasons[0]}{hint}"
+
+
+@dataclass(frozen=True)
+class NewProperties:
+    """The properties that a Kafka release after strongbox's definitions has added.
+
+    :param setting: the setting that lists them, such as kafka_new_properties.
+    :param archive: kafka_archive, if it is known.
+    """
+
+    names: Collection[str] = ()
+    setting: str = ""
+    archive: str = ""
+
+    @classmethod
+    def load(cls, data: Mapping[str, object] | None, setting: str) -> NewProperties:
+        """Read them from a host's raw data. The setting's own validation reports a wrong type."""
+        data = data or {}
+        names = split_comma_separated(data.get(setting))
+        archive = str(data.get("kafka_archive", ""))
+        return cls(names if isinstance(names, tuple) else (), setting, archive)
+
+    def find_problem(self, of: str, name: str, value: str, others: Sequence[str] = ()) -> str:
+        """Like `find_config_problem`, but leave a listed name to the installed Kafka."""
+        if name in load_config_definitions(of) or not _NEW_NAME.fullmatch(name):
+            return find_config_problem(of, name, value, others)
+        if name not in self.names:
+            problem = find_config_problem(of, name, value, others)
+            return problem if _find_reason(name, _NOT_OF_BROKERS) else self._add_advice(problem)
+        if is_plaintext_secret(name, value, strict=True):
+            return f"{name} is refused: it seems to be a secret, which strongbox would not protect"
+        return ""
+
+    def find_release_problem(self, of: str, name: str, value: str, release: str) -> str:
+        """Like `find_config_problem` for a release, which may have a listed name as a backport."""
+        if name in self.names and name not in load_config_definitions(of, release):
+            return ""
+        problem = find_config_problem(of, name, value, release=release)
+        return (
+            problem if name in load_config_definitions(of, release) else self._add_advice(problem)
+        )
+
+    def _add_advice(self, problem: str) -> str:
+        if not problem or not _LATER_ARCHIVE.search(self.archive):
+            return problem
+        return f"{problem} (if your Kafka release has added it, list it in {self.setting})"
+
+
+#: For callers that know no inventory.
+NO_NEW_PROPERTIES = NewProperties()
 
 
 def _explain_unknown_name(

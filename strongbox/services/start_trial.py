@@ -52,6 +52,8 @@ def build_start_trial(
         heap_mib=parse_heap_mib(node.settings.heap),
         properties=contents[configuration],
         source=_SOURCE.read_bytes(),
+        classes=node.log.directory,
+        new_properties=node.new_properties,
     )
 
 

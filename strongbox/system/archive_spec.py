@@ -109,6 +109,8 @@ class Archive:
     :param outdated: its ZooKeeper jars are replaced by the bundled `ZOOKEEPER`.
     :param names: the archive's members; empty if only the hosts can read it, or they are not
         needed.
+    :param is_local_kafka_3: by its file name. It gets the folder of an outdated archive whatever
+        ZooKeeper it has, so that the folder is the same where the file is absent.
     """
 
     source: str
@@ -116,6 +118,7 @@ class Archive:
     outdated: bool = False
     names: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
     holds: str = "libs"
+    is_local_kafka_3: bool = field(default=False, kw_only=True)
 
     @property
     def is_url(self) -> bool:
@@ -140,7 +143,8 @@ class Archive:
     def directory(self) -> str:
         """The installation folder on a host. It is named after its content, so it never changes."""
         name = self.sha512[:16] or "unknown"
-        return f"{self.install_base_dir}/{name}{f'-{ZOOKEEPER}' if self.outdated else ''}"
+        suffix = f"-{ZOOKEEPER}" if self.outdated or self.is_local_kafka_3 else ""
+        return f"{self.install_base_dir}/{name}{suffix}"
 
     @property
     def installed_marker_path(self) -> str:
@@ -264,10 +268,12 @@ def describe_archive(source: str, sha512: str | None, holds: str = "libs") -> Ar
     digest = _find_sha512(source, sha512) if has_digest or not is_absent else ""
     if holds != "libs":
         return Archive(source, digest, holds=holds)
-    if digest[:16] in _APACHE or (is_absent and _KAFKA_3_NAME.search(source)):
+    is_local_kafka_3 = not is_url(source) and bool(_KAFKA_3_NAME.search(source))
+    if digest[:16] in _APACHE or (is_absent and is_local_kafka_3):
         return Archive(source, digest, outdated=True)
     names = _list_tar_members(source)
-    return Archive(source, digest, any(map(_OLD_ZOOKEEPER.fullmatch, names)), names)
+    outdated = any(map(_OLD_ZOOKEEPER.fullmatch, names))
+    return Archive(source, digest, outdated, names, is_local_kafka_3=is_local_kafka_3)
 
 
 def _list_tar_members(source: str) -> frozenset[str]:

@@ -7,6 +7,7 @@ import tarfile
 import zipfile
 from collections.abc import Iterable, Iterator
 from functools import cache
+from pathlib import PurePosixPath
 
 
 @cache
@@ -30,10 +31,10 @@ def open_jars(contents: Iterable[bytes]) -> Iterator[zipfile.ZipFile]:
             yield jar
 
 
-def read_jars_in_tar(archive: str) -> Iterator[bytes]:
+def read_jars_in_tar(archive: str, pattern: str = "*.jar") -> Iterator[bytes]:
     with tarfile.open(archive, "r|*") as tar:
         for entry in tar:
-            if entry.isfile() and entry.name.endswith(".jar"):
+            if entry.isfile() and PurePosixPath(entry.name).match(pattern):
                 file = tar.extractfile(entry)
                 assert file is not None
                 yield file.read()

@@ -39,7 +39,7 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
     )
     others = joins.brokers.values() if joins else ()
     archive = shared_role_inputs.resolve_node_archive(node)
-    warnings = find_open_kafka_cves(archive)
+    warnings = find_open_kafka_cves(archive, node.kafka.apache_classes)
     if cluster.is_migrating_to_kraft:
         warnings += list_unknown_version_warnings(archive)
     broker = BrokerHost(
@@ -70,6 +70,7 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
         authorities=shared_role_inputs.load_external_issuers,
         default_record_limit=_default_record_limit(cluster),
         skipped=cluster.excluded_node_ids,
+        new_properties=tuple(node.kafka.new_config),
     )
     return replace(broker, faults=[*warnings, *_list_unsafe_record_limits(cluster, broker)])
 

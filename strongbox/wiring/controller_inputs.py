@@ -90,5 +90,7 @@ def _inherited_broker_settings(cluster: Cluster) -> dict[str, Any]:
             "min.insync.replicas": settings.effective_min_isr,
             "unclean.leader.election.enable": "false",
             **properties_to_copy_to_controllers(settings.config),
+            **settings.new_config,  # strongbox cannot know whether controllers read them
         },
+        "new_properties": tuple(settings.new_config),
     }

@@ -37,6 +37,7 @@ from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.services.role import ServiceHostRole
 from strongbox.wiring import hybrid_key_exchange_precheck, java_change_precheck
+from strongbox.wiring.replaced_class_precheck import refuse_changed_classes
 from strongbox.wiring.restart_precheck import RestartPrecheck
 
 if TYPE_CHECKING:
@@ -224,6 +225,7 @@ class SuitabilityHostRole(HostRole):
         return (
             self.refuse_if_os_blocks_service,
             partial(java_change_precheck.require_java_or_packages, name, unit, here.java, needs),
+            partial(refuse_changed_classes, here),
             *(RestartPrecheck(item).try_if_installed for item in here.services),
             *(RestartPrecheck(item).warn_of_deleted_records for item in here.services),
             partial(refuse_unfit_accounts, name, needs.accounts),

@@ -1,8 +1,8 @@
 """Refuses a run after which a running service could not start again, and warns of broker
 properties with which it would delete records.
 
-The trial is a precheck. If the run installs Java, Kafka or a plugin, it follows that, and still
-comes before any configuration is written.
+The trial is a precheck. If the run installs Java, Kafka, strongbox's classes or a plugin, it
+follows that, and still comes before any configuration is written.
 """
 
 from __future__ import annotations
@@ -44,9 +44,15 @@ class RestartPrecheck:
 
     def try_after_installation(self) -> None:
         """Add the trial as a step, if it needs software that the run installs."""
-        if self._is_restart_due() and not self._is_software_installed():
+        if self._is_trial_due() and not (self._is_software_installed() and self._has_own_folders()):
             title = self.here.service.life.title
             try_new_configuration(name=f"{title}: try the new configuration", trial=self._try_start)
+
+    def _is_trial_due(self) -> bool:
+        """Whether a restart is due, or a start with a property that Kafka might ignore."""
+        if self.here.service_role_input.new_properties and not self.here.observe_service().running:
+            return not self.here.is_idle
+        return self._is_restart_due()
 
     def _is_restart_due(self) -> bool:
         if self.here.is_idle:  # if it runs, a rollback is about to stop it
@@ -63,8 +69,15 @@ class RestartPrecheck:
             states[folder].kind is not PathKind.ABSENT for folder in folders
         )
 
+    def _has_own_folders(self) -> bool:
+        """Whether the precheck has strongbox's classes to try, and a folder to work in."""
+        node = self.here.service_role_input
+        folders = [node.log.directory, node.layout.tmp]
+        states = get_path_states(folders)
+        return all(states[folder].kind is not PathKind.ABSENT for folder in folders)
+
     def try_if_installed(self) -> None:
-        if self._is_restart_due() and self._is_software_installed():
+        if self._is_trial_due() and self._is_software_installed():
             self._try_start()
 
     def _try_start(self) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache, lru_cache, partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any
 
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, DeclaredHost
@@ -51,9 +51,12 @@ from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperA
 from strongbox.services.java_service import (
     BESIDE_BROKER_MARKER,
     AuditOptions,
+    KafkaNodeSettings,
     ServiceFolders,
     UnitGuard,
 )
+from strongbox.services.kafka_config_validation import NewProperties
+from strongbox.services.replaced_classes import REPLACED_NAMES
 from strongbox.system import archive_spec
 from strongbox.system.archive_spec import Archive, ArchiveError, ArchiveNeed, require_archive
 
@@ -149,26 +152,28 @@ def _release_problems(cluster: Cluster, node: DeclaredHost, setting: str) -> lis
             f"kafka_config: inter.broker.protocol.version is {protocol}, but the migration to "
             f"KRaft requires {KAFKA_3.name}: remove the setting"
         ]
+    new = NewProperties(node.kafka.new_properties, "kafka_new_properties", node.kafka.archive)
     return [
         *(
             f"kafka_config: {problem}"
-            for problem in found.config_problems(node.kafka.config)
+            for problem in found.config_problems(node.kafka.config, new=new)
             + find_missing_classes(node.kafka.config, resolve_node_archive(node))
         ),
-        *_unsupported_access_settings(cluster, found),
+        *_unsupported_access_settings(cluster, found, node.kafka.archive),
     ]
 
 
 @lru_cache(maxsize=len(SUPPORTED_RELEASES))  # all brokers have the same topics and ACLs
-def _unsupported_access_settings(cluster: Cluster, of: KafkaRelease) -> list[str]:
+def _unsupported_access_settings(cluster: Cluster, of: KafkaRelease, archive: str) -> list[str]:
     """Return an error line for each topic setting or ACL that the Kafka release does not
     support.
     """
+    new = NewProperties(cluster.access_settings.new_properties, "access_new_properties", archive)
     return [
         *(
             f"access_topics: {name}: {problem}"
             for name, topic in cluster.access_settings.topics.items()
-            for problem in of.config_problems(topic.settings, "topic")
+            for problem in of.config_problems(topic.settings, "topic", new)
         ),
         *(
             f"access_acls: {name}: TwoPhaseCommit requires Kafka 4"
@@ -184,14 +189,19 @@ def _load_redaction_rules(more: str | None) -> tuple[RedactionRule, ...]:
     return load_redaction_rules(Path(more) if more else None)
 
 
-@cache
-def _cached_redactor(rules: str | None, log4j: Literal[1, 2], worker: bool) -> Redactor:
-    return Redactor(_load_redaction_rules(rules), log4j, worker)
+_cached_redactor = cache(Redactor)
 
 
 def build_log_redactor(node: DeclaredHost) -> Redactor:
+    # ZooKeeper and Kafka Connect run Apache's classes.
+    own = node.service if isinstance(node.service, KafkaNodeSettings) else None
     return _cached_redactor(
-        node.redaction.rules, node_kafka_release(node).log4j, node.connect is not None
+        _load_redaction_rules(node.redaction.rules),
+        node_kafka_release(node).log4j,
+        node.connect is not None,
+        resolve_node_archive(node).sha512[:16],
+        own.apache_classes if own else REPLACED_NAMES,
+        tuple(sorted(own.reviewed_classes.items())) if own else (),
     )
 
 

@@ -413,12 +413,13 @@ def list_weaker_settings(node: DeclaredHost) -> list[str]:
     """Return a line for each of a host's settings that gives up a protection that its default
     provides.
     """
-    return [
+    lines = (
         line
         for settings in (*vars(node).values(), *node.other_services)
         if isinstance(settings, RoleSettings)
         for line in _describe_weaker_fields(settings, f"{settings.prefix}_")
-    ]
+    )
+    return [*dict.fromkeys(lines)]  # a broker and a controller share some settings
 
 
 def _takeover_plaintext_ports(here: HostContext) -> Mapping[str, int]:
@@ -475,7 +476,10 @@ def _describe_weaker_fields(settings: Settings, where: str) -> Iterator[str]:
         if value != field.get_default(call_default_factory=True):
             meaning = (field.description or "").removeprefix("Weaker: ")
             value_text = ", ".join(map(str, value)) if isinstance(value, tuple) else repr(value)
-            yield f"{where}{settings.current_name(name)} = {value_text}: {meaning}"
+            key = where + settings.current_name(name)
+            if isinstance(settings, RoleSettings):
+                key = settings.current_key(name)
+            yield f"{key} = {value_text}: {meaning}"
     for name in type(settings).model_fields:
         inner = getattr(settings, name)
         if isinstance(inner, Settings):

@@ -12,11 +12,24 @@ from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context, restart_precheck
 
 restart_precheck.RestartPrecheck._is_software_installed = lambda _: {installed}
+restart_precheck.RestartPrecheck._has_own_folders = lambda _: {installed}
 check = restart_precheck.RestartPrecheck(get_host_context(begin_deploy(), host.name))
 check.try_if_installed()
 check.warn_of_deleted_records()
 check.try_after_installation()
 server.shell(name="write the configuration", commands=["true"])
+"""
+INSTALL_CLASSES = """\
+from pyinfra import host
+from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.roles.redaction import operations
+from strongbox.roles.redaction.deploy import install_log_redactor
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring import get_host_context
+
+operations.get_path_states = lambda paths: dict.fromkeys(paths, PathState(PathKind.ABSENT))
+here = get_host_context(begin_deploy(), host.name)
+install_log_redactor(here.redactor, here.java, here.archive.libs_directory)
 """
 OUTDATED = {"running": True, "has_data": True, "started_with": {"config": "old"}}
 
@@ -51,3 +64,20 @@ def test_dry_run_warns_once_that_a_shorter_log_retention_deletes_records(run):
     result = run("--dry", broker=broker, retention={"log.retention.hours": "720"})
     ended(result, 0, "Kafka deletes records older than 7 days (so far: 30 days)")
     assert (result.stdout + result.stderr).count("Kafka deletes") == 1
+
+
+@pytest.mark.parametrize(("installed", "how"), [(True, "--dry"), (False, "-y")])
+def test_new_property_is_tried_before_a_first_start_too(run, inventory, installed, how):
+    assert run(how, installed=installed, error="no such property").returncode == 0
+    inventory.everywhere(kafka_config={"max.nesting": 1}, kafka_new_properties=["max.nesting"])
+    ended(run(how, installed=installed, error="no such property"), 1, "no such property")
+
+
+def test_changed_class_that_only_the_host_can_read_stops_the_run(inventory, pyinfra, tmp_path):
+    """As with an archive that the host downloads."""
+    (deploy := tmp_path / "classes.py").write_text(INSTALL_CLASSES)
+    changed = answer({"compress/Compression": "1" * 16})
+    inventory.everywhere(fake_responses={"probe_class_digests": changed})
+    result = pyinfra(inventory, str(deploy), "-y")
+    ended(result, 1, "Kafka's archive has a changed Compression", "kafka_apache_classes")
+    assert pyinfra(inventory, str(deploy), "-y", "--limit", "zookeepers").returncode == 0

@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.roles.redaction.redactor_sources import Redactor
+from lab.dist.__main__ import KAFKA_3
+from lab.software import make_redactors
 from strongbox.roles.redaction.rules import MASK, extract_example_secrets, load_redaction_rules
 from tests.examples import takes_long
 from tests.lab.conftest import KRAFT, ZOOKEEPER, Cluster, on
@@ -25,7 +26,7 @@ UNIT = "/etc/systemd/system/kafka.service"
 LOG4J = "/etc/strongbox/kafka/log4j.properties"
 DROP_IN = "/run/systemd/system/kafka.service.d"
 
-REDACTOR = f"{Redactor(load_redaction_rules()).directory}/strongbox"
+REDACTOR = f"{make_redactors(KAFKA_3)[0].directory}/strongbox"
 
 # Every example of every default rule: a logged text, and the secrets in it.
 EXAMPLES = [

@@ -9,11 +9,14 @@ from contextlib import contextmanager
 
 import pytest
 
+from lab.dist.__main__ import KAFKA_3
+from lab.software import make_redactors
 from tests.examples import takes_long
 from tests.lab.conftest import Cluster, lab_beside, provisioned, said
 
 pytestmark = takes_long
 HOSTS = ("--driver", "uml", "--zookeepers", "1", "--brokers", "1")
+CLASSES = make_redactors(KAFKA_3)[1].directory
 LOGS = "/srv/strongbox/zookeeper/logs"
 SECRET = "CANARY-kettle"
 
@@ -76,7 +79,7 @@ def test_failed_redaction_check_is_reported_with_its_reason(small: Cluster) -> N
 def test_jvm_that_exits_is_reported_with_its_redacted_output(small: Cluster, options) -> None:
     """Java quotes the option that it does not know, and the unit prints a secret too."""
     small.ssh("zk1", f"echo 'password={SECRET}' >/run/secret")
-    script = f'exec /opt/strongbox/classes/*/launch {LOGS} java "-XX:$$(cat /run/secret)"'
+    script = f'exec {CLASSES}/launch {LOGS} java "-XX:$$(cat /run/secret)"'
     with overridden(
         small, "ExecStartPre=/bin/cat /run/secret", "ExecStart=", f"ExecStart=/bin/sh -c '{script}'"
     ):
@@ -89,7 +92,7 @@ def test_jvm_that_exits_is_reported_with_its_redacted_output(small: Cluster, opt
 
 
 def test_jvm_that_exits_before_the_redaction_check_is_reported_as_the_cause(small: Cluster) -> None:
-    rules = small.ssh("zk1", "ls /opt/strongbox/classes/*/strongbox/Rules.class").strip()
+    rules = f"{CLASSES}/strongbox/Rules.class"
     with broken(small, f"mv {rules} /root", f"mv /root/Rules.class {rules}"):
         output, last = failure(small)
     assert "zookeeper failed: Java (ExecStart=/opt/strongbox/classes/" in last

@@ -13,7 +13,7 @@ from strongbox.services.start_trial import build_start_trial
 from strongbox.wiring import get_host_context
 from tests.answers import call_locally
 from tests.examples import takes_long
-from tests.machine.software import jars
+from tests.machine.software import compiled, jars
 from tests.unit.wiring.clusters_support import declare_cluster
 
 PREFIXES = {"zookeepers": "zookeeper", "controllers": "controller", "brokers": "kafka"}
@@ -22,11 +22,12 @@ TUNED = "-server -Xms2g -Xmx2G -XX:G1HeapRegionSize=32M -XX:+AlwaysPreTouch -Xmn
 
 @pytest.fixture
 def trial(tmp_path):
-    def run(release, group, java=None, **settings):
+    def run(release, group, java=None, with_classes=False, **settings):
         groups = ("zookeepers" if release is KAFKA_3 else "controllers", "brokers", "connect")
         prefix = PREFIXES.get(group, group)
         settings = {
-            name if "_config" in name else f"{prefix}_{name}": it for name, it in settings.items()
+            name if "_config" in name or name.startswith("kafka_") else f"{prefix}_{name}": it
+            for name, it in settings.items()
         }
         settings["volumes_unencrypted"] = True
         here = get_host_context(
@@ -35,6 +36,9 @@ def trial(tmp_path):
         node = here.service_role_input
         check = build_start_trial(node, here.service.life.render_files(node))
         (folder := tmp_path / "tmp").mkdir()
+        if with_classes:
+            opt = compiled(here.redactor, jars(release))
+            check = replace(check, classes=check.classes.replace("/opt", opt))
         check = replace(
             check,
             java=(java or check.java[0], *check.java[1:]),
@@ -65,6 +69,34 @@ def trial(tmp_path):
 )
 def test_start_trial_accepts_common_jvm_tuning_options(trial, release, group):
     assert trial(release, group, heap="2G", jvm_options=TUNED) == ""
+
+
+@takes_long
+@pytest.mark.parametrize(
+    ("release", "group"),
+    [
+        (KAFKA_3, "zookeepers"),
+        *((release, group) for release in (KAFKA_3, KAFKA_4) for group in ("brokers", "connect")),
+        (KAFKA_4, "controllers"),
+    ],
+    ids=lambda item: getattr(item, "version", item),
+)
+def test_start_trial_passes_with_strongboxs_classes(trial, release, group):
+    assert trial(release, group, with_classes=True) == ""
+
+
+@takes_long
+def test_start_trial_loads_strongboxs_classes(trial):
+    config = {"replica.selector.class": "strongbox.Rights"}
+    found = trial(KAFKA_4, "brokers", with_classes=True, kafka_config=config)
+    assert "strongbox.Rights is not a org." in found
+
+
+@pytest.mark.parametrize("group", ["brokers", pytest.param("controllers", marks=takes_long)])
+def test_start_trial_refuses_a_new_property_that_kafka_lacks(trial, group):
+    config = {"max.nesting": 1, "num.io.threads": 2}
+    found = trial(KAFKA_4, group, kafka_config=config, kafka_new_properties=[*config])
+    assert found == "max.nesting is in kafka_new_properties, but this Kafka has no such property"
 
 
 def test_jvm_start_precheck_passes_on_a_jre_without_jdk_files(trial, tmp_path):

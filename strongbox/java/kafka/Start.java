@@ -6,9 +6,6 @@ import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.List;
 import java.util.stream.Stream;
-import org.apache.kafka.common.compress.Lz4BlockInputStream;
-import org.apache.kafka.common.config.ConfigTransformerResult;
-import org.apache.kafka.common.protocol.Readable;
 
 /**
  * Launches the main class that its first argument names, after loading strongbox's replacements for
@@ -19,29 +16,23 @@ import org.apache.kafka.common.protocol.Readable;
  */
 public final class Start {
     /**
-     * The name of a replaced class, and a class of its package that is not replaced and gives
-     * access to the package.
+     * A replaced class in a package below {@code org.apache.kafka.common}, and a class of that
+     * package that is not replaced and gives access to it.
      */
-    private record Replacement(String name, Class<?> anchor, boolean isForKafka4Too) {}
+    record Replacement(String subpackage, String name, String anchor, boolean isForKafka4Too) {
+        private String packageName() {
+            return "org.apache.kafka.common." + subpackage;
+        }
 
-    private static final List<Replacement> REPLACEMENTS =
-            List.of(
-                    new Replacement("ConfigTransformer", ConfigTransformerResult.class, false),
-                    new Replacement("ByteBufferAccessor", Readable.class, false),
-                    new Replacement("Compression", Lz4BlockInputStream.class, true));
+        String fullName() {
+            return packageName() + "." + name;
+        }
 
-    public static void main(String[] arguments) throws Throwable {
-        Path classesFolder =
-                Path.of(Start.class.getProtectionDomain().getCodeSource().getLocation().toURI());
-        // The broker for ZooKeeper mode, which Kafka 4 has removed.
-        boolean isKafka3 = Start.class.getResource("/kafka/server/KafkaServer.class") != null;
-        for (Replacement replacement : REPLACEMENTS) {
-            if (!isKafka3 && !replacement.isForKafka4Too()) {
-                continue;
-            }
-            Class<?> anchor = replacement.anchor();
-            Path replacements = classesFolder.resolve(anchor.getPackageName().replace('.', '/'));
-            Path required = replacements.resolve(replacement.name() + ".class");
+        void define() throws Exception {
+            Path classesFolder =
+                    Path.of(Start.class.getProtectionDomain().getCodeSource().getLocation().toURI());
+            Path replacements = classesFolder.resolve(packageName().replace('.', '/'));
+            Path required = replacements.resolve(name + ".class");
             if (!Files.exists(required)) {
                 System.err.println(
                         required + " is missing, and Kafka's own class is vulnerable: move "
@@ -49,7 +40,9 @@ public final class Start {
                 System.exit(1);
             }
             MethodHandles.Lookup lookup =
-                    MethodHandles.privateLookupIn(anchor, MethodHandles.lookup());
+                    MethodHandles.privateLookupIn(
+                            Start.class.getClassLoader().loadClass(packageName() + "." + anchor),
+                            MethodHandles.lookup());
             // Nested classes sort first. Defining the outer class would load Kafka's own.
             try (Stream<Path> classes = Files.list(replacements)) {
                 for (Path classFile : classes.sorted().toList()) {
@@ -57,6 +50,33 @@ public final class Start {
                 }
             }
         }
+    }
+
+    private static final List<Replacement> REPLACEMENTS =
+            List.of(
+                    new Replacement("config", "ConfigTransformer", "ConfigTransformerResult", false),
+                    new Replacement("protocol", "ByteBufferAccessor", "Readable", false),
+                    new Replacement("compress", "Compression", "Lz4BlockInputStream", true));
+
+    /** Returns the replacements for this Kafka, except those in kafka_apache_classes. */
+    static List<Replacement> listReplacements() {
+        // The broker for ZooKeeper mode, which Kafka 4 has removed.
+        boolean isKafka3 = Start.class.getResource("/kafka/server/KafkaServer.class") != null;
+        List<String> apache = List.of(System.getProperty("strongbox.apache.classes", "").split(","));
+        return REPLACEMENTS.stream()
+                .filter(it -> (isKafka3 || it.isForKafka4Too()) && !apache.contains(it.name()))
+                .toList();
+    }
+
+    /** Loads the replacements. This must precede any use of Kafka's classes. */
+    public static void replaceClasses() throws Exception {
+        for (Replacement replacement : listReplacements()) {
+            replacement.define();
+        }
+    }
+
+    public static void main(String[] arguments) throws Throwable {
+        replaceClasses();
         Class.forName(arguments[0])
                 .getMethod("main", String[].class)
                 .invoke(null, (Object) Arrays.copyOfRange(arguments, 1, arguments.length));

@@ -16,9 +16,9 @@ import org.apache.kafka.common.metrics.Sensor;
 /**
  * Does what a service does with its configuration before it opens a port or a file of its data.
  *
- * <p>The argument is the service's main class, and the configuration is on standard input. Java runs
- * this file as source, so changing it restarts no service. Reflection makes it compile with the jars
- * of every supported release.
+ * <p>The arguments are the service's main class and the properties that strongbox does not know. The
+ * configuration is on standard input. Java runs this file as source, so changing it restarts no
+ * service. Reflection makes it compile with the jars of every supported release.
  */
 final class StartTrial {
     /** The properties whose classes a broker or controller loads only later, with their types. */
@@ -38,7 +38,10 @@ final class StartTrial {
         Properties properties = new Properties();
         properties.load(System.in);
         // strongbox's own classes, and the files that providers read, may not be installed yet.
-        properties.values().removeIf(value -> value.toString().matches("strongbox\\.[A-Z][\\w$]*"));
+        boolean hasOwnClasses = ClassLoader.getSystemResource("strongbox/Start.class") != null;
+        if (!hasOwnClasses) {
+            properties.values().removeIf(it -> it.toString().matches("strongbox\\.[A-Z][\\w$]*"));
+        }
         properties.keySet().removeIf(name -> name.toString().startsWith("config.providers"));
         try {
             if (arguments[0].endsWith(".QuorumPeerMain")) {
@@ -46,6 +49,10 @@ final class StartTrial {
             } else if (arguments[0].endsWith(".ConnectDistributed")) {
                 tryWorker(properties);
             } else {
+                if (hasOwnClasses) {
+                    Class.forName("strongbox.Start").getMethod("replaceClasses").invoke(null);
+                }
+                checkNewProperties(List.of(arguments).subList(1, arguments.length));
                 tryKafka(properties);
             }
         } catch (Throwable error) {
@@ -55,6 +62,21 @@ final class StartTrial {
         System.out.println("\ntrial ended");
         System.out.flush();
         Runtime.getRuntime().halt(0); // a plugin may have started threads
+    }
+
+    /** Kafka would ignore a property that it does not know. */
+    private static void checkNewProperties(List<String> names) throws Exception {
+        ConfigDef known = (ConfigDef) Class.forName("kafka.server.KafkaConfig")
+                .getMethod("configDef")
+                .invoke(null);
+        for (String name : names) {
+            ConfigDef.ConfigKey key = known.configKeys().get(name);
+            if (key == null) {
+                PROBLEMS.add(name + " is in kafka_new_properties, but this Kafka has no such property");
+            } else if (key.type == ConfigDef.Type.PASSWORD) {
+                PROBLEMS.add(name + " is a secret, and would be stored outside the encrypted volume");
+            }
+        }
     }
 
     private static void tryKafka(Properties properties) throws Exception {

@@ -6,7 +6,14 @@ import re
 from collections.abc import Collection, Iterable
 from typing import Annotated, ClassVar, Self
 
-from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
+from pydantic import (
+    AfterValidator,
+    AliasChoices,
+    BeforeValidator,
+    Field,
+    ValidationInfo,
+    model_validator,
+)
 
 from strongbox.engine.setting_aliases import RenamedValue
 from strongbox.engine.settings import (
@@ -23,6 +30,7 @@ from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format
 from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
 from strongbox.services import kafka_config_validation
+from strongbox.services.kafka_config_validation import NO_NEW_PROPERTIES, NewProperties
 
 # Names from `strongbox clients` and kafka_users, and the principals of operators and hosts.
 _PRINCIPAL = re.compile(
@@ -73,22 +81,30 @@ def _collect_topic_properties(value: object) -> object:
     return own | {"settings": settings}
 
 
-def validate_topic_properties(values: dict[str, str]) -> dict[str, str]:
+def validate_topic_properties(
+    values: dict[str, str], new: NewProperties = NO_NEW_PROPERTIES
+) -> dict[str, str]:
     """Validate a topic's Kafka properties, and return them in the form that Kafka reports."""
     values = kafka_config_validation.drop_enforced(values, _ENFORCED)
     raise_problems(
         kafka_config_validation.find_reserved_problem(name, _CONFIG_REFUSED)
-        or kafka_config_validation.find_config_problem(
-            "topic", name, value, ("partitions", "replicas")
-        )
+        or new.find_problem("topic", name, value, ("partitions", "replicas"))
         for name, value in values.items()
     )
     return {name: _normalize_property(name, value) for name, value in values.items()}
 
 
+def _validate_topic_settings(values: dict[str, str], info: ValidationInfo) -> dict[str, str]:
+    new = NewProperties.load(info.context, "access_new_properties")
+    return validate_topic_properties(values, new)
+
+
 def _normalize_property(name: str, value: str) -> str:
     """Format a topic property's value as Kafka reports it, so that the two compare equal."""
-    kind = kafka_config_validation.load_config_definitions("topic")[name].kind
+    known = kafka_config_validation.load_config_definitions("topic")
+    if name not in known:
+        return value
+    kind = known[name].kind
     if kind == "list":
         return ",".join(item.strip() for item in value.split(","))
     return value.lower() if kind == "boolean" else value
@@ -104,7 +120,7 @@ class Topic(Settings):
     settings: Annotated[
         dict[str, str],
         BeforeValidator(kafka_config_validation.stringify_config_values),
-        AfterValidator(validate_topic_properties),
+        AfterValidator(_validate_topic_settings),
     ] = Field(
         default={},
         description="Topic properties by their Kafka names, such as retention.ms. They can also "
@@ -288,6 +304,12 @@ class AccessSettings(RoleSettings):
         description='Topics by name, such as `{"orders": {"partitions": 12, "retention.ms": '
         "604800000}}`. Omitted values take the brokers' defaults. See "
         "`strongbox help topics-acls-quotas`.",
+    )
+    new_properties: Names = Field(
+        default=(),
+        description="Topic properties in access_topics that a Kafka release has added and "
+        "strongbox does not know yet. Kafka validates them before any change. See `strongbox help "
+        "upgrade-kafka`.",
     )
     rights: Annotated[dict[str, PrincipalAcls], AfterValidator(_validate_acl_principals)] = Field(
         default={},

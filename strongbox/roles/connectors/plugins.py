@@ -115,7 +115,7 @@ def _archive_entry_names(source: str) -> list[str]:
 class EncryptionConverter:
     """The Connect converter plugin for ``"encrypted": True``, which supports age and Vault keys.
 
-    Each worker compiles it from the sources in this package.
+    Each worker compiles it from the sources in this package, for each Kafka archive.
     """
 
     java: str
@@ -123,7 +123,8 @@ class EncryptionConverter:
 
     @property
     def base(self) -> str:
-        return f"{PLUGINS}/{hashlib.sha256(_source_tarball()).hexdigest()[:16]}"
+        digest = hashlib.sha256(_source_tarball() + self.libs.encode())
+        return f"{PLUGINS}/{digest.hexdigest()[:16]}"
 
     @property
     def directory(self) -> str:

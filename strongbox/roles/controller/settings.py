@@ -13,10 +13,10 @@ from strongbox.engine.settings import Port, find_differing_settings, find_duplic
 from strongbox.services import jvm_option_validation
 from strongbox.services.broker_controller_common import CONTROLLER
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
-from strongbox.services.java_service import ServiceSettings
+from strongbox.services.java_service import KafkaNodeSettings
 
 _LEAST_HEAP_MIB = 128
-_ARCHIVE = ("archive", "archive_sha512")
+_ARCHIVE = ("archive", "archive_sha512", "apache_classes", "reviewed_classes")
 # The broker properties that controllers apply to the whole cluster, as read by Kafka 4.4's
 # ControllerServer, ControllerApis and ControllerConfigurationValidator. Threads, buffers and
 # connections are configured per process.
@@ -41,7 +41,7 @@ def properties_to_copy_to_controllers(config: Mapping[str, str]) -> dict[str, st
     }
 
 
-class ControllerSettings(ServiceSettings):
+class ControllerSettings(KafkaNodeSettings):
     prefix: ClassVar[str] = "controller"
     unit: ClassVar[str] = "kafka-controller"
 
@@ -92,7 +92,7 @@ class ControllerSettings(ServiceSettings):
     @classmethod
     @override
     def full_key(cls, field: str) -> str:
-        """Return a setting's name in pyinfra's host data. The settings for the Kafka download keep
+        """Return a setting's name in pyinfra's host data. The settings for Kafka's archive keep
         the brokers' names.
         """
         return f"kafka_{field}" if field in _ARCHIVE else super().full_key(field)

@@ -14,6 +14,8 @@ _KERNEL = ("host.system", "host.core-pattern", "host.suid-dumpable", "host.ptrac
 SWITCHED_OFF: Mapping[str, tuple[str, ...]] = {
     "hardening_kdump_allowed": ("host.system",),
     "hardening_kernel_unprotected": _KERNEL,
+    "kafka_apache_classes": ("service.faults",),
+    "kafka_reviewed_classes": ("service.faults",),
     "kafka_client_auth": ("wire.certificate", "wire.authority"),
     "volumes_extra_keyslots": ("volumes.keys",),
     "volumes_unencrypted": (

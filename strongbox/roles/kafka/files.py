@@ -159,14 +159,7 @@ def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str,
     }
 
 
-def _escape_property_value(value: str) -> str:
-    """Escape a value for a Java properties file."""
-    escaped = value.replace("\\", "\\\\")
-    return f"\\{escaped}" if escaped.startswith(" ") else escaped
-
-
 _TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
-_TEMPLATES.filters["property_value"] = _escape_property_value
 
 
 def _make_template_renderer(host: BrokerHost) -> ServiceFileRenderer:

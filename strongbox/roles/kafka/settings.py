@@ -24,6 +24,7 @@ from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
     Hostname,
+    Names,
     Port,
     Settings,
     SettingsError,
@@ -43,12 +44,14 @@ from strongbox.roles.kafka.supported_releases import find_release_by_file_name
 from strongbox.services import jvm_option_validation, kafka_config_validation
 from strongbox.services.broker_controller_common import ADMIN_PRINCIPAL, BROKER_PRINCIPAL
 from strongbox.services.hybrid_key_exchange_lockouts import KeyExchange
-from strongbox.services.java_service import ServiceSettings
+from strongbox.services.java_service import KafkaNodeSettings
+from strongbox.services.kafka_config_validation import NO_NEW_PROPERTIES, NewProperties
 from strongbox.system.archive_spec import Archive
 
 PROTOCOLS = ("TLSv1.3", "TLSv1.2")
 
 _LEAST_HEAP_MIB = 256
+_NEW = "kafka_new_properties"
 # Names of built-in listeners, and of a broker's other keystores.
 _RESERVED = ("INTERNAL", "CLIENT", "CONTROLLER", "ZOOKEEPER", "PLAINTEXT")
 
@@ -139,21 +142,23 @@ def _validate_tls_protocols(values: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(protocol for protocol in PROTOCOLS if protocol in values)
 
 
-def validate_kafka_config(values: dict[str, str]) -> dict[str, str]:
+def validate_kafka_config(
+    values: dict[str, str], new: NewProperties = NO_NEW_PROPERTIES
+) -> dict[str, str]:
     """Validate the broker properties in kafka_config, and return them unchanged.
 
     :raises ValueError: with a line for each that strongbox manages, or that Kafka would reject.
     """
-    raise_problems(_find_property_problem(name, value) for name, value in values.items())
+    raise_problems(_find_property_problem(name, value, new) for name, value in values.items())
     return values
 
 
-def _find_property_problem(name: str, value: str) -> str:
-    # No property that Kafka knows, and that is not reserved, holds a secret.
+def _find_property_problem(name: str, value: str, new: NewProperties) -> str:
+    # No property that strongbox knows, and that is not reserved, holds a secret.
     return (
         kafka_config_validation.find_reserved_problem(name, _CONFIG_REFUSED)
         # The Kafka release is not known here: only the archive shows it.
-        or kafka_config_validation.find_config_problem("broker", name, value)
+        or new.find_problem("broker", name, value)
         or kafka_config_validation.find_text_problem(name, value)
     )
 
@@ -363,7 +368,7 @@ class ClientListener:
         return f"{self.advertised_name or hostname}:{self.advertised_port}"
 
 
-class KafkaSettings(ServiceSettings):
+class KafkaSettings(KafkaNodeSettings):
     prefix: ClassVar[str] = "kafka"
     unit: ClassVar[str] = "kafka"
 
@@ -479,6 +484,12 @@ class KafkaSettings(ServiceSettings):
         description="Timeout in seconds for a broker to become ready after a start. It is six "
         "times as long while the process is still busy, as it is with log recovery after a crash.",
     )
+    new_properties: Names = Field(
+        default=(),
+        description="Names in kafka_config that a Kafka release has added and strongbox does not "
+        "know yet. The installed Kafka validates them before any restart, and controllers get "
+        "them too. See `strongbox help upgrade-kafka`.",
+    )
     config: Annotated[
         dict[str, str], BeforeValidator(kafka_config_validation.stringify_config_values)
     ] = Field(
@@ -512,7 +523,8 @@ class KafkaSettings(ServiceSettings):
         protocols = earlier.get("client_tls_protocols", ())
         if {*values.get("ssl.enabled.protocols", "").replace(" ", "").split(",")} == {*protocols}:
             enforced["ssl.enabled.protocols"] = values["ssl.enabled.protocols"]
-        return validate_kafka_config(kafka_config_validation.drop_enforced(values, enforced))
+        values = kafka_config_validation.drop_enforced(values, enforced)
+        return validate_kafka_config(values, NewProperties.load(info.context, _NEW))
 
     @classmethod
     @override
@@ -529,14 +541,15 @@ class KafkaSettings(ServiceSettings):
             config = kafka_config_validation.stringify_config_values(data.get("kafka_config"))
             if release is None or not isinstance(config, dict):
                 raise
+            new = NewProperties.load(data, _NEW)
             rest = {
                 name: value
                 for name, value in config.items()
                 if isinstance(name, str) and isinstance(value, str)
-                and not _find_property_problem(name, value)
+                and not _find_property_problem(name, value, new)
             }  # fmt: skip
             prefix = (f"{host}: " if host else "") + "kafka_config: "
-            more = release.config_problems(rest) + find_missing_classes(rest, archive)
+            more = release.config_problems(rest, new=new) + find_missing_classes(rest, archive)
             raise SettingsError("\n".join([str(error), *(prefix + it for it in more)])) from None
 
     @model_validator(mode="after")
@@ -642,6 +655,11 @@ class KafkaSettings(ServiceSettings):
         server.properties comes out the same whichever of the two settings declares the rack.
         """
         return ({"broker.rack": self.rack} if self.rack else {}) | self.config
+
+    @property
+    def new_config(self) -> dict[str, str]:
+        """The part of kafka_config that kafka_new_properties names."""
+        return {name: it for name, it in sorted(self.config.items()) if name in self.new_properties}
 
     @property
     def broker_rack(self) -> str:

@@ -9,7 +9,8 @@ from typing import Literal
 
 from strongbox.roles.kafka.cli_tool_list import TOOLS, TOOLS_4, CliTool
 from strongbox.services import kafka_config_validation, record_size_limit
-from strongbox.services.cve_advisories import list_unmitigated_cves
+from strongbox.services.cve_advisories import list_cves_with_apache_classes
+from strongbox.services.kafka_config_validation import NO_NEW_PROPERTIES, NewProperties
 from strongbox.system.archive_spec import Archive, ArchiveError
 
 
@@ -27,7 +28,9 @@ class KafkaRelease:
     log4j: Literal[1, 2]
     tools: Sequence[CliTool] = field(repr=False, compare=False)
 
-    def config_problems(self, config: Mapping[str, str], of: str = "broker") -> list[str]:
+    def config_problems(
+        self, config: Mapping[str, str], of: str = "broker", new: NewProperties = NO_NEW_PROPERTIES
+    ) -> list[str]:
         """Return one message per property in *config* that this release would ignore or reject.
 
         :param of: ``broker`` or ``topic``: the kind of properties.
@@ -35,9 +38,7 @@ class KafkaRelease:
         # On Kafka 3.9, strongbox's own classes enforce this broker property of Kafka 4.
         backported = {("broker", record_size_limit.PROPERTY): KAFKA_4.name}
         found = (
-            kafka_config_validation.find_config_problem(
-                of, name, value, release=backported.get((of, name), self.name)
-            )
+            new.find_release_problem(of, name, value, backported.get((of, name), self.name))
             for name, value in config.items()
         )
         return list(filter(None, found))
@@ -102,10 +103,10 @@ def list_unknown_version_warnings(archive: Archive) -> list[str]:
     ]
 
 
-def find_open_kafka_cves(archive: Archive) -> list[str]:
+def find_open_kafka_cves(archive: Archive, apache_classes: Sequence[str] = ()) -> list[str]:
     """Return the unfixed CVEs of the archive's Kafka, if its version is known."""
     version = find_kafka_version(archive)
-    return list_unmitigated_cves("kafka", version) if version else []
+    return list_cves_with_apache_classes(version, apache_classes) if version else []
 
 
 def _is_before(version: str, other: str) -> bool:

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import base64
 
-from pyinfra import host
+from pyinfra import host, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.operations import Commands, get_path_states, report_change
+from strongbox.engine.operations import (
+    Commands,
+    get_path_states,
+    host_error,
+    report_change,
+    require_fact,
+)
+from strongbox.roles.redaction.host.class_digests import probe_class_digests
 from strongbox.roles.redaction.redactor_sources import Redactor
 
 
@@ -27,7 +35,19 @@ def ensure_redactor_installed(redactor: Redactor, java: str, libs: str) -> Comma
         host.noop(f"{target} is installed")
         return
     report_change(f"install {len(redactor.rules)} redaction rules into {target}")
+    if state.is_executing:  # the jars are installed by now
+        refuse_hidden_changes(redactor, libs)
     yield StringCommand(
         redactor.build_install_command(java, libs),
         _stdin=base64.b64encode(redactor.build_source_archive()).decode(),
     )
+
+
+def refuse_hidden_changes(redactor: Redactor, libs: str) -> None:
+    """Raise OperationError if a replaced class would hide a change in the host's jars."""
+    if not redactor.originals:
+        return
+    probe = make_probe_query(probe_class_digests, libs, redactor.originals, blank=dict[str, str]())
+    digests = require_fact(get_cached_or_query(probe), f"the classes in {libs}")
+    if problem := redactor.describe_hidden_changes(digests):
+        raise host_error(problem)

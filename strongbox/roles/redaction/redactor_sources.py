@@ -1,7 +1,7 @@
 """Builds the sources and install command of the log redactor. Pure.
 
-The redactor is installed in a directory named after its content, which also holds strongbox's other
-Java classes for Kafka.
+The redactor is installed in a directory named after its content and after the archive that it was
+compiled for. The directory also holds strongbox's other Java classes for Kafka.
 """
 
 from __future__ import annotations
@@ -20,6 +20,12 @@ from typing import Literal
 from strongbox.roles.redaction.rules import RedactionRule, extract_example_secrets, redact_log_text
 from strongbox.roles.redaction.settings import RedactionSettings
 from strongbox.services.log4j_redaction import RedactedLog4j2Config, RedactedLogConfig
+from strongbox.services.replaced_classes import (
+    APACHE_CLASSES_OPTION,
+    REPLACEMENTS,
+    describe_hidden_changes,
+    list_originals,
+)
 
 BASE = "/opt/strongbox/classes"
 # The most verbose level at which each of these loggers and its children may write, even if it is
@@ -62,6 +68,7 @@ _SINCE_4 = {
     b"javax.servlet": b"jakarta.servlet",
     b"org.eclipse.jetty.servlet": b"org.eclipse.jetty.ee10.servlet",
 }
+_RECORDS = b"import org.apache.kafka.common.record."  # Kafka 4.4 has them in record.internal
 
 # Uses the Java runtime's own compiler, so neither a JDK nor a downloaded jar is needed. Only a JDK
 # supports --release for an older Java. The directory appears by one rename, so if it exists, it is
@@ -79,11 +86,16 @@ quick='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto -XX:-UseBASE64Intri
 {java} $quick -m jdk.compiler/com.sun.tools.javac.Main -Xlint:-options --source 17 --target 17 \
 -proc:none -cp "$jars" -d "$work" "$work"/*/*.java || {{ \
 echo "{java} cannot compile the log's redactor: it must be Java 17 or later with the module \
-jdk.compiler, which the packages openjdk-*-jre-headless have, and {libs} must have {needs}" >&2
+jdk.compiler, which the packages openjdk-*-jre-headless have, and {libs} must have {needs}. Errors \
+that name Kafka's classes mean that the archive does not fit this strongbox: see \
+\\`strongbox help upgrade-kafka\\`" >&2
 exit 1; }}
-{java} $quick -cp "$work:$jars" strongbox.RedactingLayout
+{java} $quick -cp "$work:$jars" strongbox.RedactingLayout{trial}
 chmod 755 "$work"; sync -f "$work"
 mv -T "$work" {target}"""
+_TRIAL = """
+[ ! -e {libs}/kafka-clients-*.jar ] || {java} $quick -Xmx256m -Dlog4j2.level=OFF {option} \
+-cp "{libs}/*:$work" strongbox.ReplacementTrial"""
 
 
 @dataclass(frozen=True)
@@ -94,11 +106,17 @@ class Redactor:
     :param log4j: the service's log4j major version, 1 (including reload4j) or 2.
     :param worker: whether the host is a Kafka Connect worker, whose REST port needs additional Java
         classes.
+    :param software: identifies the archive that the classes are compiled for.
+    :param apache_classes: the Kafka classes that are not replaced.
+    :param reviewed: the name and digest of each changed Kafka class that may be hidden.
     """
 
     rules: tuple[RedactionRule, ...]
     log4j: Literal[1, 2] = 1
     worker: bool = False
+    software: str = ""
+    apache_classes: tuple[str, ...] = ()
+    reviewed: tuple[tuple[str, str], ...] = ()
 
     @cached_property
     def sources_and_rules_digest(self) -> str:
@@ -108,14 +126,23 @@ class Redactor:
         parts = [
             *self._source_files.values(),
             _render_rules_java(self.rules, self._logger_level_limits, "").encode(),
+            # Without the review, the classes must not count as installed.
+            *("=".join(item).encode() for item in self.reviewed),
         ]
         return hashlib.sha256(b"\0".join(parts)).hexdigest()
 
     @property
     def _source_files(self) -> dict[str, bytes]:
-        return _read_sources_and_scripts(self.log4j) | (
+        files = _read_sources_and_scripts(self.log4j) | (
             _read_connect_java_sources(self.log4j) if self.worker else {}
         )
+        unused = {
+            f"kafka/{source}.java"
+            for item in REPLACEMENTS
+            if item.name in self.apache_classes
+            for source in item.sources
+        }
+        return {name: content for name, content in files.items() if name not in unused}
 
     @property
     def _logger_level_limits(self) -> Mapping[str, str]:
@@ -123,7 +150,19 @@ class Redactor:
 
     @property
     def directory(self) -> str:
-        return f"{BASE}/{self.sources_and_rules_digest[:16]}"
+        suffix = f"-{self.software}" if self.software else ""
+        return f"{BASE}/{self.sources_and_rules_digest[:16]}{suffix}"
+
+    @property
+    def originals(self) -> list[str]:
+        """The Kafka classes whose changes these classes would hide."""
+        return list_originals(2 + self.log4j, self.apache_classes)
+
+    def describe_hidden_changes(self, digests: Mapping[str, str]) -> str:
+        """Return why an archive with these digests of `originals` is refused; else ""."""
+        return describe_hidden_changes(
+            digests, 2 + self.log4j, self.apache_classes, dict(self.reviewed)
+        )
 
     def redact(self, text: str) -> str:
         """Return the text as this redactor would log it."""
@@ -147,14 +186,17 @@ class Redactor:
         """Return the shell command, for root, that compiles and installs the redactor from
         `build_source_archive`, in base64 on stdin.
 
-        The directory appears only after the classes have compiled and passed their redaction
-        self-test.
+        The directory appears only after the classes have compiled and passed the self-tests of
+        the redaction and of the replaced classes.
         """
+        option = APACHE_CLASSES_OPTION + ",".join(self.apache_classes)
+        trial = _TRIAL.format(java=shlex.quote(java), libs=libs, option=option)
         return _INSTALL.format(
             base=BASE,
             target=self.directory,
             java=shlex.quote(java),
             libs=libs,
+            trial=trial if self.originals else "",
             needs=_NAMES[self.log4j],
             more="".join(f" {libs}/{name}*.jar" for name in _OF_WORKERS if self.worker),
         )
@@ -187,11 +229,16 @@ def _read_sources_and_scripts(log4j: int) -> dict[str, bytes]:
     ]
     return {
         **{f"{_SOURCES}/{name}": sources[name] for name in sorted(sources)},
-        **{f"kafka/{path.name}": path.read_bytes() for path in kafka},
+        **{f"kafka/{path.name}": _read_kafka_source(path, log4j) for path in kafka},
         **{
             path.stem: path.read_bytes().replace(_APPENDER[1], _APPENDER[log4j]) for path in scripts
         },
     }
+
+
+def _read_kafka_source(path: Path, log4j: int) -> bytes:
+    is_moved = log4j > 1 and path.stem == "CodecTrial"
+    return path.read_bytes().replace(_RECORDS, _RECORDS + b"internal." * is_moved)
 
 
 def _read_connect_java_sources(log4j: int) -> dict[str, bytes]:

@@ -20,7 +20,8 @@ _NOISE = re.compile(
 _EXCEPTION = re.compile(r'^(Exception in thread "main" |Caused by: )?([\w.$]+(Exception|Error): )?')
 # Java names the first option that it rejects.
 _REJECTED_OPTION = re.compile(r"VM option '[+-]?(\w+)")
-_UNSET_VARIABLES = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "CLASSPATH")
+_UNSET_VARIABLES = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS", "CLASSPATH",
+                    "RUNTIME_DIRECTORY")  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -33,6 +34,8 @@ class ConfigCheck:
     :param main: the service's main class.
     :param source: the text of StartTrial.java.
     :param heap_mib: the heap that the service takes when it starts.
+    :param classes: the folder of strongbox's classes, which are tried too if it exists.
+    :param new_properties: the properties that strongbox does not know, and Kafka must.
     """
 
     java: tuple[str, ...]
@@ -43,6 +46,8 @@ class ConfigCheck:
     heap_mib: int
     properties: bytes = field(repr=False)
     source: bytes = field(repr=False)
+    classes: str = ""
+    new_properties: tuple[str, ...] = ()
 
 
 def find_config_error(check: ConfigCheck) -> str:
@@ -90,10 +95,13 @@ def _run_trial(check: ConfigCheck, java: list[str]) -> str:
         (source := Path(folder, "StartTrial.java")).write_bytes(check.source)
         source.chmod(0o644)
         source.parent.chmod(0o755)
-        program = [str(source), check.main]
+        program = [str(source), check.main, *check.new_properties]
+        class_path = f"{check.software}/libs/*"
+        if check.classes and Path(check.classes).is_dir():
+            class_path += f":{check.classes}"
         try:
             done = subprocess.run(
-                [*expendable, *as_service, *java, "-cp", f"{check.software}/libs/*", *program],
+                [*expendable, *as_service, *java, "-cp", class_path, *program],
                 input=check.properties, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                 cwd=check.folder, env=variables | {"TMPDIR": check.folder}, umask=0o077,
                 timeout=_TRIAL_S, check=False,

@@ -183,6 +183,8 @@ WEAKER = {
 }
 #: Values of the non-boolean settings, and other settings that a weaker value needs.
 VALUES = {
+    "kafka_apache_classes": {"kafka_apache_classes": ["Compression"]},
+    "kafka_reviewed_classes": {"kafka_reviewed_classes": {"Compression": "0" * 16}},
     "kafka_client_auth": {"kafka_client_auth": "none"},
     "volumes_extra_keyslots": {"volumes_extra_keyslots": ["main/0", "main/7"]},
     "volumes_unencrypted": {"volumes_unencrypted": True, "volumes_layout": {}},

@@ -1,0 +1,140 @@
+"""Lists the Kafka classes that strongbox replaces, and the originals that it knows. Pure.
+
+A replacement hides whatever an archive changes in its originals, so a changed one needs a decision:
+`kafka_apache_classes` or `kafka_reviewed_classes`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from strongbox.engine.settings import raise_problems
+
+APACHE_CLASSES_OPTION = "-Dstrongbox.apache.classes="
+"""The JVM option with the classes that Start.java does not replace."""
+_ABSENT = "absent"
+
+
+@dataclass(frozen=True)
+class Replacement:
+    """One of strongbox's classes that brokers and controllers load in place of Kafka's.
+
+    :param sources: the Java sources that only it needs, without their suffix.
+    :param protection: what is lost without it.
+    :param originals: by Kafka's major version, the digest of each class whose code it replaces,
+        bypasses or implements. The names are relative to ``org/apache/kafka/common``.
+    """
+
+    name: str
+    sources: tuple[str, ...]
+    protection: str
+    originals: Mapping[int, Mapping[str, str]]
+
+
+# The digests are those of Apache's 3.9.0 to 3.9.2 and 4.4.0: see `digest_classes`.
+REPLACEMENTS = (
+    Replacement(
+        "Compression",
+        ("Compression", "LimitedCodec", "CheckedRecords", "GzipMembers", "SnappyBlocks",
+         "CodecTrial"),
+        "the limits on compressed batches (CVE-2026-108106, GHSA-6gp7-6wmv-gxqw) and, on Kafka "
+        "3.9, on records (CVE-2026-114349)",
+        {
+            3: {"compress/Compression": "169012a8be24bd81",
+                "compress/GzipCompression": "6db09d6329f14be3"},
+            4: {"compress/Compression": "2202c066a7ca7f58",
+                "compress/GzipCompression": "8a213c5e94166a5f"},
+        },
+    ),
+    Replacement(
+        "ConfigTransformer",
+        ("ConfigTransformer",),
+        "the fix of CVE-2026-112375 on Kafka 3.9",
+        {3: {"config/ConfigTransformer": "e3114f7c5f161700"}},
+    ),
+    Replacement(
+        "ByteBufferAccessor",
+        ("ByteBufferAccessor",),
+        "the fix of CVE-2026-111108 and CVE-2026-111115 on Kafka 3.9",
+        {
+            3: {
+                "protocol/ByteBufferAccessor": "13ef204c8d12efdb",
+                "protocol/Readable": "d219bf7eca5bef12",
+                "protocol/Writable": "98d2495b3fcd5cab",
+            }
+        },
+    ),
+)  # fmt: skip
+REPLACED_NAMES = tuple(item.name for item in REPLACEMENTS)
+
+
+def list_originals(major: int, apache_classes: Collection[str]) -> list[str]:
+    """Return the classes whose changes the replacements in use would hide."""
+    in_use = (item for item in REPLACEMENTS if item.name not in apache_classes)
+    return [name for item in in_use for name in item.originals.get(major, ())]
+
+
+def describe_hidden_changes(
+    found: Mapping[str, str],
+    major: int,
+    apache_classes: Collection[str],
+    reviewed: Mapping[str, str],
+) -> str:
+    """Return which changes of an archive the replacements would hide, and how to go on; else "".
+
+    :param found: the archive's digest of each of `list_originals` that it has. If it has none, it
+        is not Kafka, and nothing is replaced.
+    """
+    changed: dict[str, str] = {}
+    hiding: dict[str, str] = {}
+    for item in REPLACEMENTS if found else ():
+        for path, known in item.originals.get(major, {}).items():
+            name, digest = _simple_name(path), found.get(path, _ABSENT)
+            if item.name not in apache_classes and digest not in (known, reviewed.get(name)):
+                changed[name], hiding[item.name] = digest, item.protection
+    if not changed:
+        return ""
+    return (
+        f"Kafka's archive has a changed {' and '.join(changed)}, and strongbox's own "
+        f"{' and '.join(hiding)} would hide that change. To run Apache's code, set "
+        f"kafka_apache_classes = {json.dumps([*apache_classes, *hiding])} for brokers and "
+        f"controllers, which gives up {', and '.join(hiding.values())}. If you have reviewed the "
+        f"change and can do without it, set kafka_reviewed_classes = "
+        f"{json.dumps({**reviewed, **changed})} instead. See `strongbox help upgrade-kafka`"
+    )
+
+
+def parse_apache_classes(arguments: Sequence[str]) -> list[str]:
+    """Return the classes that a process with this command line leaves unreplaced."""
+    given = [item for item in arguments if item.startswith(APACHE_CLASSES_OPTION)]
+    return given[-1].removeprefix(APACHE_CLASSES_OPTION).split(",") if given else []
+
+
+def validate_apache_classes(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Validate kafka_apache_classes, and return it in a fixed order."""
+    raise_problems(
+        f"strongbox does not replace {name[:60]!r}: choose from {', '.join(REPLACED_NAMES)}"
+        for name in names
+        if name not in REPLACED_NAMES
+    )
+    return tuple(name for name in REPLACED_NAMES if name in names)
+
+
+def validate_reviewed_classes(digests: dict[str, str]) -> dict[str, str]:
+    """Validate kafka_reviewed_classes, and return it unchanged."""
+    known = [*map(_simple_name, list_originals(3, ()))]
+    raise_problems(
+        f"strongbox does not compare {name[:60]!r}: choose from {', '.join(known)}"
+        if name not in known
+        else f"{name} needs the digest that the refused run printed, which has 16 hex digits"
+        for name, digest in digests.items()
+        if name not in known or not re.fullmatch(rf"[0-9a-f]{{16}}|{_ABSENT}", digest)
+    )
+    return digests
+
+
+def _simple_name(path: str) -> str:
+    return path.rpartition("/")[2]
