@@ -470,3 +470,11 @@ def test_undeclared_properties_of_declared_topics_are_found_unless_a_run_removes
     wanted = DesiredAccess({"orders": Topic(settings={"segment.ms": "3"}), "new": Topic()})
     assert find_undeclared_topic_settings(found, wanted) == {"orders": {"retention.ms": "1"}}
     assert find_undeclared_topic_settings(found, replace(wanted, complete={"topics"})) == {}
+
+
+def test_undeclared_quota_of_a_declared_user_is_listed_as_kept(monkeypatch):
+    billing = (("user", "billing"),)
+    found = ObservedAccess(quotas={billing: {"consumer_byte_rate": 1, "producer_byte_rate": 2}})
+    monkeypatch.setattr(reconcile, "query_any_server", lambda *_: found)
+    diff = reconcile.diff_access(None, DesiredAccess(quotas={billing: {"consumer_byte_rate": 1}}))
+    assert (diff.changes, diff.others["quotas"]) == ([], ["producer_byte_rate of billing"])
