@@ -221,7 +221,7 @@ def test_failed_revocation_keeps_the_issued_certificate_record(recorded, revoke)
         (("admin", "--operator"), "rotate_ca=cluster --data rotate_cut_off=admin@operators"),
         (("admin@operators",), "rotate_ca=cluster --data rotate_cut_off=admin@operators"),
         (("prometheus@metrics",), "--data rotate_cut_off=prometheus@metrics"),
-        (("kafka1.fake.test",), "deploys/rotate_certs.py --data rotate=ca"),
+        (("kafka1.fake.test",), "cluster.py --data rotate=ca\n"),
     ],
 )
 def test_revoking_a_super_user_is_refused_with_the_alternative(revoke, words, remedy):
