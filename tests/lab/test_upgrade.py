@@ -61,17 +61,26 @@ def list_software(cluster):
     return cluster.everywhere("ls /opt/strongbox/dist /opt/strongbox/classes")
 
 
-class TestUpgradesAndRollbacks:
-    @pytest.fixture(scope="class")
-    def running(self, ready, request):
-        cluster = Scenario(lab_beside("p"), ready=ready)
-        request.addfinalizer(cluster.down)
-        cluster.up("--driver", "nspawn", "--controllers", "1", "--brokers", "2", release=KAFKA_3)
-        use_archive(cluster, fetch.kafka(cluster.lab.archives, print, KAFKA_3_PREVIOUS))
-        cluster.install()
-        cluster.check_ledger("installed")
-        return cluster
+def remove_unknown_settings(cluster, tree):
+    """Remove from the folder's defaults what the release in *tree* does not know."""
+    known, file = (tree / "docs/settings.md").read_text(), cluster.folder / "group_data/all.py"
+    for name in re.findall(r"(?m)^(?!ssh_)(\w+) = ", file.read_text()):
+        if f"`{name}`" not in known:
+            file.write_text(re.sub(rf"(?m)^{name} = .*", "", file.read_text()))
 
+
+@pytest.fixture(scope="class")
+def running(ready, request):
+    cluster = Scenario(lab_beside("p"), ready=ready)
+    request.addfinalizer(cluster.down)
+    cluster.up("--driver", "nspawn", "--controllers", "1", "--brokers", "2", release=KAFKA_3)
+    use_archive(cluster, fetch.kafka(cluster.lab.archives, print, KAFKA_3_PREVIOUS))
+    cluster.install()
+    cluster.check_ledger("installed")
+    return cluster
+
+
+class TestUpgradesAndRollbacks:
     def test_patch_upgrade_and_its_rollback_lose_nothing(self, running):
         for release in (KAFKA_3, KAFKA_3_PREVIOUS):
             assert read_kafka_versions(running) != {release.version}
@@ -145,14 +154,10 @@ class TestUpgradesAndRollbacks:
             assert read_kafka_versions(running) == {release.version}
         running.assert_verified()
 
-    @pytest.mark.parametrize(
-        ("commit", "unknown"),
-        [("f72c95e8", "common_refuse_"), ("92111d4e", "metrics_name_per_host|volumes_unlock_pcrs")],
-    )
-    def test_strongbox_is_rolled_back_and_upgraded_again(self, running, commit, unknown, tmp_path):
-        settings = running.folder / "group_data/all.py"
-        settings.write_text(re.sub(rf"(?m)^(common_refuse_|{unknown}).*", "", settings.read_text()))
-        variables = {"PYTHONPATH": str(extract_release(commit, tmp_path))}
+    @pytest.mark.parametrize("commit", ["f72c95e8", "92111d4e"])
+    def test_strongbox_is_rolled_back_and_upgraded_again(self, running, commit, tmp_path):
+        remove_unknown_settings(running, extract_release(commit, tmp_path))
+        variables = {"PYTHONPATH": str(tmp_path)}
         earlier = replace(running, ready=None, variables=variables)
         current = read_strongbox_version(running)
         earlier.strongbox("new", ".")
@@ -160,7 +165,7 @@ class TestUpgradesAndRollbacks:
             earlier.strongbox("run", "site", "--dry", "--diff")
             restart_under_load(earlier, "run", "site", "-y")
         else:
-            earlier.strongbox("ca", "sign", "-i", INVENTORY)
+            earlier.strongbox("ca", "sign", "-i", INVENTORY, "--yes")
             earlier.deploy("site", "--dry", "--diff")
             restart_under_load(earlier)
         assert read_strongbox_version(running) != current
