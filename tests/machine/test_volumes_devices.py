@@ -134,6 +134,17 @@ def test_partition_with_an_odd_number_of_sectors_is_formatted(disk: MakeDisk) ->
         tool("partx", "--delete", made.path)
 
 
+def test_partition_that_the_kernel_finds_in_a_luks_header_is_ignored(disk: MakeDisk) -> None:
+    made = disk(SIZE)
+    assert format_disk(made, "empty") is None
+    tool("addpart", made.path, "1", "0", "2048")
+    try:
+        assert look(made).children == ()
+        assert format_disk(made, "interrupted") is None
+    finally:
+        tool("delpart", made.path, "1")
+
+
 def run_mapped(sys: Path, step, *arguments) -> HostCallError | None:
     """Run a step against a fake /sys, in which a loop device stands in for the dm-crypt mapping."""
     return run(step, *arguments, replacing=[("/sys/class/block", sys), ("dm-*", "loop*")])

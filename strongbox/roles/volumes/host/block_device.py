@@ -262,6 +262,9 @@ class Disk:
         )
         read_only = bool(int((self.at / "ro").read_text()))
         status, tags = self.run_blkid()
+        # Some of the kernel's parsers find partitions in the random bytes of a LUKS header.
+        if tags.get("TYPE") == "crypto_LUKS" and "PTTYPE" not in tags:
+            children = ()
         observed = ObservedDisk(
             kernel=self.kernel,
             kind=self._detect_device_kind(),
