@@ -1,15 +1,17 @@
-"""The later life of two hosts with LUKS: audits, repairs, patches, a move to Vault, and erasure."""
+"""The later life of two hosts with LUKS: audits, repairs, patches, a move to Vault, the end."""
 
 import json
 import os
 import shutil
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 from lab import network
-from lab.state import READER, WRITER
+from lab.state import READER, USER, WRITER
 from tests import vault
 from tests.key_platforms import VAULT
 from tests.lab import at_rest_support as at_rest
@@ -19,6 +21,7 @@ from tests.lab.patches_support import BOOT, INSTALLED
 from tests.lab.verify_support import answers, check
 from tests.lab.volumes_boot_support import forward
 from tests.lab.volumes_support import DISK
+from tests.scenarios import decommission_support as decommission
 from tests.speed import until
 
 HOST, FQDN = "kafka1", "kafka1.lab.test"
@@ -52,8 +55,20 @@ def _read_header(cluster):
     return json.loads(cluster.ssh(HOST, f"cryptsetup luksDump --dump-json-metadata {DEVICE}"))
 
 
+def _declare_volumes(cluster, *names, **more):
+    layout = {
+        disk.name: {"device": disk.link, "min_gib": disk.gib * 0.9, "max_gib": disk.gib * 1.1}
+        for disk in cluster.lab.disks(cluster.lab.host(HOST))
+        if disk.name in names
+    }
+    declared = cluster.state["declared"].get(HOST, {}).get("volumes_layout", {})
+    cluster.declare(HOST, volumes_layout=declared | layout | more)
+
+
 def test_install(cluster):
-    cluster.up("--driver", "uml", "--corporate", "--controllers", "1", "--brokers", "1")
+    hosts = ("--controllers", "1", "--brokers", "1", "--data-disks", "2")
+    cluster.up("--driver", "uml", "--corporate", *hosts)
+    _declare_volumes(cluster, "main", "data1")
     cluster.declare(custody_try_days=30)
     cluster.install()
     at_rest.assert_service_folders_are_on_luks(cluster)
@@ -73,7 +88,8 @@ def test_deviations_and_untested_keys_are_reported(cluster):
 def test_try_keys(cluster):
     cluster.deploy("try_keys")
     (record,) = cluster.lab.records.glob("tried/*")
-    assert json.loads(record.read_text())["volumes"].keys() == {VOLUME, "controller1.lab.test/main"}
+    volumes = {VOLUME, f"{FQDN}/data1", "controller1.lab.test/main"}
+    assert json.loads(record.read_text())["volumes"].keys() == volumes
 
 
 def test_rotate_cas(cluster):
@@ -118,13 +134,14 @@ def test_patch_and_reboot(cluster):
 
 def test_grow_volume(cluster):
     assert "GiB are free" in cluster.refused("heap_dump", hardening_heap_dump=FQDN)
-    cluster.declare(HOST, volumes_layout={"main": {"device": DEVICE, "min_gib": 7, "max_gib": 9}})
+    _declare_volumes(cluster, main={"device": DEVICE, "min_gib": 7, "max_gib": 9})
     cluster.deploy("site")
     assert int(cluster.ssh(HOST, "findmnt -bno SIZE /srv/strongbox")) > 7 << 30
 
 
 def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
-    """One run of site.py enables unlocking at boot, and changes the keystores and the heap."""
+    """One run of site.py enables unlocking at boot, adds a data disk, and changes the client port,
+    the keystores and the heap."""
     cluster.everywhere(forward(VAULT))
     defaults = cluster.folder / "group_data/all.py"
     defaults.write_text(defaults.read_text().replace("volumes_unlock_pcrs = [7]", ""))  # no TPM
@@ -143,37 +160,87 @@ def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
     in_lab(vault.as_printed, openbao, cluster.strongbox("custody", "policy"), tmp_path)
     cluster.strongbox("custody", "rewrap")
     cluster.deploy("rotate_volume_keys")
-    cluster.deploy("site")
+    _declare_volumes(cluster, "data2")
+    cluster.declare("brokers", kafka_client_port=9095)
+    assert "`strongbox clients renew --all`" in cluster.deploy("site")
+    cluster.strongbox("clients", "renew", "--all")
     shutil.rmtree(tmp_path / "secrets")
     assert "-Xmx400m" in cluster.ssh(HOST, "cat /proc/$(systemctl show -P MainPID kafka)/cmdline")
     assert "=PKCS12" in cluster.ssh(HOST, "cat /etc/strongbox/kafka/server.properties")
 
     cluster.tool("reboot", HOST)
-    until(lambda: cluster.ssh(HOST, "ss -Hltn sport = 9094"), "the broker", every_s=2)
+    until(lambda: cluster.ssh(HOST, "ss -Hltn sport = 9095"), "the broker", every_s=2)
     until(lambda: cluster.python("-m", "strongbox", "status").returncode == 0, "the status", 3)
-    assert "strongbox-main: key delivered" in cluster.ssh(HOST, "journalctl -b -t strongbox-key")
+    journal = cluster.ssh(HOST, "journalctl -b -t strongbox-key")
+    assert all(f"strongbox-{name}: key delivered" in journal for name in ("main", "data1", "data2"))
+    assert "directory.id=" in cluster.ssh(HOST, "cat $(find /srv/strongbox-data2 -name meta.prop*)")
 
 
-def test_verify(cluster, openbao):
+def test_verify_before_decommissioning(cluster, openbao):
+    """Steps 1 and 2 of "Decommission a cluster". The following tests are its other steps."""
     cluster.deploy("try_keys")
     cluster.assert_in_step()
-    assert ("volumes.tried", HOST) in answers(cluster.assert_verified(), "holds")
+    decommission.set_up_signing(cluster)
+    activity = decommission.run_as_printed(cluster, "strongbox audit --last-activity")
+    principals = [line.split()[2] for line in activity.splitlines() if line[:4].isdigit()]
+    assert "demo" in principals and USER not in principals
+    assert "2 logs searched, covering the time since" in activity
+    decommission.run_as_printed(cluster, "strongbox run verify")
+    report = json.loads((cluster.lab.list_reports()[-1] / "report.json").read_text())
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert ("volumes.tried", HOST) in answers(report, "holds")
 
 
 @pytest.mark.no_ledger
-def test_erase_volume(cluster, openbao):
-    backups = cluster.lab.records / VOLUME
+def test_stop_services_and_close_volumes(cluster, openbao, tmp_path):
     uuid = cluster.ssh(HOST, f"cryptsetup luksUUID {DEVICE}").strip()
     assert "is open" in cluster.refused("erase_volumes", volumes_erase_confirm=uuid)
-    assert [*backups.glob("*")]
-    close = """set -e
-        systemctl stop kafka
-        systemctl stop 'host-audit*' 'host-metrics*'
-        umount /srv/strongbox; cryptsetup close strongbox-main"""
-    cluster.ssh(HOST, close)
-    cluster.deploy("erase_volumes", volumes_erase_confirm=uuid)
-    cluster.tool("cut", HOST)
-    with _disk_image(cluster).open("rb") as disk:
-        assert not any(disk.read(16 << 20))
-    assert not [*backups.glob("*")]
-    assert [*cluster.lab.records.glob("controller1.lab.test/main/*")]
+    assert [*(cluster.lab.records / VOLUME).glob("*")]
+    for host in (HOST, "controller1"):
+        cluster.ssh(host, f"systemctl stop {cluster.service(host)}")
+    for host in cluster.hosts:
+        saved = decommission.save_audit_log(cluster, host, tmp_path)
+        # All that this scenario has done fits the budgets.
+        search = cluster.python("-m", "strongbox", "audit", "--file", str(saved), "--who", USER)
+        assert "site.py" in search.stdout and "counted, not listed" not in search.stderr
+        decommission.close_volumes(cluster, host)
+
+
+@pytest.mark.no_ledger
+def test_erase_disks_and_revoke_credentials(cluster, openbao, in_lab, tmp_path):
+    def list_roles():
+        folder = Path(tempfile.mkdtemp(dir=tmp_path))
+        script = (
+            f"export VAULT_ADDR={openbao.address}; vault list auth/approle/role; vault policy list"
+        )
+        return in_lab(vault.as_printed, openbao, script, folder).stdout.count(".lab.test")
+
+    assert all(cluster.everywhere(decommission.LEFT_BEHIND).values())
+    serials, revocations = decommission.erase_disks(cluster)
+    assert not [*cluster.lab.records.glob("*.lab.test/*/*")]
+    assert list_roles() == 4
+    in_lab(vault.as_printed, openbao, " && ".join(revocations), tmp_path)
+    assert list_roles() == 0
+    assert decommission.verify_records(cluster) == serials
+    listed = decommission.run_as_printed(cluster, "strongbox evidence")
+    assert listed.count("(signed by reports@example.com)") == len(serials)
+
+
+@pytest.mark.no_ledger
+def test_destroy_keys_and_reboot(cluster, openbao, in_lab, tmp_path):
+    destroy = f"""set -e; export VAULT_ADDR={openbao.address}
+        vault write transit/keys/kafka/config deletion_allowed=true
+        vault delete transit/keys/kafka"""
+    in_lab(vault.as_printed, openbao, destroy, tmp_path)
+    cluster.lab.identity.unlink()
+    cluster.lab.passphrase.unlink()
+    for host in cluster.hosts:
+        cluster.tool("reboot", host)
+    script = (
+        f"systemctl is-system-running --wait; systemctl -q list-jobs; {decommission.LEFT_BEHIND}"
+    )
+    assert cluster.everywhere(script) == dict.fromkeys(cluster.hosts, "running\n")
+    for host in cluster.lab.hosts():
+        for disk in cluster.lab.disks(host):
+            with disk.image.open("rb") as file:
+                assert not file.read(16 << 20).strip(b"\0")

@@ -98,7 +98,9 @@ def test_unlock_after_a_power_cut(cluster):
     status = cluster.python("-m", "strongbox", "status")
     assert status.returncode == 2 and "unlock" in status.stdout, status.stdout + status.stderr
 
+    cluster.declare(kafka_client_port=9095)  # not applied, so the broker starts with its old port
     cluster.deploy("unlock")
+    cluster.declare(kafka_client_port=None)
     assert cluster.ssh(HOST, _UNITS).split() == ["active"] * 2
     at_rest.assert_no_key_was_recorded(cluster)
 
