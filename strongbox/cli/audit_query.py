@@ -44,12 +44,19 @@ def search_host_logs(
 def fetch_last_activity(
     inventory: str, wanted: EventFilter
 ) -> Mapping[str, AuditSearchResult | NoResponseError]:
-    """Return each principal's last audit events that match `wanted` on each host, by host name."""
-    return _search(inventory, lambda folders: host_call(search_last_activity, folders, wanted))
+    """Return each principal's last audit events that match `wanted` on each host, by host name.
+
+    Hosts that run only ZooKeeper are left out, as it has no audit log.
+    """
+    return _search(
+        inventory, lambda folders: host_call(search_last_activity, folders, wanted), ("zookeeper",)
+    )
 
 
 def _search(
-    inventory: str, make_call: Callable[[list[str]], HostCall[tuple[bytes, AuditSearchResult]]]
+    inventory: str,
+    make_call: Callable[[list[str]], HostCall[tuple[bytes, AuditSearchResult]]],
+    except_units: tuple[str, ...] = (),
 ) -> Mapping[str, AuditSearchResult | NoResponseError]:
     def search(host: Any, folders: list[str]) -> AuditSearchResult:
         lines, result = make_call(folders).within(WHOLE_LOG_LIMIT_S).run_on(host)
@@ -60,7 +67,7 @@ def _search(
             )
         return result
 
-    return _query_audit_folders(inventory, search)
+    return _query_audit_folders(inventory, search, except_units)
 
 
 def _is_valid_search_result(result: AuditSearchResult, folders: list[str]) -> bool:
@@ -89,14 +96,19 @@ def check_host_chains(
 
 
 def _query_audit_folders(
-    inventory: str, query: Callable[[Any, list[str]], T]
+    inventory: str, query: Callable[[Any, list[str]], T], except_units: tuple[str, ...] = ()
 ) -> Mapping[str, T | NoResponseError]:
     """Call `query` with each host and its audit log folders; return its result or error by host.
 
-    KRaft controllers that await the migration from ZooKeeper and have no audit events are left out.
+    KRaft controllers that await the migration from ZooKeeper and have no audit events are left out,
+    and so are hosts that run just *except_units*.
     """
     with open_inventory_connections(inventory) as hosts:
-        audit_folders: dict[str, list[str]] = audit_dirs_by_host(hosts.cluster)
+        audit_folders: dict[str, list[str]] = {
+            name: folders
+            for name, folders in audit_dirs_by_host(hosts.cluster).items()
+            if not except_units or hosts.cluster.nodes[name].units != except_units
+        }
 
         def query_host(host: Any) -> T:
             optional: list[str] = optional_audit_dirs(hosts.cluster, host.name)

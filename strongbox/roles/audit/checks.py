@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from strongbox.compliance.check_types import (
+    AUDIT_RESET_PREFIX,
     CheckResult,
     define_check,
 )
@@ -44,6 +45,14 @@ class CheckInput:
         since = self.baseline.failing_since
         return evidence.verify_recent_chains(self.name, self.host, self.checkpoints, since)
 
+    def compare_chains(self) -> CheckResult:
+        return evidence.check_against_baseline(self.name, self.host, self.chains, self.baseline)
+
+    @cached_property
+    def reset(self) -> CheckResult:
+        """The result of resetting the checkpoints."""
+        return evidence.reset_baseline(self.name, self.host, self.compare_chains())
+
     @property
     def status(self) -> AuditLogStatus:
         return evidence.inspect_logs(self.name, self.checkpoints)
@@ -60,7 +69,10 @@ def _explain_no_siem(it: CheckInput) -> str:
 )  # fmt: skip
 def check_written(it: CheckInput) -> CheckResult:
     accepted = it.find_previous_evidence(check_written.check.id)
-    return evidence.check_log_written(it.status, it.name, it.host, accepted)
+    is_reset = it.name in it.host.settings.reset and any(
+        line.startswith(AUDIT_RESET_PREFIX) for line in it.reset.off
+    )
+    return evidence.check_log_written(it.status, it.name, it.host, accepted, is_reset)
 
 
 @define_check(
@@ -68,9 +80,9 @@ def check_written(it: CheckInput) -> CheckResult:
     "PCI 10.3.2", "AU-9",
 )  # fmt: skip
 def check_chain(it: CheckInput) -> CheckResult:
-    result = evidence.check_against_baseline(it.name, it.host, it.chains, it.baseline)
     if it.name in it.host.settings.reset:
-        return evidence.reset_baseline(it.name, it.host, result)
+        return it.reset
+    result = it.compare_chains()
     if not result.wrong:
         return result
     return replace(result, wrong=[*result.wrong[:-1], f"{result.wrong[-1]}. {_advise_reset(it)}"])

@@ -94,13 +94,18 @@ def _oldest_time(checkpoints: Sequence[Checkpoint]) -> int:
 
 
 def check_log_written(
-    seen: AuditLogStatus, name: str, host: AuditHost, accepted: Sequence[str] = ()
+    seen: AuditLogStatus,
+    name: str,
+    host: AuditHost,
+    accepted: Sequence[str] = (),
+    is_reset: bool = False,
 ) -> CheckResult:
     """Check that the forwarder runs, and that the host and its services log events without
     losses.
 
     :param accepted: the baseline: the gaps in the journal that a reset has accepted. A new host
         with old volumes has one, as the journal stayed on the old root disk.
+    :param is_reset: this verification has reset the host's checkpoints, and recorded why.
     """
     further = [item.service for item in host.further if not item.is_idle]
     silent = ([host.service] if seen.silent else []) + [
@@ -125,7 +130,7 @@ def check_log_written(
         line = event_format.describe_event_loss(loss)
         if host.replaces and loss.reason.endswith(JOURNAL_OF_REPLACED_HOST):
             exempt.append(f"volumes_host = {host.replaces!r}: {line}")
-        elif line in accepted or (name in host.settings.reset and JOURNAL_GAP in loss.reason):
+        elif line in accepted or (is_reset and JOURNAL_GAP in loss.reason):
             exempt.append(f"audit_reset has accepted: {line}")
             baseline.append(line)
         else:

@@ -310,16 +310,16 @@ def test_journal_gap_is_exempt_only_at_the_end_of_a_replaced_hosts_log(
     losses = search_audit_logs([str(tmp_path)], vars(EventFilter()), 0).losses
     monkeypatch.setattr(evidence, "make_forwarder_probe", lambda _: None)
     monkeypatch.setattr(evidence, "get_cached_or_query", lambda *_: True)
-    settings, status = SimpleNamespace(reset=("b",)), replace(RIGHT, losses=losses)
-    host = SimpleNamespace(further=(), service="kafka", replaces=replaces, settings=settings)
+    status = replace(RIGHT, losses=losses)
+    host = SimpleNamespace(further=(), service="kafka", replaces=replaces)
     result = evidence.check_log_written(status, "a", host)
     assert (len(result.off), len(result.wrong)) == (is_exempt, not is_exempt)
 
     # A reset accepts this gap, in later reports too, but no other loss.
-    reset = evidence.check_log_written(status, "b", host)
+    reset = evidence.check_log_written(status, "a", host, is_reset=True)
     later = evidence.check_log_written(status, "a", host, reset.baseline or ())
     assert (reset.wrong, later.wrong, len(later.off)) == ([], [], 1)
-    for name, other in (("a", {"end": now + 5000}), ("b", {"reason": "the disk was full"})):
+    for is_reset, other in ((False, {"end": now + 5000}), (True, {"reason": "the disk was full"})):
         status = replace(RIGHT, losses=[replace(losses[0], **other)])
         if not is_exempt:
-            assert evidence.check_log_written(status, name, host, reset.baseline).wrong
+            assert evidence.check_log_written(status, "a", host, reset.baseline, is_reset).wrong
