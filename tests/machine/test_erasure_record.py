@@ -98,6 +98,9 @@ def test_nothing_is_erased_unless_the_record_can_be_stored_and_signed(controller
         assert reason in controller.pyinfra(
             ERASE, *by_uuid(controller), "--data", setting, status=1
         )
+    keyless = ("--data", "evidence_signing_key=", "--data", "volumes_decommission=True")
+    refusal = controller.pyinfra(ERASE, *by_uuid(controller), *keyless, status=1)
+    assert "could not be signed like the reports" in refusal
     dry = controller.pyinfra(ERASE, *by_uuid(controller), "--dry")
     assert "snapshots of the disk then no longer open" in dry and "store the erasure record" in dry
     assert opens(controller.volume.device, key) and not list_records(folder)

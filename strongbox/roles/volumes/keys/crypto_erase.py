@@ -40,7 +40,11 @@ def find_volume_to_erase(
         is_named = header.is_intact and {confirm} == header.claimed == {volume.uuid}
         was_named = any(
             (item.volume, item.luks_uuid, item.serial) == (volume.name, confirm, header.serial)
-            and (header.serial or is_header_erased(volume, header))
+            and (
+                header.serial
+                or is_header_erased(volume, header)
+                or (item.was_replaced and _is_header_gone(header))
+            )
             for item in unfinished
         )
         if header.there and (is_named or was_named or confirm == header.serial):

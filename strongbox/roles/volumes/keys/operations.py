@@ -24,6 +24,7 @@ from strongbox.engine.operations import (
     require_fact,
     should_print_changes,
 )
+from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.host.trusted_header_digests import write_rotation_requests
@@ -285,6 +286,12 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
         crypto_erase.check_safe_to_erase(volume, found)
         if log:
             log.signing.require_files()
+            # Without that setting, erasing works as it did before there were records.
+            if keys.settings.decommission and log.signing.is_in_use and not log.signing.key:
+                raise OperatorError(
+                    "nothing was erased, as its record could not be signed like the reports: set "
+                    "evidence_signing_key (see `strongbox help report-signing`)"
+                )
         return found, crypto_erase.is_former_disk(volume, found, log)
 
     if not (inspected := _call_with_current_header(volume, keys, inspect)):
