@@ -25,7 +25,7 @@ from strongbox.cli.deploy_catalog import list_deploys
 from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.run_output_lines import format_step
-from strongbox.services.dynamic_settings import UNDECLARED
+from strongbox.services.dynamic_settings import UNDECLARED, UNREAD
 
 
 class _DriftCommand(InventoryFirstCommand):
@@ -76,8 +76,9 @@ def drift(
     except drift_check.DriftUnknownError as error:
         echo_advice(f"strongbox: could not check for drift: {error}", err=True)
         sys.exit(EXIT_UNKNOWN)
-    undeclared = [line for line in dry_run_output.splitlines(True) if UNDECLARED in line]
-    messages = "".join(undeclared) if quiet else dry_run_output
+    lines = dry_run_output.splitlines(True)
+    warnings = [line for line in lines if UNDECLARED in line or UNREAD in line]
+    messages = "".join(warnings) if quiet else dry_run_output
     if as_json:
         click.echo(messages, err=True, nl=False)
         print_json([{"step": change.operation, "hosts": change.hosts} for change in drifts])
@@ -85,7 +86,7 @@ def drift(
     if not drifts:
         click.echo(messages, err=True, nl=False)
         if not quiet:
-            but = ", but see the undeclared settings above" if undeclared else ""
+            but = ", but see the dynamic settings above" if warnings else ""
             click.echo(f"in sync: every host is as declared{but}")
         sys.exit(EXIT_OK)
     click.echo(dry_run_output, nl=False)

@@ -65,11 +65,12 @@ class CommandForm:
         return _PLACEHOLDER.sub(self._fill_in, text) if "INVENTORY" in text else text
 
     def _is_inventory_implied(self) -> bool:
-        """Return whether a ``strongbox`` command without ``-i`` would use this inventory."""
-        named = os.environ.get(INVENTORY_VARIABLE)
-        implied = [named] if named else list_inventories()
+        """Return whether a ``strongbox`` command without ``-i`` would use this inventory, also in
+        a shell that lacks this one's variable.
+        """
+        implied, named = list_inventories(), os.environ.get(INVENTORY_VARIABLE) or self.inventory
         # Links are not followed, as the file's name selects its group_data.
-        paths = {os.path.abspath(it) for it in (*implied, self.inventory)}  # noqa: PTH100
+        paths = {os.path.abspath(it) for it in (*implied, named, self.inventory)}  # noqa: PTH100
         return self.is_strongbox and len(implied) == len(paths) == 1
 
     def _format_option(self) -> str:

@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Mapping
 from contextlib import suppress
 from decimal import Decimal, InvalidOperation
+from types import MappingProxyType
 
 from strongbox.operator_io.secret_definition import may_name_secret
 from strongbox.services.kafka_config_validation import load_config_definitions
@@ -19,6 +20,8 @@ from strongbox.services.record_retention import (
 
 #: Is in every line about an undeclared setting, so that `strongbox drift` can find the warnings.
 UNDECLARED = "and is not declared"
+#: Is in the line about a server that did not report its settings, for the same purpose.
+UNREAD = "the dynamic settings of"
 # strongbox enforces these, whether or not server.properties has them.
 _SECURITY = re.compile(
     r"(.*\.)?(ssl|sasl|security)\..*|.*listener.*|authorizer\..*|super\.users|principal\..*"
@@ -44,10 +47,15 @@ _OF_REASSIGNMENTS = (
 )
 # Kafka accepts these at run time, but kafka_config refuses them.
 _NOT_DECLARABLE = re.compile(r"remote\.log\..*")
+_NONE: Mapping[str, str | None] = MappingProxyType({})
 
 
 def describe_override(
-    name: str, value: str | None, broker: int | None, declared: Mapping[str, str]
+    name: str,
+    value: str | None,
+    broker: int | None,
+    declared: Mapping[str, str],
+    defaults: Mapping[str, str | None] = _NONE,
 ) -> str:
     """Return how a dynamic setting contradicts the declaration and how to resolve that; empty if it
     does not.
@@ -55,12 +63,14 @@ def describe_override(
     :param value: None if Kafka withholds it.
     :param broker: the ID of the broker that it is set for; None for the default of all brokers.
     :param declared: the broker's server.properties.
+    :param defaults: the dynamic settings of all brokers, on which a broker's own falls back.
     """
     is_enforced = bool(_SECURITY.fullmatch(name))
     overridden = _find_overridden(name, declared)
     if not (overridden or is_enforced) or _repeats_declaration(name, value, declared):
         return ""
-    scope, remove = _format_scope(broker), _format_broker_removal(name, value, broker, declared)
+    scope = _format_scope(broker)
+    remove = _format_broker_removal(name, value, broker, declared, defaults)
     if is_enforced:
         return f"{name} was changed at run time for {scope}, but strongbox manages it; {remove}"
     return (
@@ -71,7 +81,11 @@ def describe_override(
 
 
 def describe_undeclared(
-    name: str, value: str | None, broker: int | None, declared: Mapping[str, str]
+    name: str,
+    value: str | None,
+    broker: int | None,
+    declared: Mapping[str, str],
+    defaults: Mapping[str, str | None] = _NONE,
 ) -> str:
     """Return a line, with how to declare or remove it, for a broker's dynamic setting on which the
     declaration is silent; else empty. The parameters are those of `describe_override`.
@@ -86,7 +100,7 @@ def describe_undeclared(
         declare = f"add {_format_entry(name, value)} to {owner}, or "
     return (
         f"{_format_property(name, value)} was set at run time for {_format_scope(broker)}, "
-        f"{UNDECLARED}; {declare}{_format_broker_removal(name, value, broker, declared)}"
+        f"{UNDECLARED}; {declare}{_format_broker_removal(name, value, broker, declared, defaults)}"
     )
 
 
@@ -112,16 +126,17 @@ def describe_topic_setting(topic: str, name: str, value: str) -> str:
     """Return a line for a declared topic's undeclared property, and how to declare or remove it."""
     risk = "if the brokers' default may delete its records" if name in RETENTION_DEFAULTS else ""
     entity = f"--entity-type topics --entity-name {shlex.quote(topic)}"
+    declare = f"add {_format_entry(name, value)} to that topic in access_topics, or "
     return (
-        f"{_format_property(name, value)} was set at run time for topic {topic}, {UNDECLARED}; add "
-        f"{_format_entry(name, value)} to that topic in access_topics, or "
+        f"{_format_property(name, value)} was set at run time for topic {topic}, {UNDECLARED}; "
+        f"{'' if name.startswith(('remote.', 'local.')) else declare}"
         f"{_format_removal(entity, name, risk)}"
     )
 
 
 def describe_unread(host: str, problem: str) -> str:
     """Return the line for a host whose server responds, but did not report its dynamic settings."""
-    return f"the dynamic settings of {host} could not be read ({problem}); run again when it serves"
+    return f"{UNREAD} {host} could not be read ({problem}); run again when it serves"
 
 
 def _format_scope(broker: int | None) -> str:
@@ -129,9 +144,15 @@ def _format_scope(broker: int | None) -> str:
 
 
 def _format_broker_removal(
-    name: str, value: str | None, broker: int | None, declared: Mapping[str, str]
+    name: str,
+    value: str | None,
+    broker: int | None,
+    declared: Mapping[str, str],
+    defaults: Mapping[str, str | None],
 ) -> str:
     lost = ""
+    if broker is not None:
+        declared = {**declared, **{key: it for key, it in defaults.items() if it}}
     with suppress(ValueError):  # a broker may report any text
         before = derive_topic_retention({**declared, name: value} if value else declared)
         lost = describe_deleted_records(before, derive_topic_retention(declared))

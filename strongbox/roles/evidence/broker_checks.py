@@ -182,9 +182,10 @@ def check_no_security_overrides(declared: ExpectedHost, seen: HostState) -> Chec
         for it in configs
         if it.source in kafka_api.DYNAMIC
     ]
-    lines = [describe_override(*it, broker.properties) for it in dynamic]
+    defaults = {name: value for name, value, owner in dynamic if owner is None}
+    lines = [describe_override(*it, broker.properties, defaults) for it in dynamic]
     if broker.is_config_complete:
-        lines += [describe_undeclared(*it, broker.properties) for it in dynamic]
+        lines += [describe_undeclared(*it, broker.properties, defaults) for it in dynamic]
     findings = [*filter(None, lines)]
     return CheckResult(
         sorted(findings), PassEvidence(len(configs), f"{len(configs)} settings of the broker")

@@ -422,8 +422,9 @@ def _describe_dynamic_settings(node: BrokerHost) -> DynamicFindings:
     if not seen.dynamic:
         return DynamicFindings([], [])
     declared = parse_java_properties(render_server_properties(node).decode())
+    defaults = {name: value for name, value, is_own in seen.dynamic if not is_own}
     settings = [
-        (name, value, node.settings.broker_id if is_own else None, declared)
+        (name, value, node.settings.broker_id if is_own else None, declared, defaults)
         for name, value, is_own in sorted(seen.dynamic, key=lambda item: item.name)
         # The controllers keep this default, and a run sets it to the declared value.
         if is_own or name != MIN_ISR or not node.is_kraft_mode

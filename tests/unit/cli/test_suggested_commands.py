@@ -113,7 +113,7 @@ def test_inventory_is_named_unless_the_command_would_choose_it(folder, monkeypat
     (folder / "inventories/staging.py").touch()
     assert suggest(ONLY) == f" -i {ONLY}"
     monkeypatch.setenv("STRONGBOX_INVENTORY", ONLY)
-    assert suggest(ONLY) == ""
+    assert suggest(ONLY) == f" -i {ONLY}"  # the command may be pasted into another shell
     assert suggest("inventories/staging.py") == " -i inventories/staging.py"
 
 

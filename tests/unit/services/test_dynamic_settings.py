@@ -145,6 +145,9 @@ def test_removal_that_would_delete_records_says_which():
     assert "records older than 1 day (so far: 2 days)" in describe_override(
         "log.retention.ms", "172800000", None, DECLARED
     )
+    assert "records older than 1 hour (so far: 1 day)" in describe_undeclared(
+        "log.retention.ms", "86400000", 1, {}, {"log.retention.ms": "3600000"}
+    )
     assert "may delete its records" in describe_topic_setting("orders", "retention.ms", "-1")
     assert "may delete" not in describe_undeclared("log.retention.ms", "never", None, {})
 
