@@ -1,4 +1,4 @@
-"""Three shared hosts on IPv6 serve other vendors' software, and are replaced and renumbered."""
+"""Three shared hosts on IPv6 serve other vendors' software, and are replaced and upgraded."""
 
 from __future__ import annotations
 
@@ -8,11 +8,12 @@ from dataclasses import replace
 
 import pytest
 
-from lab import lifecycle
+from lab import lifecycle, network
 from tests.examples import takes_long
 from tests.lab.kraft_support import followers
-from tests.lab.verify_support import answers, verify
+from tests.lab.verify_support import answers, reports, verify
 from tests.scenarios import kraft_support as support
+from tests.scenarios.long import debian_mirror_support as mirror
 from tests.scenarios.long import third_party_support as third_party
 from tests.scenarios.scenario_support import LEDGER
 from tests.speed import until
@@ -210,3 +211,49 @@ def test_consumers_fetch_from_the_follower_in_their_rack(cluster):
     for broker in {1, 2, 3} - {partition["leader"]}:
         where = ("-t", LEDGER, "-p", str(partition["partition"]), "-X", f"client.rack=site{broker}")
         assert json.loads(cluster.kcat("-C", "-c", "1", "-J", *where))["broker"] == broker
+
+
+def test_reboot(cluster):
+    with cluster.loses_nothing():
+        cluster.tool("reboot", "kafka1")
+        support.wait_until_healthy(cluster)
+    cluster.assert_in_step()
+
+
+def test_prove(cluster):
+    cluster.strongbox("prove", "--confirm", "lab")
+    report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert {("proof.network", host) for host in cluster.hosts} <= answers(report, "holds").keys()
+
+
+def test_lose_the_rack_with_the_active_controller(cluster):
+    quorum = cluster.kafka("metadata-quorum", "describe", "--status").split()
+    number = int(quorum[quorum.index("LeaderId:") + 1]) - 1000
+    host, others = f"kafka{number}", {1, 2, 3} - {number}
+    link = f"vb-{host}-{cluster.lab.namespace}"
+    change_link = (*network.inside(cluster.lab), "ip", "link", "set", link)
+    with cluster.loses_nothing():
+        cluster.hang_up(host)
+        network.run(*change_link, "nomaster")  # the host keeps running, and its packets are dropped
+        until(lambda: support.in_sync_replicas(cluster, LEDGER) == [others] * 3, "a failover", 3)
+        cluster.check_ledger("without-a-rack")
+        network.run(*change_link, "master", network.BRIDGE)
+        support.wait_until_healthy(cluster)
+
+
+def test_upgrade_a_host_to_debian_13_in_place(cluster):
+    host, others = "kafka3", cluster.pids(["kafka1", "kafka2"])
+    with mirror.serve_upgrade(cluster, host), cluster.loses_nothing():
+        cluster.ssh(host, "systemctl stop kafka && systemctl stop kafka-controller")
+        cluster.ssh(host, mirror.UPGRADE)
+        cluster.tool("reboot", host)
+        assert cluster.ssh(host, ". /etc/os-release; echo $VERSION_ID") == "13\n"
+        cluster.deploy("unlock")
+        cluster.deploy("site")
+        cluster.assert_verified()
+    running = cluster.ssh(host, "readlink /proc/$(systemctl show -P MainPID kafka)/exe")
+    assert "java-21" in running
+    assert cluster.pids(others) == others
+    assert support.in_sync_replicas(cluster, LEDGER) == [{1, 2, 3}] * 3
+    cluster.assert_in_step()
