@@ -1,4 +1,4 @@
-"""Three hosts with a broker and ZooKeeper each migrate to KRaft without new hosts."""
+"""Three hosts with a broker and ZooKeeper each, on IPv6, migrate to KRaft on the same hosts."""
 
 from __future__ import annotations
 
@@ -22,15 +22,29 @@ WITH_ZOOKEEPER = ("--brokers", "3", "--shared-zookeepers", "3")
 
 @pytest.fixture(scope="module")
 def shared(ready):
-    yield from provisioned(lab_beside("z"), ready, *DRIVER, *WITH_ZOOKEEPER)
+    yield from provisioned(lab_beside("z"), ready, *DRIVER, "--ipv6", *WITH_ZOOKEEPER)
 
 
 def test_a_ca_rotation_loses_no_record(shared, tmp_path):
     replace_cas_under_load(shared, tmp_path)
 
 
+def test_moving_a_zookeeper_server_out_loses_no_record(shared, tmp_path):
+    """Follows docs/shared-hosts.md."""
+    with shared.under_load("moved", tmp_path / "done", RATE) as report:
+        shared.ssh("kafka1", "systemctl disable --now zookeeper")
+        shared.resize(*WITH_ZOOKEEPER, "--zookeepers", "1")
+        shared.site()
+    nothing_lost(report)
+    assert shared.ssh("kafka1", "ls -A /srv/strongbox/zookeeper 2>/dev/null || :") == ""
+    states = read_service_states(shared)
+    assert {host for host, unit in states if unit == "zookeeper"} == {"zk1", "kafka2", "kafka3"}
+    assert_second_run_changes_nothing(shared)
+    assert_verified(shared)
+
+
 def test_declaring_controllers_for_a_later_migration_restarts_no_service(shared):
-    shared.resize(*WITH_ZOOKEEPER, "--shared-controllers", "3")
+    shared.resize(*WITH_ZOOKEEPER, "--zookeepers", "1", "--shared-controllers", "3")
     before = shared.pids()
     shared.site()
     assert shared.pids() == before
