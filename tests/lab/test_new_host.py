@@ -120,10 +120,11 @@ class Newcomer:
             f"User {USER}\nIdentityFile {lab.key}\n{ssh_entries}"
         )
         on_console = self.cluster.everywhere("ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
+        roles = [(rf"Controllers .*\[{controllers}\]", "")] if controllers else []
         return self.type(
             self.new.replace("kafka1 kafka2 kafka3", hosts),
             [
-                (rf"Controllers .*\[{controllers}\]", ""),
+                *roles,
                 ("Kafka's archive", lab.archives / KAFKA_4.archive),
                 *((re.escape(on_console[host].split()[1]), "y") for host in hosts.split()),
                 ("Set volumes_unencrypted", "y"),
@@ -178,6 +179,16 @@ def test_readme_puts_kafka_on_the_private_one_of_two_networks(newcomer):
     newcomer.reach_first_message()
     connections = cluster.ssh("controller1", "ss -Htnp state established | grep java")
     assert broker.address in connections and controller.public_address not in connections
+
+
+@takes_long
+def test_readme_works_on_a_host_with_only_ipv6(newcomer):
+    cluster = newcomer.cluster
+    cluster.up("--driver", "nspawn", "--hosts", "1", "--ipv6")
+    alias = f"Host kafka1\n HostName {cluster.address('kafka1')}\n"
+    assert "warning" not in newcomer.declare("kafka1", "", alias)
+    assert '"common_addresses": ["fd77::101"]' in (newcomer.folder / INVENTORY).read_text()
+    newcomer.reach_first_message()
 
 
 @takes_long
