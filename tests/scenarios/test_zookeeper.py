@@ -79,6 +79,7 @@ def test_upgrade_strongbox(cluster):
 def test_short_tests(cluster):
     """They include the verification with which an upgrade ends."""
     cluster.run_short_tests(ZOOKEEPER)
+    assert "demo" in cluster.strongbox("audit", "--last-activity")  # ZooKeeper has no audit log
 
 
 def test_add_a_scram_user_and_revoke_a_client(cluster):

@@ -93,7 +93,7 @@ def _require_confirmations(keys: VolumesHost) -> Commands:
         confirmed = ",".join(filter(None, [keys.settings.header_confirm, *names]))
         raise OperationError(
             f"{', '.join(names)}: no volume was opened, as no header backup fits the disk. Check "
-            "that it was made from the snapshot (lsblk -f), and that the key backups are the "
+            "that it was made from the snapshot, and that the key backups are the "
             "newest. If the snapshot is from before a re-encryption or replacement and nobody else "
             "could write to it, or if it is lost and deploys/site.py is to format the empty disk, "
             f"confirm that: pyinfra INVENTORY deploys/unlock.py --data {_SETTING}={keys.cluster} "

@@ -1,0 +1,228 @@
+"""Three hosts with LUKS through their disasters: all are destroyed and restored from snapshots, a
+data disk fails, and custody is lost."""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from lab import lifecycle
+from strongbox.roles.custody import age_identity
+from tests.examples import takes_long
+from tests.lab import at_rest_support as at_rest
+from tests.lab.conftest import said
+from tests.lab.verify_support import answers, verify
+from tests.lab.volumes_support import DISK
+from tests.scenarios import revocation_support as revocation
+from tests.scenarios.scenario_support import ACCESS, LEDGER
+from tests.speed import until
+
+pytestmark = [pytest.mark.own_kernel, takes_long]
+SIZE = ("--driver", "uml", "--hosts", "3")
+REENCRYPTED = "kafka2.lab.test/main"
+PORT = 9094
+
+
+def _observe_clients(cluster, *commit):
+    module = "tests.scenarios.zookeeper_client"
+    result = cluster.within(sys.executable, "-m", module, str(cluster.lab.clients), LEDGER, *commit)
+    assert result.returncode == 0, result.stderr[-3000:]
+    return json.loads(result.stdout)
+
+
+def _read_load(cluster):
+    """Return each partition's records of the topic `load`, up to its present end."""
+    ends = cluster.kcat("-Q", *(f"-tload:{number}:-1" for number in range(3)))
+    return {
+        number: cluster.kcat("-C", "-t", "load", "-p", number, "-c", end, "-e").splitlines()
+        for number, end in re.findall(r"load \[(\d)\] offset (\d+)", ends)
+    }
+
+
+def _locate_snapshot(cluster, host, disk):
+    return cluster.lab.folder / f"snapshot-{host.name}-{disk.name}.img"
+
+
+def _take_snapshot(cluster, host, disk):
+    """Copy a disk as it is at one moment. Like a storage system, this flushes nothing."""
+    cluster.ssh(host.name, f"dmsetup suspend --nolockfs strongbox-{disk.name}")
+    try:
+        subprocess.run(["cp", disk.image, _locate_snapshot(cluster, host, disk)], check=True)
+    finally:
+        cluster.ssh(host.name, f"dmsetup resume strongbox-{disk.name}")
+
+
+def _wait_until_healthy(cluster):
+    until(lambda: cluster.python("-m", "strongbox", "status").returncode == 0, "the status", 5)
+
+
+def _reboot_and_unlock(cluster, host):
+    cluster.tool("reboot", host)
+    cluster.strongbox("run", "unlock", "-y")
+    _wait_until_healthy(cluster)
+
+
+def _assert_verified_after_reset(cluster):
+    """Without a reset, verification reports that the audit logs have lost their newest events."""
+    report, _ = verify(cluster)
+    assert "audit.chain" in {claim for claim, _ in answers(report, "finding")}
+    reset = ("--audit-reset", ",".join(cluster.hosts), "--audit-reset-reason", "restored")
+    cluster.strongbox("run", "verify", *reset)
+    cluster.assert_verified()
+
+
+def test_install(cluster):
+    cluster.up(*SIZE)
+    cluster.declare(access_acls=ACCESS["access_acls"] | {"former": {"consumes": [LEDGER]}})
+    cluster.install()
+    cluster.strongbox("clients", "issue", "former", "--out", str(cluster.lab.clients))
+
+
+def test_take_snapshots_under_load(cluster):
+    """One disk at a time, and the controllers' last, as the manual says."""
+    disks = [(host, disk) for host in cluster.lab.hosts() for disk in cluster.lab.disks(host)]
+    with cluster.under_load("load", cluster.lab.folder / "done", 20, admin=False):
+        cluster.state["clients"] = _observe_clients(cluster, "commit")
+        cluster.state["load"] = _read_load(cluster)
+        cluster.everywhere("sync")
+        for host, disk in sorted(disks, key=lambda pair: pair[1].name == "main"):
+            _take_snapshot(cluster, host, disk)
+    assert cluster.state["clients"]["authorized"] == ["admin", "demo", "former"]
+    assert all(cluster.state["clients"]["offsets"]) and all(cluster.state["load"].values())
+    cluster.state["flushed ledger"] = json.loads(json.dumps(cluster.state["ledger"]))
+    cluster.state["old keys"] = {
+        host: {kind: key.hex() for kind, key in at_rest.read_keys(cluster, host).items()}
+        for host in cluster.hosts
+    }
+
+
+def test_rotate_keys_and_cas_and_revoke(cluster):
+    cluster.deploy("rotate_volume_keys", volumes_rotate="all")
+    cluster.deploy("reencrypt_volumes", volumes_reencrypt_confirm=REENCRYPTED)
+    shutil.copy(cluster.lab.clients / "demo/keystore.pem", cluster.lab.folder / "old-ca.pem")
+    cluster.refused("rotate_certs", rotate="ca", rotate_again_after_minutes=0)
+    cluster.strongbox("clients", "renew", "--all")
+    cluster.deploy("rotate_certs")
+    revocation.leak(cluster, "demo")
+    cluster.strongbox("clients", "renew", "demo")
+    cluster.strongbox("revoke", "demo", "--superseded")
+    cluster.strongbox("revoke", "former")
+    cluster.declare(access_acls=ACCESS["access_acls"])
+    cluster.state["issuer"] = cluster.served_certificate("kafka1", PORT).issuer.rfc4514_string()
+    verify(cluster)  # its audit checkpoints are newer than the snapshots
+
+
+@pytest.mark.no_ledger
+def test_new_hosts_get_the_snapshots(cluster):
+    cluster.hang_up()
+    hosts = cluster.lab.hosts()
+    for host in hosts:
+        lifecycle.driver(cluster.lab).destroy(host)
+    for host in hosts:
+        for disk in cluster.lab.disks(host):
+            disk.image.parent.mkdir(parents=True, exist_ok=True)
+            subprocess.run(["cp", _locate_snapshot(cluster, host, disk), disk.image], check=True)
+    cluster.resize(*SIZE)
+    assert {*cluster.everywhere("ls /etc/strongbox 2>/dev/null || :").values()} == {""}
+    cluster.state["ledger"] = cluster.state["flushed ledger"]
+
+
+@pytest.mark.no_ledger
+def test_old_headers_need_a_confirmation(cluster):
+    for deploy in ("unlock", "site"):
+        assert "strongbox help backup" in cluster.refused(deploy)
+    unlock = ("-m", "strongbox", "run", "unlock", "-y", "--volumes-snapshot-confirm")
+    assert "is not this cluster's name" in said(cluster.python(*unlock, "other"))
+    assert f"volumes_header_confirm={REENCRYPTED}" in said(cluster.python(*unlock, "lab"))
+    assert {*cluster.everywhere("findmnt /srv/strongbox || :").values()} == {""}
+    cluster.strongbox(*unlock[2:], "lab", "--data", f"volumes_header_confirm={REENCRYPTED}")
+    assert all(cluster.everywhere("findmnt /srv/strongbox").values())
+    assert {*cluster.everywhere("pgrep java || :").values()} == {""}
+
+
+def test_restored_cluster_has_the_flushed_records_and_offsets(cluster):
+    for deploy in ("site", "access"):
+        cluster.strongbox("run", deploy, "-y")
+    cluster.strongbox("run", "rotate-certs", "-y", "--data", "rotate=leaf")
+    found = _read_load(cluster)
+    for partition, records in cluster.state["load"].items():
+        assert found[partition][: len(records)] == records
+    before, seen = cluster.state["clients"], _observe_clients(cluster)
+    assert (seen["cluster_id"], seen["offsets"]) == (before["cluster_id"], before["offsets"])
+    assert seen["authorized"] == ["admin", "demo"]
+    assert any(acl.startswith("User:former DENY") for acl in seen["acls"])
+
+
+def test_old_keys_and_certificates_stay_invalid(cluster):
+    leaked = revocation.locate_leak(cluster, "demo") / "keystore.pem"
+    for host, old in cluster.state["old keys"].items():
+        new = at_rest.read_keys(cluster, host)
+        for kind in ("machine key", "recovery key"):
+            assert at_rest.opens(cluster, host, new[kind]), (host, kind)
+            assert not at_rest.opens(cluster, host, bytes.fromhex(old[kind])), (host, kind)
+        issuer = cluster.served_certificate(host, PORT).issuer
+        assert issuer.rfc4514_string() == cluster.state["issuer"]
+        for keystore in (leaked, cluster.lab.folder / "old-ca.pem"):
+            assert not revocation.can_connect(cluster, host, PORT, keystore), (host, keystore)
+        assert revocation.can_connect(
+            cluster, host, PORT, cluster.lab.clients / "demo/keystore.pem"
+        )
+
+
+def test_restored_cluster_is_verified_after_a_reboot(cluster):
+    cluster.strongbox("run", "try-keys", "-y")
+    _reboot_and_unlock(cluster, "kafka2")
+    cluster.assert_in_step()
+    _assert_verified_after_reset(cluster)
+
+
+def test_replace_a_failed_data_disk(cluster):
+    """Under a running broker, all reads and writes of the volume begin to fail."""
+    host, volume = "kafka3", "strongbox-data1"
+    disk = cluster.lab.disk(cluster.lab.host(host), "data1")
+    fail = f'echo "0 $(blockdev --getsz /dev/mapper/{volume}) error" | dmsetup load {volume}'
+    with cluster.loses_nothing():
+        cluster.ssh(host, f"{fail} && dmsetup resume --nolockfs {volume}")
+        until(lambda: host in str(revocation.list_findings(cluster)), "a finding", 5)
+        cluster.ssh(host, "systemctl stop kafka; umount /srv/strongbox-data1")
+        cluster.ssh(host, f"cryptsetup close {volume}")
+        cluster.tool("unplug", host, disk.name)
+        size = disk.image.stat().st_size
+        disk.image.unlink()
+        subprocess.run(["truncate", f"--size={size}", disk.image], check=True)
+        cluster.tool("plug", host, disk.name)
+        cluster.ssh(host, f"udevadm wait {DISK}data1")
+        option = re.search(r"volumes_wipe_confirm=[\w.:@-]+", cluster.refused("site"))[0]
+        cluster.strongbox("run", "site", "-y", "--data", option)
+        _wait_until_healthy(cluster)
+    assert f"{LEDGER}-0" in cluster.ssh(host, "ls /srv/strongbox-data1/kafka")
+    _reboot_and_unlock(cluster, host)
+
+
+def test_recover_from_lost_custody(cluster):
+    """Every volume is replaced, one host at a time."""
+    cluster.lab.identity.unlink()
+    age_identity.create_age_identity(cluster.lab.identity)
+    close = f"""set -e
+        systemctl stop kafka; systemctl stop kafka-controller
+        systemctl stop 'host-audit*' 'host-metrics*'
+        umount /srv/strongbox /srv/strongbox-data1
+        for volume in main data1; do
+            cryptsetup close strongbox-$volume
+            wipefs --all {DISK}$volume && blkdiscard --zeroout {DISK}$volume
+        done
+        udevadm settle"""
+    for host in cluster.hosts:
+        cluster.ssh(host, close)
+        refusal = cluster.refused("site", "--limit", host)
+        option = re.search(r"volumes_wipe_confirm=[\w.:@,-]+", refusal)[0]
+        cluster.strongbox("run", "site", "-y", "--limit", host, "--data", option)
+        _wait_until_healthy(cluster)
+    cluster.strongbox("run", "try-keys", "-y")
+    _reboot_and_unlock(cluster, "kafka1")
+    assert _observe_clients(cluster)["offsets"] == cluster.state["clients"]["offsets"]
+    cluster.assert_in_step()
+    _assert_verified_after_reset(cluster)
