@@ -18,11 +18,11 @@ from tests.long import changes
 #: one other job.
 MINUTES = {
     "one_host": 8,
-    "maintenance": 16,
+    "maintenance": 19,
     "kraft": 23,
     "zookeeper": 16,
     "adopt": 5,
-    "aws": 7,
+    "aws": 9,
     "machine": 11,
 }
 LANES = 2

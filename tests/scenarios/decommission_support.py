@@ -73,7 +73,10 @@ def erase_disks(cluster):
     for host in cluster.lab.hosts():
         for disk in cluster.lab.disks(host):
             serials[f"{host.fqdn}/{disk.name}"] = disk.serial
-            output = run_as_printed(cluster, "erase-volumes", disk.serial)
+            # Every host's disk `main` has the same serial number.
+            uuid = cluster.ssh(host.name, f"cryptsetup luksUUID {disk.link}").strip()
+            name = uuid if disk.name == "main" else disk.serial
+            output = run_as_printed(cluster, "erase-volumes", name)
             assert "snapshots of the disk then no longer open" in output
             (command,) = re.findall("`(export VAULT_ADDR.*)`", output)
             revocations.add(command)
