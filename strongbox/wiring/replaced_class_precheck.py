@@ -26,9 +26,10 @@ def refuse_changed_classes(here: HostContext) -> None:
     for item in {it.redactor.directory: it for it in here.services}.values():
         archive, redactor = item.archive, item.redactor
         states = get_path_states([archive.libs_directory, redactor.directory])
-        if not redactor.originals or states[redactor.directory].kind is PathKind.DIRECTORY:
+        kinds = {path: state.kind for path, state in states.items()}
+        if not redactor.originals or kinds.get(redactor.directory) is PathKind.DIRECTORY:
             continue
-        if states[archive.libs_directory].kind is not PathKind.ABSENT:
+        if kinds.get(archive.libs_directory, PathKind.ABSENT) is not PathKind.ABSENT:
             refuse_hidden_changes(redactor, archive.libs_directory)
         elif not (archive.is_url or archive.is_absent):
             digests = _digest_local_classes(archive.source, *redactor.originals)

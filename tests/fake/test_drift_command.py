@@ -53,7 +53,7 @@ def test_undeclared_setting_is_printed_even_if_quiet_and_exits_with_0(monkeypatc
     monkeypatch.setattr("strongbox.cli.drift_check.dry_run_deploy", lambda *_: ([], f"{warning}\n"))
     result = CliRunner().invoke(main, ["drift", "a", "b", *options])
     assert (result.exit_code, result.stderr) == (0, f"{warning}\n")
-    assert ("but see the undeclared settings" in result.stdout) is not bool(options)
+    assert ("but see the dynamic settings" in result.stdout) is not bool(options)
 
 
 def test_quiet_prints_only_the_drift_and_exits_with_2(inventory, pyinfra, tmp_path):
