@@ -153,7 +153,7 @@ def test_restore_the_volumes_from_snapshots(cluster, aws):
         ec2.delete_tags(Resources=[lost[name]], Tags=[{"Key": "strongbox:host"}])
         restored[name] = ec2.create_volume(
             SnapshotId=snapshot["SnapshotId"], AvailabilityZone=zone, VolumeType="gp3",
-            Encrypted=True, KmsKeyId=cluster.state["new_key"],
+            Iops=3000, Throughput=125, Encrypted=True, KmsKeyId=cluster.state["new_key"],
         )["VolumeId"]  # fmt: skip
         aws.settle()
         tags = {"cluster": "lab", "host": cluster.lab.host(HOST).fqdn, "volume": name}
