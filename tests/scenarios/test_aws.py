@@ -17,6 +17,7 @@ from tests.scenarios.aws_support import (
     serve_account,
     volumes_under,
 )
+from tests.simulated_aws.ec2 import tags_of
 from tests.speed import until
 
 pytestmark = [pytest.mark.own_kernel, pytest.mark.usefixtures("instances")]
@@ -166,6 +167,9 @@ def test_restore_the_volumes_from_snapshots(cluster, aws):
     cluster.deploy("ebs")
     cluster.deploy("unlock", volumes_snapshot_confirm="lab")
     cluster.deploy("site")
+    cluster.deploy("ebs")
+    volumes = list_resources(aws, "Volume")
+    assert {tags_of(volumes[it])["strongbox:node"] for it in restored.values()} == {"kafka-1"}
     assert mounted_volumes(cluster) == restored
     assert cluster.ssh(HOST, f"ls {later}", check=False) == ""
 
