@@ -49,9 +49,10 @@ def test_series_of_empty_parts_overflows_the_stack_in_no_codec(kafka, tmp_path):
     release = java / ("kafka3" if any(libs.glob("zookeeper-*.jar")) else "kafka4")
     names = ("kafka-clients", "slf4j-api", "snappy", "lz4", "zstd")
     path = os.pathsep.join(str(jar) for name in names for jar in libs.glob(f"{name}-*"))
+    shared = (it for it in java.glob("kafka/compression/*.java") if it.stem != "CodecTrial")
     subprocess.run(
         [*JAVA, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-d", tmp_path, "-cp", path,
-         PROJECT / "tests/data/ReadBatches.java", *java.glob("kafka/compression/*.java"),
+         PROJECT / "tests/data/ReadBatches.java", *shared,
          release / "Compression.java", release / "LimitedCodec.java"], check=True,
     )  # fmt: skip
     for name, (codec, data, _) in CASES.items():
