@@ -36,6 +36,7 @@ def _compile(commit: str, classpath: str, folder: Path) -> None:
     archive = subprocess.check_output(["git", "archive", f"{commit}:{tree}"], cwd=_HERE.parent)
     subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
     sources = [*folder.glob("kafka/**/*.java"), *folder.glob("kafka4/*.java")]
+    sources = [it for it in sources if it.stem != "CodecTrial"]  # its imports are Kafka 3's
     subprocess.run(["javac", "-proc:none", "-cp", classpath, "-d", folder, *sources], check=True)
 
 

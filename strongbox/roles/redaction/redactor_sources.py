@@ -237,8 +237,9 @@ def _read_sources_and_scripts(log4j: int) -> dict[str, bytes]:
 
 
 def _read_kafka_source(path: Path, log4j: int) -> bytes:
-    is_moved = log4j > 1 and path.stem == "CodecTrial"
-    return path.read_bytes().replace(_RECORDS, _RECORDS + b"internal." * is_moved)
+    if log4j > 1 and path.stem == "CodecTrial":
+        return path.read_bytes().replace(_RECORDS, _RECORDS + b"internal.")
+    return path.read_bytes()
 
 
 def _read_connect_java_sources(log4j: int) -> dict[str, bytes]:
