@@ -676,8 +676,9 @@ def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host
             header_restore.recover_luks_header(host.confirmed.life())
     before = host.stored()
     assert header_restore.update_header_of_snapshot(host.life()) is None
+    with pytest.raises(OperatorError, match="another volume key"):
+        host.life().fetch_and_pin_header()
     assert host.stored() == before
-    assert isinstance(host.unlock_plan(), str)
 
     assert host.confirmed.unlock_plan() == ["PIN", "OPEN", "MOUNT"]
     host.confirmed.life().fetch_and_pin_header()
