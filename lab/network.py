@@ -5,9 +5,13 @@ from __future__ import annotations
 import ctypes
 import os
 import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from lab.state import PREFIX_LENGTH, PUBLIC_GATEWAY, Lab, LabError
+from lab.delayed_link import delayed_link
+from lab.state import PREFIX_LENGTH, PUBLIC_GATEWAY, UML, Lab, LabError
 
 BRIDGE = "lab0"
 _CLONE_NEWNET = 0x40000000
@@ -119,3 +123,40 @@ def enter(lab: Lab) -> None:
     with namespace_path(lab).open() as file:
         if libc.setns(file.fileno(), _CLONE_NEWNET) != 0:
             raise LabError(f"setns {lab.namespace}: {os.strerror(ctypes.get_errno())}")
+
+
+@contextmanager
+def delay(lab: Lab, host: str | None, milliseconds: float) -> Iterator[None]:
+    """Delay each direction of a running host's link during the block, so a round trip twice.
+
+    :param host: its name, or None for this machine's link to all hosts.
+    """
+
+    def ip(*words: str) -> None:
+        run(*inside(lab), "ip", *words)
+
+    near, far, bridge = (f"d{end}-{host or 'operator'}" for end in "nfb")
+    with ExitStack() as undo:
+        with ThreadPoolExecutor(1, initializer=enter, initargs=(lab,)) as in_lab:
+            in_lab.submit(undo.enter_context, delayed_link(near, far, milliseconds / 1000)).result()
+        ip("link", "set", near, "txqueuelen", "10000", "up")
+        # The highest MAC address, as a bridge takes the lowest of its ports.
+        ip("link", "set", far, "address", "fe:ff:ff:ff:ff:ff")
+        ip("link", "set", far, "txqueuelen", "10000", "master", BRIDGE, "up")
+        if host is None:
+            # Each interface must use only its own address in ARP, or hosts would bypass the delay.
+            strict = "cd /proc/sys/net/ipv4/conf/all && echo 1 >arp_ignore && echo 2 >arp_announce"
+            run(*inside(lab), "sh", "-c", strict)
+            # A second address, with a MAC address that stays valid in the hosts' caches.
+            ip("link", "set", near, "address", "02:00:00:00:00:02")
+            ip("address", "add", str(lab.gateway.ip + 1), "dev", near)
+            for it in lab.hosts():
+                ip("route", "add", it.address, "dev", near)
+        else:
+            link = f"tap-{host}" if lab.plan().driver == UML else f"vb-{host}-{lab.namespace}"
+            ip("link", "add", bridge, "up", "type", "bridge")
+            undo.callback(ip, "link", "delete", bridge)
+            undo.callback(ip, "link", "set", link, "master", BRIDGE)
+            for port in (near, link):
+                ip("link", "set", port, "master", bridge)
+        yield
