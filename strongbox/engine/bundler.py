@@ -7,15 +7,18 @@ same rule. All share one namespace, so no two of those modules may use a name fo
 from __future__ import annotations
 
 import ast
-from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
+
+from strongbox.operator_io.disk_cache import load_or_compute
 
 _PROJECT = Path(__file__).parents[2]
+# Each import's module and names; and the fields of each other `_Statement`.
+_ParsedModule = tuple[list[tuple[str, list[str]]], list[tuple[str, frozenset[str], frozenset[str]]]]
 
 
-@dataclass(frozen=True)
-class _Statement:
+class _Statement(NamedTuple):
     """A top-level statement of a module, with the comment above it and the names it defines and
     uses.
     """
@@ -33,7 +36,22 @@ def bundle_program(path: Path, also: frozenset[str] = frozenset()) -> str:
     :param also: names of `list_available_names` to include, even if only annotations use them.
     """
     docstring, *own = _split_statements(path)
-    others = _imported_statements(path)
+    return _bundle(docstring, own, _imported_statements(path), also)
+
+
+@cache
+def bundle_definitions(path: Path, names: frozenset[str]) -> str:
+    """Return a script with only these names of a module and what they use."""
+    if not path.is_relative_to(_PROJECT / "strongbox"):  # it may rely on side effects of loading
+        return bundle_program(path, names)
+    docstring, *own = _split_statements(path)
+    return _bundle(docstring, [], [*_imported_statements(path), *own], names)
+
+
+def _bundle(
+    docstring: _Statement, own: list[_Statement], others: list[_Statement], also: frozenset[str]
+) -> str:
+    """Return a script of all of *own*, and those of *others* that they or the names *also* need."""
     used_names = also.union(*(statement.uses for statement in own))
     while (
         more := used_names.union(
@@ -56,33 +74,19 @@ def list_available_names(path: Path) -> frozenset[str]:
 
 
 @cache
-def _parse(path: Path) -> tuple[list[str], list[ast.stmt]]:
-    """Return a module's lines and its top-level nodes."""
-    text = path.read_text()
-    return text.splitlines(keepends=True), ast.parse(text).body
-
-
-@cache
 def _imported_statements(path: Path) -> list[_Statement]:
     """Return a module's imports, and all statements of the project modules that it imports from."""
     statements: dict[_Statement, None] = {}
-    for node in _parse(path)[1]:
-        if not isinstance(node, ast.Import | ast.ImportFrom):
-            continue
-        module = getattr(node, "module", None) or ""
+    for module, names in _parse(path)[0]:
         if module.startswith("strongbox."):
             source = _PROJECT / f"{module.replace('.', '/')}.py"
             statements |= dict.fromkeys(
                 (*_imported_statements(source), *_split_statements(source)[1:])
             )
         elif module != "__future__":
-            for alias in node.names:
-                text = (
-                    f"from {module} import {alias.name}\n" if module else f"import {alias.name}\n"
-                )
-                statements[_Statement(text, frozenset({alias.name}), frozenset(), imports=True)] = (
-                    None
-                )
+            for name in names:
+                text = f"from {module} import {name}\n" if module else f"import {name}\n"
+                statements[_Statement(text, frozenset({name}), frozenset(), imports=True)] = None
     return [*statements]
 
 
@@ -106,18 +110,28 @@ def _walk_without_annotations(node: ast.AST) -> list[ast.AST]:
 @cache
 def _split_statements(path: Path) -> list[_Statement]:
     """Return a module's top-level statements without its imports. The first is its docstring."""
-    (lines, nodes), statements, end = _parse(path), [], 0
-    for node in nodes:
+    return [_Statement(*fields) for fields in _parse(path)[1]]
+
+
+@cache
+def _parse(path: Path) -> _ParsedModule:
+    text = path.read_text()
+    inputs = (text, Path(__file__).read_text())
+    return load_or_compute(f"module {path.parts[-3:]}", inputs, lambda: _parse_source(text))
+
+
+def _parse_source(text: str) -> _ParsedModule:
+    lines, imports, statements, end = text.splitlines(keepends=True), [], [], 0
+    for node in ast.parse(text).body:
         begin, end = end, node.end_lineno or 0
         if isinstance(node, ast.Import | ast.ImportFrom):
+            imports.append((getattr(node, "module", None) or "", [it.name for it in node.names]))
             continue
         names = [item for item in _walk_without_annotations(node) if isinstance(item, ast.Name)]
         defined = {item.id for item in names if isinstance(item.ctx, ast.Store)}
         if isinstance(node, ast.ClassDef | ast.FunctionDef):
             defined = {node.name}
         statements.append(
-            _Statement(
-                "".join(lines[begin:end]), frozenset(defined), frozenset(item.id for item in names)
-            )
+            ("".join(lines[begin:end]), frozenset(defined), frozenset(item.id for item in names))
         )
-    return statements
+    return imports, statements

@@ -156,16 +156,17 @@ class CallPayload:
     @cached_property
     def sources_and_calls(self) -> tuple[str, str]:
         """Two lines of JSON: the source of each module, and the calls, which may hold secrets."""
-        classes: dict[tuple[str, Path], set[str]] = {}
+        needed: dict[tuple[str, Path], set[str]] = {}
         calls = []
         for call in self.asked:
             path = Path(getfile(unwrap(call.function)))
-            used = classes.setdefault((call.function.__module__, path), set())
+            used = needed.setdefault((call.function.__module__, path), set())
+            used.add(call.function.__name__)
             encoded = encode_argument([*call.arguments], bundler.list_available_names(path), used)
             calls.append([str(call), json.dumps(encoded)])
         sources = {
-            name: bundler.bundle_program(path, frozenset(used))
-            for (name, path), used in classes.items()
+            name: bundler.bundle_definitions(path, frozenset(used))
+            for (name, path), used in needed.items()
         }
         return json.dumps(sources), json.dumps(calls)
 

@@ -15,6 +15,7 @@ import logging
 import sys
 from collections.abc import Callable
 from functools import cache
+from importlib import import_module, metadata
 from inspect import Traceback, unwrap
 from traceback import walk_stack
 from types import FrameType
@@ -98,13 +99,25 @@ def replace_ssh_commands(connector: Any, run_command: Function, upload_file: Fun
     connector.run_shell_command, connector._put_file = run_command, upload_file
 
 
-def speed_up_planning() -> None:
-    """Speed up pyinfra's lookups of connectors, arguments and stack frames, and its exit."""
+@cache
+def speed_up_inventory_loading() -> None:
+    """Import ``pyinfra_cli``, for which gevent would scan all packages many times for plugins."""
+    find_entry_points = metadata.entry_points
+    metadata.entry_points = cache(find_entry_points)
+    try:
+        import_module("pyinfra_cli")
+    finally:
+        metadata.entry_points = find_entry_points
     # At exit, Python would search a million live objects for garbage several times.
     atexit.register(gc.freeze)
-    # It scans every package's files for connectors a dozen times, and resolves its argument types
-    # for each operation and fact.
+    # pyinfra too scans them a dozen times, for connectors.
     connectors.entry_points = cache(connectors.entry_points)
+
+
+def speed_up_planning() -> None:
+    """Speed up pyinfra's lookups of connectors, arguments and stack frames, and its exit."""
+    speed_up_inventory_loading()
+    # It resolves its argument types for each operation and fact.
     arguments.all_global_arguments = cache(arguments.all_global_arguments)
     # It orders operations by the lines that call them, and would look up the source file of each
     # frame of each call: a third of the time of a run without changes.

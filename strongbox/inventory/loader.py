@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from strongbox.engine.pyinfra_patches import speed_up_inventory_loading
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import ROLES, Cluster, RawInventoryHost, build_cluster
 from strongbox.inventory.host_names import expand_host_names
@@ -199,6 +200,7 @@ def read_cluster_and_inventory(path: str, config: Any = None) -> tuple[Cluster, 
     """
     if not Path(path).is_file():
         raise SettingsError(f"inventory {path} does not exist (run this in the cluster folder)")
+    speed_up_inventory_loading()
     from pyinfra.api.config import Config
     from pyinfra.api.exceptions import PyinfraError
     from pyinfra.api.state import State

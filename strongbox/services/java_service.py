@@ -19,6 +19,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, ValidationInfo, fie
 
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import WEAKER, CommonSettings, Names, RoleSettings
+from strongbox.engine.templates import CachingEnvironment
 from strongbox.services import jvm_option_validation, replaced_classes
 from strongbox.services.host.service_state import RENEWED as RENEWED
 from strongbox.services.host.service_state import STORES as STORES
@@ -113,7 +114,7 @@ def load_role_templates(folder: Path) -> Environment:
     """Return the Jinja environment for a role's templates, which can include the shared unit
     templates.
     """
-    templates = Environment(
+    templates = CachingEnvironment(
         loader=FileSystemLoader([folder, UNIT_TEMPLATES]),
         undefined=StrictUndefined,
         trim_blocks=True,

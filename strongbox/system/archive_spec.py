@@ -17,6 +17,7 @@ from functools import cached_property
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from strongbox.operator_io.disk_cache import load_or_compute
 from strongbox.operator_io.text import decode_text
 
 SOFTWARE = "/opt/strongbox"
@@ -271,15 +272,20 @@ def describe_archive(source: str, sha512: str | None, holds: str = "libs") -> Ar
     is_local_kafka_3 = not is_url(source) and bool(_KAFKA_3_NAME.search(source))
     if digest[:16] in _APACHE or (is_absent and is_local_kafka_3):
         return Archive(source, digest, outdated=True)
-    names = _list_tar_members(source)
+    names = _list_tar_members(source, digest)
     outdated = any(map(_OLD_ZOOKEEPER.fullmatch, names))
     return Archive(source, digest, outdated, names, is_local_kafka_3=is_local_kafka_3)
 
 
-def _list_tar_members(source: str) -> frozenset[str]:
-    try:
+def _list_tar_members(source: str, digest: str) -> frozenset[str]:
+    def read() -> frozenset[str]:
         with tarfile.open(source) as archive:
             return frozenset(archive.getnames())
+
+    try:
+        file = Path(source).stat()
+        version = (digest, file.st_dev, file.st_ino, file.st_size, file.st_ctime_ns)
+        return load_or_compute(f"members of {Path(source).name}", version, read)
     except (OSError, EOFError, tarfile.TarError, zlib.error):
         # A URL, or not a tar file: `verify_local_archive` or tar reports that at installation.
         return frozenset()

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
+from jinja2 import FileSystemLoader, StrictUndefined
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
@@ -20,6 +20,7 @@ from rich.text import Text
 from strongbox import version
 from strongbox.compliance.check_types import AUDIT_RESET_PREFIX
 from strongbox.compliance.crypto_assets import AssetListing
+from strongbox.engine.templates import CachingEnvironment
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
@@ -528,7 +529,7 @@ class VerificationReport:
         return "all hosts" if len(hosts) == len(self.hosts) > 1 else " ".join(hosts)
 
 
-_TEMPLATES = Environment(
+_TEMPLATES = CachingEnvironment(
     loader=FileSystemLoader(Path(__file__).parent / "templates"),
     undefined=StrictUndefined,
     autoescape=True,

@@ -134,11 +134,11 @@ def load_redaction_rules(more: Path | None = None) -> tuple[RedactionRule, ...]:
 
     :raises RedactionRuleError: if a file or a rule is invalid.
     """
-    rules = [*map(_fill_placeholders, _read_rules_file(DEFAULT))]
-    rules += _read_rules_file(more) if more else []
+    added = _read_rules_file(more) if more else []
+    rules = [*map(_fill_placeholders, _read_rules_file(DEFAULT)), *added]
     problems = [
         f"rule {rule.name!r} {problem}"
-        for rule in rules
+        for rule in added
         if (problem := rule.validate_against_examples())
     ]
     counts = Counter(rule.name for rule in rules).items()

@@ -11,7 +11,7 @@ import pytest
 import vermin
 
 from strongbox.compat.retired.roles_volumes_scripts import get_host_program_source_for_step
-from strongbox.engine.bundler import bundle_program
+from strongbox.engine.bundler import bundle_definitions, bundle_program
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
 from strongbox.roles.volumes.boot.files import PIN_MODULES
 from tests.speed import HANGS_S
@@ -59,6 +59,34 @@ def test_bundled_program_fits_the_size_limit_and_needs_only_python(path, tmp_pat
     )  # fmt: skip
     no_arguments = ("IndexError: list index", "TypeError: main() missing", "json.decoder.")
     assert said.stderr.splitlines()[-1].startswith(no_arguments)
+
+
+def test_call_gets_only_the_definitions_that_it_needs():
+    text = bundle_definitions(PACKAGE / "engine/host/path_probes.py", frozenset({"sha256_of_file"}))
+    assert "def open_nofollow" in text and "import hashlib" in text
+    assert "def probe_paths" not in text and "class PathState" not in text
+
+
+def test_module_of_another_project_is_sent_whole(tmp_path):
+    (tmp_path / "own.py").write_text('"""Own."""\nTABLE = {}\nTABLE["a"] = 1\n')
+    assert 'TABLE["a"] = 1' in bundle_definitions(tmp_path / "own.py", frozenset({"TABLE"}))
+
+
+@pytest.mark.parametrize("path", SENT, ids=lambda path: str(path.relative_to(PACKAGE)))
+def test_host_module_has_no_side_effect_that_a_call_would_lose(path):
+    for node in ast.parse(path.read_text()).body:
+        match node:
+            case ast.Assign(targets):
+                assert all(isinstance(it, ast.Name | ast.Tuple) for it in targets)
+            case ast.If(condition):
+                assert ast.unparse(condition) == "__name__ == '__main__'"
+            case ast.Expr(value):
+                assert isinstance(value, ast.Constant)
+            case _:
+                assert isinstance(
+                    node,
+                    ast.Import | ast.ImportFrom | ast.FunctionDef | ast.ClassDef | ast.AnnAssign,
+                )
 
 
 # The modules that are installed on hosts that unlock their volumes at boot.

@@ -3,8 +3,10 @@
 The functions are found in the source, and their replies are generated from their return types.
 """
 
+import builtins
 import json
 import subprocess
+import symtable
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, is_dataclass
@@ -103,9 +105,16 @@ def test_discovery_finds_host_functions_however_they_are_called():
 
 
 @every_function
-def test_the_source_that_is_sent_defines_the_function(function):
+def test_the_source_that_is_sent_defines_the_function_and_what_it_uses(function):
     sources, _ = CallPayload([HostCall(function, ())]).sources_and_calls
-    assert f"def {function.__name__}(" in json.loads(sources)[function.__module__]
+    source = json.loads(sources)[function.__module__]
+    assert f"def {function.__name__}(" in source
+    scopes = [symtable.symtable(source, "sent", "exec")]
+    for scope in scopes:
+        scopes += scope.get_children()
+    used = {it.get_name() for scope in scopes for it in scope.get_symbols() if it.is_global()}
+    defined = {it.get_name() for it in scopes[0].get_symbols() if it.is_local()}
+    assert used - defined - {*dir(builtins)} == set()
 
 
 @every_function

@@ -234,3 +234,8 @@ def test_java_redaction_that_times_out_withholds_the_text(java):
 def test_default_rules_do_not_time_out_on_pathological_input(java, unit):
     # Enough repetitions to expose a rule with quadratic run time.
     assert not java.redact(unit * min(5_000, 200_000 // len(unit))).startswith("!")
+
+
+@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
+def test_default_rule_passes_the_validation_of_added_rules(rule):
+    assert rule.validate_against_examples() == ""

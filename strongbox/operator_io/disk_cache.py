@@ -1,0 +1,47 @@
+"""Keeps results that every run would compute again, such as compiled templates. Never secrets.
+
+Some of them are code, so they are stored with the package's bytecode: whoever can change them can
+change strongbox anyway. If that folder is read-only, nothing is stored.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import marshal
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from importlib.util import MAGIC_NUMBER, cache_from_source
+from pathlib import Path
+from typing import TypeVar
+
+T = TypeVar("T")
+_FOLDER = Path(cache_from_source(str(Path(__file__).parents[1] / "__init__.py"))).parent
+_DIGEST_BYTES = 32
+
+
+def load_or_compute(name: str, inputs: object, compute: Callable[[], T]) -> T:
+    """Return the stored result if it is intact and from the same inputs, or else a new one.
+
+    :param name: only the last result with this name is kept.
+    :param inputs: everything that the result depends on. It is compared by its repr.
+    :param compute: returns built-in types that `marshal` supports.
+    """
+    file = _FOLDER / f"{hashlib.sha256(ascii(name).encode()).hexdigest()[:32]}.cache"
+    key = MAGIC_NUMBER + hashlib.sha256(ascii((name, inputs)).encode()).digest()
+    result: T
+    with suppress(OSError):
+        stored = file.read_bytes()
+        digest, content = stored[:_DIGEST_BYTES], stored[_DIGEST_BYTES:]
+        if digest == hashlib.sha256(key + content).digest():
+            result = marshal.loads(content)
+            return result
+    result = compute()
+    content = marshal.dumps(result)  # type: ignore[arg-type]
+    # The digest also reveals a write that was interrupted, or mixed with another process's.
+    with suppress(OSError):
+        _FOLDER.mkdir(0o755, exist_ok=True)
+        flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
+        with os.fdopen(os.open(file, flags, 0o644), "wb") as target:
+            target.write(hashlib.sha256(key + content).digest() + content)
+    return result
