@@ -11,11 +11,12 @@ Example:
 from pyinfra import host
 
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.fact_cache import register_prefetch_queries
+from strongbox.engine.fact_cache import add_to_next_prefetch
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.run_session import begin_read_only_run
 from strongbox.roles.common.key_isolation import make_key_access_probe
 from strongbox.roles.evidence import deploy
+from strongbox.roles.hardening.sudo_recordings import make_recordings_probe
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring.host_context import get_host_context
@@ -31,7 +32,7 @@ def verify() -> None:
     unreachable = begin_read_only_run()
     current_cluster = get_cluster_in_current_phase(unreachable.keys())
     here = get_host_context(current_cluster, host.name)
-    register_prefetch_queries(*here.host_queries, make_key_access_probe(list_forbidden_keys(here)))
+    add_to_next_prefetch(make_key_access_probe(list_forbidden_keys(here)), make_recordings_probe())
     warn_of_stale_folder(current_cluster, unreachable)
     locked = find_locked_hosts(here, unreachable)
     here.cluster_context.unavailable = {*unreachable, *locked}

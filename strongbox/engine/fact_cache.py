@@ -92,6 +92,7 @@ class _FactCache:
 
     of: dict[str, list[_CacheEntry]] = field(default_factory=dict)
     expected: dict[str, Sequence[HostQuery[Any]]] = field(default_factory=dict)
+    added: dict[str, list[HostQuery[Any]]] = field(default_factory=dict)
     locks: dict[str, RLock] = field(default_factory=dict)
     changed: bool = False
     changing: object = None
@@ -152,6 +153,11 @@ def register_prefetch_queries(*questions: HostQuery[Any]) -> None:
     so that one command runs them all.
     """
     _get_fact_cache().expected[host.name] = questions
+
+
+def add_to_next_prefetch(*questions: HostQuery[Any]) -> None:
+    """Have the current host's next command for registered queries run these too, once."""
+    _get_fact_cache().added.setdefault(host.name, []).extend(questions)
 
 
 def get_cached_or_query(question: HostQuery[T], name: str = "") -> T | None:
@@ -227,6 +233,7 @@ def _prefetch_registered_queries(name: str, question: HostQuery[Any], readings: 
     expected = readings.expected.get(name, ())
     missing = [item for item in expected if readings.find(name, item) is None]
     if question in missing and len(missing) > 1:
+        missing += readings.added.pop(name, [])
         payload = CallPayload([_as_call(item)[0] for item in missing])
         use_ssh_channel(inventory.get_host(name))
         results = inventory.get_host(name).get_fact(

@@ -18,7 +18,11 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
 from strongbox.wiring.host_context import get_host_context
-from strongbox.wiring.migration_status import refuse_zookeeper_removal, with_migration_phase
+from strongbox.wiring.migration_status import (
+    prefetch_migration_phases,
+    refuse_zookeeper_removal,
+    with_migration_phase,
+)
 from strongbox.wiring.stale_folder import require_current_folder
 
 
@@ -32,8 +36,10 @@ def begin_deploy(prefetch_all: bool = False) -> Cluster:
     once_per_run("dropped properties", _warn_of_overridden_config_dicts)
     options = run_options.get_run_options()
     declared = get_cluster_in_current_phase(options.absent)
+    if is_kraft_only := declared.controllers and not declared.has_zookeeper:
+        prefetch_migration_phases(declared)
     require_current_folder(declared, prefetch_all)
-    if declared.controllers and not declared.has_zookeeper:
+    if is_kraft_only:
         once_per_run("still needs ZooKeeper", lambda: refuse_zookeeper_removal(declared))
     return declared
 

@@ -6,9 +6,15 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TypeVar
 
-from pyinfra import inventory, logger
+from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.engine.fact_cache import (
+    HostQuery,
+    add_to_next_prefetch,
+    get_cached_or_query,
+    query_uncached,
+)
 from strongbox.engine.operations import make_properties_probe, require_fact
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration import plan
@@ -29,6 +35,7 @@ from strongbox.wiring.irreversible_steps import require_agreement_or_confirmatio
 
 Node = TypeVar("Node", bound=JavaServiceHost)
 Seen = TypeVar("Seen", bound=ServiceState)
+_Query = Callable[[HostQuery[dict[str, str]], str], dict[str, str] | None]
 
 
 def with_migration_phase(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
@@ -75,17 +82,27 @@ def _require_agreed_finalisation(
     )
 
 
+def prefetch_migration_phases(cluster: Cluster) -> None:
+    """Have the current host's first command read what `refuse_zookeeper_removal` needs."""
+    for unit, group in ((CONTROLLER.unit, cluster.controllers), (KAFKA.unit, cluster.brokers)):
+        if host.name in group:
+            path = server_properties_path(cluster, host.name, unit)
+            add_to_next_prefetch(make_properties_probe(path, plan.PROPERTIES))
+
+
 def refuse_zookeeper_removal(cluster: Cluster) -> None:
     """Raise OperationError if the hosts still need ZooKeeper. Call when the inventory has none."""
     controllers, brokers = (
         [name for name in group if name not in cluster.excluded_down_hosts]
         for group in (cluster.controllers, cluster.brokers)
     )
-    phases = _read_hosts_migration_phases(cluster, controllers, CONTROLLER.unit)
+    phases = _read_hosts_migration_phases(
+        cluster, controllers, CONTROLLER.unit, get_cached_or_query
+    )
     # If every controller is finalised, no broker's word decides, and one is enough.
     is_final = all(phases.get(name) is MigrationPhase.FINAL for name in controllers)
     of_brokers = _read_hosts_migration_phases(
-        cluster, brokers[: 1 if is_final else None], KAFKA.unit
+        cluster, brokers[: 1 if is_final else None], KAFKA.unit, get_cached_or_query
     )
     # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
     can_finalise = shared_role_inputs.node_kafka_release(
@@ -101,13 +118,13 @@ def refuse_zookeeper_removal(cluster: Cluster) -> None:
 
 
 def _read_hosts_migration_phases(
-    cluster: Cluster, names: Iterable[str], unit: str
+    cluster: Cluster, names: Iterable[str], unit: str, query: _Query = query_uncached
 ) -> dict[str, MigrationPhase]:
     """Return a service's migration phase on each named, reachable host that has it configured.
 
     :raises OperationError: if a broker is configured as a controller, or the reverse.
     """
-    found = fetch_server_properties(cluster, names, plan.PROPERTIES, unit)
+    found = fetch_server_properties(cluster, names, plan.PROPERTIES, unit, query)
     for name, properties in found.items():
         wrong_role = "broker" if unit == CONTROLLER.unit else "controller"
         if properties.get("process.roles") == wrong_role:
@@ -128,20 +145,23 @@ def server_properties_path(cluster: Cluster, name: str, unit: str = "") -> str:
 
 
 def fetch_server_properties(
-    cluster: Cluster, names: Iterable[str], of: Sequence[str], unit: str = ""
+    cluster: Cluster,
+    names: Iterable[str],
+    of: Sequence[str],
+    unit: str = "",
+    query: _Query = query_uncached,
 ) -> dict[str, dict[str, str]]:
     """Return the properties named in `of` from each reachable broker or controller, by
     host name.
     """
-    by_host = {}
-    for name in names:
-        host = inventory.get_host(name)
-        if host.connected:
-            values = make_properties_probe(server_properties_path(cluster, name, unit), of).run_on(
-                host
-            )
-            by_host[name] = require_fact(values, f"the configuration of {name}")
-    return by_host
+    return {
+        name: require_fact(
+            query(make_properties_probe(server_properties_path(cluster, name, unit), of), name),
+            f"the configuration of {name}",
+        )
+        for name in names
+        if inventory.get_host(name).connected
+    }
 
 
 def observe_migration_status(

@@ -15,6 +15,7 @@ from strongbox.compliance.check_types import (
     collect_checks_from_modules,
 )
 from strongbox.engine.run_options import get_run_options
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import checks as access
 from strongbox.roles.access.settings import AccessSettings
 from strongbox.roles.audit import checks as audit
@@ -109,7 +110,7 @@ def _for_messages(here: HostContext) -> messages.CheckInput | None:
         return None
     return messages.CheckInput(
         here.name, here.cluster.message_encryption_settings, here.service_role_input.layout.tmp,
-        here.cluster.access_settings.topics,
+        here.cluster.access_settings.topics, ServerConnection.of(here.broker_admin_connection),
     )  # fmt: skip
 
 

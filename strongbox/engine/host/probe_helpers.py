@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 import signal
 import subprocess
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import TypeVar
 
@@ -26,12 +26,16 @@ def read_file_lines(path: Path | str, errors: str = "replace") -> list[str]:
 
 def is_port_listening(port: int) -> bool:
     """Return whether any process of this host listens on a TCP port."""
-    listening = re.compile(rf":{port:04X} 0*:0000 0A ")
-    return any(
-        listening.search(line)
-        for family in ("tcp", "tcp6")
-        for line in read_file_lines(f"/proc/net/{family}")
-    )
+    for family in ("tcp6", "tcp"):
+        # Listening sockets come first. With small reads, the kernel skips the connections.
+        with suppress(FileNotFoundError), Path("/proc/net", family).open("rb", 256) as table:
+            table.readline()
+            for _, address, _, state, *_ in map(bytes.split, table):
+                if state == b"01":  # established
+                    break
+                if state == b"0A" and address.endswith(b":%04X" % port):
+                    return True
+    return False
 
 
 def command_stdout(*command: str) -> str:

@@ -42,6 +42,7 @@ from strongbox.roles.evidence.stored_report_reader import (
     find_previous_report,
     load_inheritance,
 )
+from strongbox.services.broker_confirmation import query_hosts_of_run
 
 Hosts = Mapping[str, ExpectedHost]
 
@@ -164,10 +165,14 @@ def _evaluate_and_report(
     logger.info(f"--> Report: {report_dir}/report.html")
     run: Any = state
     run.strongbox_verdict = report.exit_code
-    for name, declared in hosts.items():
-        if declared.metrics and name not in uninspected and not get_run_options().dry:
-            host_answers = [answer for answer in answers if answer.host == name]
-            _write_verification_metrics(declared, host_answers, observations[name].assets, now)
+
+    def write_metrics(of: Any) -> None:
+        own = [answer for answer in answers if answer.host == of.name]
+        _write_verification_metrics(hosts[of.name], own, observations[of.name].assets, now)
+
+    if not get_run_options().dry:
+        exporting = [name for name in hosts if hosts[name].metrics and name not in uninspected]
+        query_hosts_of_run(exporting, write_metrics)
 
 
 def _write_verification_metrics(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from strongbox.compliance.check_types import CheckResult
-from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.roles.hardening.host.sudo_recordings_probe import Recordings, probe_sudo_recordings
@@ -16,12 +16,15 @@ _SETTING = "hardening_sudo_recordings_reviewed"
 _LATEST_TIME = 2**35
 
 
-def search_recordings(name: str) -> Recordings:
-    """Search the named host's recordings."""
-    query = make_probe_query(
+def make_recordings_probe() -> HostQuery[Recordings]:
+    return make_probe_query(
         probe_sudo_recordings, _LIMIT_S, blank=Recordings(is_complete=False), limit_s=3 * _LIMIT_S
     )
-    return require_fact(get_cached_or_query(query, name), "sudo's recordings")
+
+
+def search_recordings(name: str) -> Recordings:
+    """Search the named host's recordings."""
+    return require_fact(get_cached_or_query(make_recordings_probe(), name), "sudo's recordings")
 
 
 def evaluate_recordings(found: Recordings, is_reviewed: bool) -> CheckResult:

@@ -15,6 +15,7 @@ from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.messages.facts import NULL, make_sample_probe
 from strongbox.roles.messages.settings import MessagesSettings
 
@@ -26,13 +27,15 @@ _FLAGS_AT, _TEXTS_AT = 6, 23
 Samples = Sequence[tuple[str, bytes]]
 
 
-def sample_recent_records(name: str, settings: MessagesSettings, folder: str) -> Samples:
+def sample_recent_records(
+    name: str, settings: MessagesSettings, folder: str, connection: ServerConnection | None = None
+) -> Samples:
     """Read recent records of the declared topics on the named broker.
 
     :param folder: the broker's temporary directory.
     """
     topics = "|".join(settings.topics).replace(".", "[.]").replace("*", ".*")
-    probe = make_sample_probe(topics, SAMPLES, folder)
+    probe = make_sample_probe(topics, SAMPLES, folder, connection)
     samples = require_fact(get_cached_or_query(probe, name), "the newest messages")
     if not all(re.fullmatch(topics, item.topic) for item in samples):
         raise InspectionError(

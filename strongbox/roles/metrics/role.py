@@ -96,9 +96,10 @@ class MetricsHostRole(HostRole):
 
     @property
     def inspected_paths(self) -> Iterable[str]:
-        program = self.host.exporter_binary_path if self.host else files.PROGRAM
+        archive = self.host.exporter_archive if self.host else None
+        installed = [archive.installed_marker_path] if archive else []
         folders = files.exporter_directory_paths(self.root)
-        return *files.PATHS, *files.SHARED_HOST_PATHS, program, *folders
+        return *files.PATHS, *files.SHARED_HOST_PATHS, *installed, *folders
 
     @property
     def host_queries(self) -> Iterable[HostQuery[Any]]:

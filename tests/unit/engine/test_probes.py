@@ -2,8 +2,10 @@
 
 import ast
 import json
+import socket
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -20,6 +22,7 @@ from strongbox.engine.fact_cache import (
     query_uncached,
     register_prefetch_queries,
 )
+from strongbox.engine.host.probe_helpers import is_port_listening
 from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.engine.probes import ProbeError, ProbeFact
 from strongbox.roles.hardening.host.kernel_probe import (
@@ -164,3 +167,16 @@ def test_probe_programs_parse_as_python_3_9_and_load_without_site_packages(path)
         bundle_program(PACKAGE / "engine/host/probe_dispatcher.py"),
     ]
     subprocess.run(words, input=sent, text=True, check=True)
+
+
+@pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
+def test_listening_port_is_found_among_others_but_a_connection_is_not(family):
+    address = ("127.0.0.1" if family is socket.AF_INET else "::1", 0)
+    with ExitStack() as held:
+        servers = [
+            held.enter_context(socket.create_server(address, family=family)) for _ in range(50)
+        ]
+        client = held.enter_context(socket.create_connection(servers[0].getsockname()[:2]))
+        assert all(is_port_listening(it.getsockname()[1]) for it in servers)
+        if family is socket.AF_INET:  # an IPv6 connection may have the port of an IPv4 listener
+            assert not is_port_listening(client.getsockname()[1])

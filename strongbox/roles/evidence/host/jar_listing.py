@@ -11,6 +11,7 @@ from pathlib import Path
 from strongbox.roles.evidence.host.host_state import Jar
 
 _POM = re.compile(r"META-INF/maven/[^/]+/[^/]+/pom\.properties")
+_POM_NAME = b"/pom.properties"
 _MAX_POM_BYTES = 1 << 16
 
 
@@ -21,10 +22,14 @@ def list_jars(folders: Iterable[str]) -> list[Jar]:
 
 
 def _read_jar(path: Path) -> Jar:
-    digest = hashlib.sha256()
+    digest, has_pom, tail = hashlib.sha256(), False, b""
     with path.open("rb") as file:
         while block := file.read(1 << 20):
             digest.update(block)
+            has_pom = has_pom or _POM_NAME in block or _POM_NAME in tail + block[: len(_POM_NAME)]
+            tail = block[-len(_POM_NAME) :]
+    if not has_pom:  # names are not compressed, and parsing those of thousands of classes is slow
+        return Jar(str(path), digest.hexdigest(), [])
     artifacts = set()
     try:
         with zipfile.ZipFile(path) as jar:

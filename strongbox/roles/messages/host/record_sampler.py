@@ -8,9 +8,22 @@ import subprocess
 from typing import NamedTuple
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.protocol.any_server_query import (
+    ServerConnection,
+    fetch_cluster_metadata,
+    make_server_connect_function,
+    query_any_server,
+)
+from strongbox.protocol.kafka_api import KafkaApi, ProtocolError, Transport
 
 NULL = "strongbox-null"
 _HEAD_BYTES = 1000
+_LIST_OFFSETS = KafkaApi(
+    2, 1, "replica:int32 topics:[name:string partitions:[number:int32 timestamp:int64]]",
+    "topics:[name:string partitions:[number:int32 error:int16 timestamp:int64 offset:int64]]",
+)  # fmt: skip
+_AS_CONSUMER, _LATEST, _EARLIEST = -1, -1, -2
+_Offsets = dict[tuple[str, str], int]
 # Kafka's tools unpack libraries, so they get a tmpfs: verification must not change a host.
 # The formatter is configured by a file: 4.4 warns on standard output about the options for that,
 # and 3.9 lacks the newer ones.
@@ -25,14 +38,20 @@ class RecordSample(NamedTuple):
     head: bytes
 
 
-def sample_records(topics: str, most: int, folder: str) -> list[RecordSample]:
+def sample_records(
+    topics: str, most: int, folder: str, connection: ServerConnection | None = None
+) -> list[RecordSample]:
     """Return a recent record's first bytes from each of some random partitions that have records.
 
     :param topics: a regular expression for the topic names.
     :param most: the maximum number of partitions to sample.
     :param folder: the broker's temporary directory.
+    :param connection: to all brokers, which saves two starts of a JVM.
     """
-    first, last = (_read_offsets(folder, *it) for it in (("--time", "earliest"), ()))
+    # Kafka's tool waits for elections, and explains a failure.
+    first, last = (connection and _list_offsets(connection, topics)) or (
+        _read_offsets(folder, *it) for it in (("--time", "earliest"), ())
+    )
     # Two offsets before the end, as the last may be a transaction marker instead of a message.
     starts = [
         (topic, partition, max(last[topic, partition] - 2, offset))
@@ -42,7 +61,38 @@ def sample_records(topics: str, most: int, folder: str) -> list[RecordSample]:
     return [_read_record(folder, *it) for it in random.sample(starts, min(most, len(starts)))]
 
 
-def _read_offsets(folder: str, *options: str) -> dict[tuple[str, str], int]:
+def _list_offsets(connection: ServerConnection, topics: str) -> tuple[_Offsets, _Offsets] | None:
+    """Return each partition's first and next offset; None unless every leader has answered."""
+    first: _Offsets = {}
+    last: _Offsets = {}
+    try:
+        metadata = query_any_server(connection, fetch_cluster_metadata)
+        wanted = [it for it in metadata.partitions if re.fullmatch(topics, it.topic)]
+        connect_to = make_server_connect_function(connection)
+        for leader in {it.leader for it in wanted} & {*metadata.brokers}:
+            led: dict[str, list[int]] = {}
+            for partition in wanted:
+                if partition.leader == leader:
+                    led.setdefault(partition.topic, []).append(partition.number)
+            with connect_to(metadata.brokers[leader]) as ask:
+                first |= _fetch_offsets(ask, led, _EARLIEST)
+                last |= _fetch_offsets(ask, led, _LATEST)
+    except (OSError, ProtocolError):
+        return None
+    return (first, last) if len(first) == len(last) == len(wanted) else None
+
+
+def _fetch_offsets(ask: Transport, partitions: dict[str, list[int]], timestamp: int) -> _Offsets:
+    asked = [(name, [(it, timestamp) for it in numbers]) for name, numbers in partitions.items()]
+    return {
+        (topic["name"], str(partition["number"])): partition["offset"]
+        for topic in _LIST_OFFSETS(ask, _AS_CONSUMER, asked)["topics"]
+        for partition in topic["partitions"]
+        if not partition["error"]
+    }
+
+
+def _read_offsets(folder: str, *options: str) -> _Offsets:
     done = _run_kafka_cli(folder, "get-offsets", *options)
     # It also fails if there is no topic at all.
     if done.returncode and b"not match any topic-partitions" not in done.stderr:
