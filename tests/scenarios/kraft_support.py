@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 import json
 import re
 import sys
@@ -129,7 +130,16 @@ def records(cluster, topic):
 def assert_connector_continues(cluster):
     """Wait for a new record. The topic must then have each number once, in order."""
     before = len(records(cluster, "numbers"))
-    until(lambda: len(records(cluster, "numbers")) > before, "the connector's next record", 1)
+    attempts = itertools.count(1)
+
+    def has_new_record():
+        if next(attempts) % 30 == 0:  # Connect does not restart a failed task
+            listed = cluster.python("-m", "strongbox", "connectors")
+            print(listed.stdout, listed.stderr)
+            assert "failed" not in listed.stdout, listed.stdout
+        return len(records(cluster, "numbers")) > before
+
+    until(has_new_record, "the connector's next record", 1)
     numbers = [*map(int, records(cluster, "numbers"))]
     assert numbers == [*range(1, len(numbers) + 1)]
 

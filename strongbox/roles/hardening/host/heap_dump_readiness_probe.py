@@ -18,7 +18,7 @@ class HeapDumpState:
     :param pid: the service's process id, 0 if it is not running.
     :param ptrace_scope: kernel.yama.ptrace_scope; -1 if the kernel lacks it.
     :param dump: whether the heap dump directory already exists.
-    :param process_kib: the process's virtual size, which its core image needs on disk.
+    :param process_kib: the size of the process's private mappings, and so of its core image.
     :param exposed: why the directory counts as unencrypted; empty if it is encrypted.
     """
 
@@ -39,9 +39,8 @@ def probe_heap_dump_state(unit: str, root: str, folder: str, guard: str) -> Heap
     """
     pid = int(command_stdout("systemctl", "show", "-P", "MainPID", unit))
     scope = read_file_lines("/proc/sys/kernel/yama/ptrace_scope")
-    size = re.search(
-        r"^VmSize:\s+(\d+)", "\n".join(read_file_lines(f"/proc/{pid}/status")), re.MULTILINE
-    )
+    mappings = "\n".join(read_file_lines(f"/proc/{pid}/maps"))
+    private = re.findall(r"^([0-9a-f]+)-([0-9a-f]+) ...p ", mappings, re.MULTILINE)
     filesystem = os.statvfs(root) if Path(root).exists() else None
     guard_result = subprocess.run(
         ["sh", "-c", guard], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
@@ -52,7 +51,7 @@ def probe_heap_dump_state(unit: str, root: str, folder: str, guard: str) -> Heap
         ptrace_scope=int(scope[0]) if scope else -1,
         dump=Path(folder).exists(),
         free_kib=filesystem.f_bavail * filesystem.f_frsize // 1024 if filesystem else 0,
-        process_kib=int(size[1]) if size else 0,
+        process_kib=sum(int(end, 16) - int(start, 16) for start, end in private) // 1024,
         exposed=" ".join(guard_result.stdout.split()) or "the start guard failed"
         if guard_result.returncode
         else "",

@@ -50,6 +50,8 @@ systemctl enable --now --quiet strongbox-heap-dump.timer
 mkdir "$folder"
 pid=$(systemctl show -P MainPID "$unit")
 # The service stands still only while its memory is copied; the heap is looked for in the copy.
+# Java's own filter adds shared file mappings, which are 20 MiB of indexes for each partition.
+echo 0x37 >"/proc/$pid/coredump_filter" || :
 gcore -o "$folder/core" "$pid" >/dev/null 2>&1 && [ -s "$folder/core.$pid" ] ||
     { rm -rf "$folder"; die "the memory of $unit cannot be read: check that it is running, and the free space in $root"; }
 nice "$java" -m jdk.hotspot.agent/sun.jvm.hotspot.SALauncher jmap --binaryheap \

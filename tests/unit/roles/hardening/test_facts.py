@@ -1,6 +1,7 @@
 """Host probes, run on this machine. They change only the tests' own files."""
 
 import getpass
+import mmap
 import os
 import subprocess
 from pathlib import Path
@@ -111,6 +112,11 @@ def test_heap_dump_probe_reports_pid_free_space_and_guard_failure(
     assert (seen.pid, seen.dump, seen.exposed) == (os.getpid(), False, exposed)
     assert seen.free_kib > 0 and seen.process_kib > 0
     assert probe_heap_dump_state("kafka", "/none", str(tmp_path), guard).free_kib == 0
+    with (tmp_path / "index").open("w+b") as index:
+        index.truncate(1 << 30)
+        with mmap.mmap(index.fileno(), 0):
+            mapped = probe_heap_dump_state("kafka", "/none", str(tmp_path), guard)
+    assert mapped.process_kib - seen.process_kib < 1 << 19, "indexes are not copied"
 
 
 def found(monkeypatch, user, folder, state, software):
