@@ -212,7 +212,13 @@ class ServiceLifecycle(Generic[Node, Seen]):
         return node.is_software_known and self._may_be_outdated(seen, node)
 
     def _may_be_outdated(self, seen: Seen, node: Node) -> bool:
-        return seen.running and seen.configuration != self.started_with(node)
+        return seen.running and seen.configuration != self._get_start_digests(node)
+
+    def _get_start_digests(self, node: Node) -> Mapping[str, str]:
+        """Return `started_with`, rendered once, although every host asks about every other."""
+        # The objects are kept with the result, so that their IDs are not reused.
+        key = f"start digests {id(self)} {id(node)}"
+        return once_per_run(key, lambda: (self.started_with(node), self, node))[0]
 
     def needs_restart_to_load_keystores(self, seen: Seen, node: Node) -> bool:
         """Return whether a service that normally reloads its keystores would need a restart for new
