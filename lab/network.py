@@ -153,7 +153,8 @@ def delay(lab: Lab, host: str | None, milliseconds: float) -> Iterator[None]:
             for it in lab.hosts():
                 ip("route", "add", it.address, "dev", near)
         else:
-            link = f"tap-{host}" if lab.plan().driver == UML else f"vb-{host}-{lab.namespace}"
+            plan = lab.plan()
+            link = f"tap-{host}" if plan and plan.driver == UML else f"vb-{host}-{lab.namespace}"
             ip("link", "add", bridge, "up", "type", "bridge")
             undo.callback(ip, "link", "delete", bridge)
             undo.callback(ip, "link", "set", link, "master", BRIDGE)

@@ -103,7 +103,7 @@ def replace_ssh_commands(connector: Any, run_command: Function, upload_file: Fun
 def speed_up_inventory_loading() -> None:
     """Import ``pyinfra_cli``, for which gevent would scan all packages many times for plugins."""
     find_entry_points = metadata.entry_points
-    metadata.entry_points = cache(find_entry_points)
+    metadata.entry_points = cache(find_entry_points)  # type: ignore[assignment]
     try:
         import_module("pyinfra_cli")
     finally:
