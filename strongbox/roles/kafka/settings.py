@@ -446,6 +446,12 @@ class KafkaSettings(KafkaNodeSettings):
     heap: Annotated[
         str, AfterValidator(jvm_option_validation.make_heap_validator(_LEAST_HEAP_MIB))
     ] = Field(default="1g", description="JVM heap size, such as 1g or 6g.")
+    join_tls_records: bool = Field(
+        default=True,
+        description="Send fetched data to authenticated consumers and replicas with several TLS "
+        "records per system call. This saves CPU time, and takes 33 KiB of heap for each such "
+        "connection, up to about 3% of kafka_heap.",
+    )
     default_replication_factor: Annotated[int, Field(ge=1, le=100)] = Field(
         default=3, description="Replication factor of new topics and of Kafka's internal topics."
     )

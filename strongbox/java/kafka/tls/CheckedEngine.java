@@ -17,6 +17,8 @@ import javax.net.ssl.SSLSession;
  *
  * <p>A trust manager could not do this: it sees neither resumed sessions nor open connections.
  * Kafka uses an engine from one thread.
+ *
+ * <p>What it sends goes through a {@link RecordJoiner}.
  */
 final class CheckedEngine extends SSLEngine {
     /** Is told of each refusal, in the connection's network thread. */
@@ -27,6 +29,7 @@ final class CheckedEngine extends SSLEngine {
     static volatile RefusalListener refusalListener = (principal, address, reason) -> {};
 
     private final SSLEngine delegate;
+    private final RecordJoiner joiner;
     private final String listener;
     private final boolean isExternal;
     // The version of the list that the peer has passed; null until it has passed one.
@@ -38,9 +41,10 @@ final class CheckedEngine extends SSLEngine {
     private boolean isClosing;
     private CertificatesInUse.Use use;
 
-    CheckedEngine(SSLEngine delegate, String listener, boolean isExternal) {
+    CheckedEngine(SSLEngine delegate, String listener, boolean isExternal, boolean joinsRecords) {
         super(delegate.getPeerHost(), delegate.getPeerPort());
         this.delegate = delegate;
+        this.joiner = new RecordJoiner(delegate, joinsRecords);
         this.listener = listener;
         this.isExternal = isExternal;
     }
@@ -60,7 +64,7 @@ final class CheckedEngine extends SSLEngine {
         if (!isClosing) { // a closing engine sends no application data
             checkPeer();
         }
-        SSLEngineResult result = delegate.wrap(sources, offset, length, target);
+        SSLEngineResult result = joiner.wrap(sources, offset, length, target);
         checkAtEndOfHandshake(result, result.bytesConsumed());
         // Not at the handshake: a subject that the listener does not list gets no response, and so
         // takes no memory.
@@ -76,6 +80,7 @@ final class CheckedEngine extends SSLEngine {
     @Override
     public void closeOutbound() {
         isClosing = true;
+        joiner.close();
         if (use != null) {
             CertificatesInUse.close(use);
             use = null;
@@ -181,7 +186,7 @@ final class CheckedEngine extends SSLEngine {
 
     @Override
     public SSLSession getSession() {
-        return delegate.getSession();
+        return joiner.getSession();
     }
 
     @Override

@@ -356,10 +356,15 @@ public class RenewedTls implements SslEngineFactory {
     public synchronized SSLEngine createServerSslEngine(String host, int port) {
         // A listener's keystore is named after it: see ClientListener.keystore_name.
         String name = keystoreName();
+        String listener = name.replace(EXTERNAL_SUFFIX, "").toUpperCase(Locale.ROOT);
+        boolean joinsRecords =
+                configs.get("strongbox.tls.join.listeners") instanceof String names
+                        && List.of(names.split(",")).contains(listener);
         return new CheckedEngine(
                 track(delegate.createServerSslEngine(host, port)),
-                name.replace(EXTERNAL_SUFFIX, "").toUpperCase(Locale.ROOT),
-                name.endsWith(EXTERNAL_SUFFIX));
+                listener,
+                name.endsWith(EXTERNAL_SUFFIX),
+                joinsRecords);
     }
 
     /** Returns the name of the keystore's file, without its extension. */

@@ -452,6 +452,18 @@ def test_log_dirs_are_subfolders_of_the_data_volumes():
     assert folders.index("/srv/a") < folders.index("/srv/a/kafka")
 
 
+@pytest.mark.parametrize(
+    ("settings", "listeners"),
+    [
+        ({}, "INTERNAL,CLIENT"),
+        ({"kafka_client_auth": "none"}, "INTERNAL"),
+        ({"kafka_join_tls_records": False}, None),
+    ],
+)
+def test_tls_records_are_joined_on_listeners_that_authenticate_clients(settings, listeners):
+    assert properties(host(**settings)).get("strongbox.tls.join.listeners") == listeners
+
+
 JOINS = {"brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092, "MORE": 9095}}
 IN_PLAIN = """\
 listeners=INTERNAL://:9093,CLIENT://:9094,PLAINTEXT://:9092,MORE://:9095
