@@ -9,15 +9,13 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from hypothesis import given
-from hypothesis import strategies as st
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import parse_pem_certificates
 from strongbox.services.host.hybrid_support_probe import probe_clients_for_hybrid_kex
-from tests.examples import examples, takes_long
+from tests.examples import THOROUGH, takes_long
 from tests.machine.access_support import HEAP, NAME, libs, ours, stored
 from tests.machine.local_cluster_support import LocalCluster
 from tests.speed import JAVA, WAIT_S, until
@@ -54,12 +52,14 @@ def ask(ours, tmp_path_factory):
         process.kill()
 
 
-@examples(20, most=200)
-@given(seed=st.integers(0, 2**63 - 1))
-def test_client_gets_the_same_records_and_errors_as_from_the_jdks_engine(ask, seed):
-    expected = ask(f"jdk {seed}")
-    assert expected.startswith("records [")
-    assert ask(f"ours {seed}") == expected
+def test_client_gets_the_same_records_and_errors_as_from_the_jdks_engine(ask):
+    endings = set()
+    for seed in range(200 if THOROUGH else 25):
+        expected = ask(f"jdk {seed}")
+        assert expected.startswith("records ["), seed
+        assert ask(f"ours {seed}") == expected, seed
+        endings.add(expected.partition("] ")[2])
+    assert endings >= {"closed", "EOFException", "SSLException"}
 
 
 def test_only_the_write_buffer_grows_and_only_for_a_fetch(ask):
