@@ -1,5 +1,6 @@
 package strongbox;
 
+import java.util.regex.Pattern;
 import org.apache.kafka.common.security.auth.AuthenticationContext;
 import org.apache.kafka.common.security.auth.KafkaPrincipal;
 import org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder;
@@ -12,6 +13,8 @@ import org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuild
  * user.
  */
 public final class PasswordNames extends DefaultKafkaPrincipalBuilder {
+    private static final Pattern NAME = Pattern.compile("[A-Za-z0-9._-]+");
+
     public PasswordNames() {
         super(null, null);
     }
@@ -19,7 +22,7 @@ public final class PasswordNames extends DefaultKafkaPrincipalBuilder {
     @Override
     public KafkaPrincipal build(AuthenticationContext context) {
         KafkaPrincipal principal = super.build(context);
-        if (!principal.getName().matches("[A-Za-z0-9._-]+")
+        if (!NAME.matcher(principal.getName()).matches()
                 || principal.equals(KafkaPrincipal.ANONYMOUS)) {
             throw Audit.refuseLogin(
                     context,
