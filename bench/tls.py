@@ -1,49 +1,95 @@
-"""Measures a broker's CPU time per GiB: in plaintext, with TLS, and with TLS and compression.
+"""Measure a broker's CPU time: in plaintext, with stock Kafka's TLS, and with strongbox.
 
-python -m bench.tls [--rounds 3] [--mib 512]
+    python -m bench.tls [--rounds 3] [--mib 256] [--warm-up 65] [--java JAVA]
 
-Creates a lab of containers (one ZooKeeper server, one broker) and adds a plaintext port. Messages
-are JSON of about 1 KiB. The variants alternate after a warm-up round. Prints a Markdown table.
+Runs Kafka 4.4 on loopback, without a lab. One broker has the properties and JVM options that
+strongbox deploys, with the audit log and metrics. The other has the same, but only Kafka's classes.
+Both check the ACLs of an ordinary principal. Topics have one replica, and nothing is flushed to disk.
+
+Each round starts new brokers, as no two JVMs compile alike, and warms them up until compilation
+subsides, or for --warm-up seconds. Then long-lived librdkafka clients produce and consume --mib of
+1 KiB JSON messages for each variant, in short shuffled turns.
+
+CPU time is that of all threads except the JIT compiler's. Ratios are paired by round, with a 95%
+confidence interval that therefore includes the differences between JVMs.
 """
 
 from __future__ import annotations
 
+import argparse
+import itertools
 import json
+import math
+import os
 import random
-import sys
-from functools import partial
+import statistics
+import subprocess
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
-from bench.figures import options
-from bench.own_lab import OwnLab, broker_us, measure_in_turns, say
-from lab.load import read_properties
-from lab.state import current
+from bench.figures import table
+from bench.own_lab import say
+from lab.dist.__main__ import KAFKA_4
+from tests.machine.local_cluster_support import LocalBroker, LocalCluster
 
-LAB = OwnLab("tls", optimised=True)
-SERVER = "kafka1.lab.test"
-PLAIN, TLS, COMPRESSED = "plaintext", "TLS", "TLS, `compression.type=lz4`"
-_CONFIG = "/etc/strongbox/kafka/server.properties"
-_MORE = {
-    "listeners": ",PLAIN://:9099",
-    "advertised.listeners": f",PLAIN://{SERVER}:9099",
-    "listener.security.protocol.map": ",PLAIN:PLAINTEXT",
-    "super.users": ";User:ANONYMOUS",
-}
-_WITH_PLAIN = (
-    f"sed -i -E '{'; '.join(f's|^{name}=.*|&{more}|' for name, more in _MORE.items())}' {_CONFIG}; "
-    "systemctl restart kafka; until kafka-cli topics --list >/dev/null; do sleep 1; done"
-)
 _MIB = 1 << 20
+_TURN_MIB = 16
+_TURN_REQUESTS = 250
+_TIMEOUT_S = 120
+# The warm-up ends when the compiler's share of each broker's CPU time is below this.
+_WARM_COMPILER_SHARE = 0.05
+# Student's t for 95%, by degrees of freedom. The last is on the safe side for more.
+_T95 = (12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26)
+_PHASES = ("Produce", "Consume")
+_WORDS = ("amber", "basil", "cedar", "dune", "ember", "fjord", "grove", "heath", "iris", "jade")
+# A flush would be charged to a later turn.
+_NO_FLUSHES = {"log.flush.scheduler.interval.ms": 2**63 - 1, "log.segment.bytes": 2**31 - 1}
 
 
-def _client(variant: str) -> dict[str, str]:
-    if variant == PLAIN:
-        return {"bootstrap.servers": f"{SERVER}:9099"}
-    own = read_properties(current().clients / "admin/librdkafka.properties")
-    return own | {"compression.type": "lz4" if variant == COMPRESSED else "none"}
+@dataclass(frozen=True)
+class _Variant:
+    """One row of the result. With `is_small`, each request has one message."""
+
+    name: str
+    is_stock: bool
+    listener: str = "CLIENT"
+    compression: str = "none"
+    is_small: bool = False
+
+    @property
+    def baseline(self) -> _Variant:
+        """The same workload with stock Kafka's TLS."""
+        wanted = (True, "CLIENT", self.compression, self.is_small)
+        return next(
+            it
+            for it in _VARIANTS
+            if (it.is_stock, it.listener, it.compression, it.is_small) == wanted
+        )
 
 
+_VARIANTS = (
+    _Variant("Stock Kafka, plaintext", True, "PLAIN"),
+    _Variant("Stock Kafka, TLS", True),
+    _Variant("strongbox", False),
+    _Variant("strongbox, `kafka_join_tls_records = False`", False, "UNJOINED"),
+    _Variant("Stock Kafka, TLS, lz4", True, compression="lz4"),
+    _Variant("strongbox, lz4", False, compression="lz4"),
+    _Variant("Stock Kafka, TLS, one message per request", True, is_small=True),
+    _Variant("strongbox, one message per request", False, is_small=True),
+)
+# The cost of each variant and phase in one round.
+_Costs = dict[tuple[_Variant, str], float]
+
+
+@cache
 def _orders() -> list[bytes]:
     """Return a few thousand varied orders, as JSON."""
     made, of = [], random.Random(7)
@@ -64,79 +110,193 @@ def _orders() -> list[bytes]:
     return made
 
 
-_WORDS = ("amber", "basil", "cedar", "dune", "ember", "fjord", "grove", "heath", "iris", "jade")
+def _read_cpu_ns(broker: LocalBroker) -> Counter[tuple[str, bool]]:
+    """Return each thread's CPU time, by its ID and whether it is the JIT compiler's."""
+    times: Counter[tuple[str, bool]] = Counter()
+    for task in Path(f"/proc/{broker.process.pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            is_compiler = "CompilerThre" in (task / "comm").read_text()
+            times[task.name, is_compiler] = int((task / "schedstat").read_text().split()[0])
+    return times
 
 
-def write(variant: str, topic: str, mib: int) -> int:
-    """:return: how many messages."""
-    producer = Producer(
-        _client(variant)
-        | {"linger.ms": 5, "batch.size": 131_072, "queue.buffering.max.messages": 20_000}
-    )
-    orders, sent, count = _orders(), 0, 0
-    while sent < mib * _MIB:
-        order = orders[count % len(orders)]
+def _cpu_seconds_since(
+    broker: LocalBroker, before: Counter[tuple[str, bool]]
+) -> tuple[float, float]:
+    """Return the CPU time of the broker's work, and that of its JIT compiler."""
+    used = _read_cpu_ns(broker) - before
+    compiler = sum(ns for (_, is_compiler), ns in used.items() if is_compiler)
+    return (used.total() - compiler) / 1e9, compiler / 1e9
+
+
+class _Workload:
+    """A variant's producer and consumer, which stay connected between its turns."""
+
+    def __init__(
+        self, cluster: LocalCluster, broker: LocalBroker, variant: _Variant, mib: float
+    ) -> None:
+        self.broker, self.variant = broker, variant
+        self._topic = _name_topic(broker, variant)
+        self._offset = 0
+        self._errors: list[KafkaError] = []
+        size = statistics.fmean(map(len, _orders()))
+        count = _TURN_REQUESTS if variant.is_small else round(mib * _MIB / size)
+        self._messages = [*itertools.islice(itertools.cycle(_orders()), count)]
+        # Seconds per million requests are microseconds per request.
+        self._units = count / 1e6 if variant.is_small else sum(map(len, self._messages)) / 2**30
+        protocol = "plaintext" if variant.listener == "PLAIN" else "ssl"
+        config = cluster.client_config(broker, variant.listener, protocol)
+        # Batches are always full, so that their size does not depend on the broker's speed.
+        self._producer = Producer(config | {
+            "compression.type": variant.compression, "linger.ms": 1000, "batch.size": 128 << 10,
+            "batch.num.messages": 1 if variant.is_small else 10_000, "max.in.flight": 5,
+            "delivery.report.only.error": True,
+            "on_delivery": lambda error, _: self._errors.append(error),
+        })  # fmt: skip
+        self._consumer = Consumer(config | {
+            "group.id": "bench", "enable.auto.commit": False, "fetch.wait.max.ms": 100,
+            "max.partition.fetch.bytes": 1 if variant.is_small else _MIB,
+        })  # fmt: skip
+
+    def take_turn(self) -> dict[str, float]:
+        """Produce and consume the messages, and return the cost of each phase."""
+        costs = {"Produce": self._measure(self._produce), "Consume": self._measure(self._consume)}
+        self._discard_consumed()
+        return costs
+
+    def close(self) -> None:
+        self._consumer.close()
+        del self._producer
+
+    def _measure(self, phase: Callable[[], None]) -> float:
+        before = _read_cpu_ns(self.broker)
         try:
-            producer.produce(topic, order, partition=0)
-        except BufferError:
-            producer.poll(0.05)
-            continue
-        count, sent = count + 1, sent + len(order)
-    assert producer.flush() == 0
-    return count
+            phase()
+        finally:
+            if (status := self.broker.process.poll()) is not None:
+                console = (self.broker.folder / "console").read_text()
+                say(f"broker {self.broker.id} ended with status {status}:\n{console[-3000:]}")
+        return _cpu_seconds_since(self.broker, before)[0] / self._units
+
+    def _produce(self) -> None:
+        for message in self._messages:
+            self._producer.produce(self._topic, message, None, 0)
+        if self._producer.flush(_TIMEOUT_S) or self._errors:
+            raise SystemExit(f"{self.variant.name}: not all was stored: {self._errors[:1]}")
+
+    def _consume(self) -> None:
+        self._consumer.assign([TopicPartition(self._topic, 0, self._offset)])
+        end = self._offset + len(self._messages)
+        while self._offset < end:
+            messages = self._consumer.consume(min(end - self._offset, 2000), _TIMEOUT_S)
+            if not messages:
+                raise SystemExit(f"{self.variant.name}: {end - self._offset} messages are missing")
+            # The consumer needs no group, and only reports that it may use none.
+            last = next((it for it in reversed(messages) if not it.error()), None)
+            self._offset = last.offset() + 1 if last else self._offset
+        self._consumer.unassign()
+
+    def _discard_consumed(self) -> None:
+        """Free the log's pages, except for its last batches, before the kernel writes them."""
+        for segment in self.broker.folder.rglob(f"{self._topic}-0/*.log"):
+            if (length := segment.stat().st_size - _MIB) > 0:
+                subprocess.run(["fallocate", "-p", "-l", str(length), segment], check=True)
 
 
-def read(variant: str, topic: str, count: int) -> None:
-    consumer = Consumer(
-        _client(variant) | {"group.id": "bench", "queued.max.messages.kbytes": 16_384}
+def _name_topic(broker: LocalBroker, variant: _Variant) -> str:
+    return f"bench-{broker.id}-{_VARIANTS.index(variant)}"
+
+
+def _start_broker(cluster: LocalCluster, number: int, is_stock: bool) -> LocalBroker:
+    if is_stock:
+        listener = "PLAIN"
+        protocols = "INTERNAL:SSL,CLIENT:SSL,CONTROLLER:SSL,PLAIN:PLAINTEXT"
+        more = {"listener.security.protocol.map": protocols}
+    else:
+        listener, more = "UNJOINED", {"strongbox.tls.join.listeners": "INTERNAL,CLIENT"}
+    return cluster.start_broker(
+        number, {listener: {}}, is_stock=is_stock, properties=_NO_FLUSHES | more
     )
-    consumer.assign([TopicPartition(topic, 0, 0)])
-    while count > 0:
-        found = consumer.consume(min(count, 10_000), timeout=60)
-        assert found, f"{count} messages did not come"
-        for message in found:
-            assert not message.error(), message.error()
-        count -= len(found)
-    consumer.close()
 
 
-def _measure(mib: int, variant: str) -> dict[str, float]:
-    ssh = partial(LAB.ssh, "kafka1")
-    topic = f"bench-{[PLAIN, TLS, COMPRESSED].index(variant)}"
-    ssh(f"kafka-cli topics --delete --if-exists --topic {topic}; until kafka-cli topics --create "
-        f"--topic {topic} --replica-assignment 1 --config min.insync.replicas=1; do sleep 1; done")  # fmt: skip
+def _warm_up(brokers: Sequence[LocalBroker], workloads: Sequence[_Workload], limit_s: int) -> None:
+    start = time.monotonic()
+    # Small requests soon make the code hot that runs once per request.
+    turns = [*workloads, *[it for it in workloads if it.variant.is_small] * 8]
+    while True:
+        before = [_read_cpu_ns(broker) for broker in brokers]
+        for workload in turns:
+            workload.take_turn()
+        share = max(jit / (work + jit) for work, jit in map(_cpu_seconds_since, brokers, before))
+        elapsed = time.monotonic() - start
+        if share < _WARM_COMPILER_SHARE or elapsed > limit_s:
+            say(f"after {elapsed:.0f} s of warm-up, compilation takes {share:.0%} of the CPU time")
+            return
 
-    def cost(*arguments: object) -> tuple[float, str]:
-        before = broker_us(ssh)
-        command = ("-m", "lab", "exec", "--", sys.executable, "-m", "bench.tls")
-        output = LAB.run(*command, *map(str, arguments))
-        return (broker_us(ssh) - before) / 1e6 * 1024 / mib, output
 
-    written, count = cost("write", variant, topic, mib)
-    taken, _ = cost("read", variant, topic, count.strip())
-    size = int(ssh(f"cat /srv/strongbox/kafka/data/{topic}-0/*.log | wc -c"))
-    return {
-        "s to write": written,
-        "s to read": taken,
-        "MiB on disk for each GiB": size / _MIB * 1024 / mib,
-    }
+def _run_round(cluster: LocalCluster, number: int, mib: int, warm_up_s: int) -> _Costs:
+    turns, order = math.ceil(mib / _TURN_MIB), random.Random(number)
+    cluster.start_controller()
+    kinds = (True, False) if number % 2 else (False, True)
+    brokers = {kind: _start_broker(cluster, index, kind) for index, kind in enumerate(kinds, 1)}
+    workloads = []
+    for is_stock, broker in brokers.items():
+        variants = [it for it in _VARIANTS if it.is_stock == is_stock]
+        cluster.create_topics(broker, [_name_topic(broker, it) for it in variants])
+        for variant in variants:
+            workloads.append(_Workload(cluster, broker, variant, mib / turns))
+            cluster.callback(workloads[-1].close)
+    _warm_up([*brokers.values()], workloads, warm_up_s)
+    costs = dict.fromkeys(itertools.product(_VARIANTS, _PHASES), 0.0)
+    for _ in range(turns):
+        order.shuffle(workloads)
+        for workload in workloads:
+            for phase, cost in workload.take_turn().items():
+                costs[workload.variant, phase] += cost / turns
+    return costs
+
+
+def _format_ratio(ratios: Sequence[float]) -> str:
+    """Format the geometric mean, with its 95% confidence interval if there are several ratios."""
+    mean, count = statistics.geometric_mean(ratios), len(ratios)
+    if count == 1:
+        return f"{mean:.2f}"
+    error = statistics.stdev(map(math.log, ratios)) / math.sqrt(count)
+    factor = math.exp(_T95[: count - 1][-1] * error)
+    return f"{mean:.2f} ({mean / factor:.2f} to {mean * factor:.2f})"
+
+
+def _format_table(rounds: Sequence[_Costs]) -> str:
+    rows = []
+    for variant in _VARIANTS:
+        row = [variant.name]
+        for phase in _PHASES:
+            cost = statistics.geometric_mean(it[variant, phase] for it in rounds)
+            ratios = [it[variant, phase] / it[variant.baseline, phase] for it in rounds]
+            row.append(f"{cost:.0f} µs/request" if variant.is_small else f"{cost:.2f} s/GiB")
+            row.append("1" if variant == variant.baseline else _format_ratio(ratios))
+        rows.append(row)
+    return table(["Broker", "Produce", "Against stock TLS", "Consume", "Against stock TLS"], rows)
 
 
 def main() -> None:
-    if sys.argv[1:2] == ["write"]:
-        print(write(sys.argv[2], sys.argv[3], int(sys.argv[4])))
-        return
-    if sys.argv[1:2] == ["read"]:
-        read(sys.argv[2], sys.argv[3], int(sys.argv[4]))
-        return
-    asked = options(__doc__, rounds=3, mib=512)
-    with LAB.up("--driver", "nspawn", "--zookeepers", "1", "--brokers", "1"):
-        LAB.ssh("kafka1", _WITH_PLAIN)
-        variants = (PLAIN, TLS, COMPRESSED)
-        say("warming up")  # Java compiles what runs often
-        for variant in variants:
-            _measure(asked.mib, variant)
-        print(measure_in_turns("a GiB", variants, asked.rounds, partial(_measure, asked.mib)))
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--mib", type=int, default=256)
+    parser.add_argument("--warm-up", type=int, default=65)
+    parser.add_argument("--java", default="java")
+    options = parser.parse_args()
+    rounds = []
+    for number in range(1, options.rounds + 1):
+        say(f"round {number} of {options.rounds}")
+        with (
+            tempfile.TemporaryDirectory(prefix="bench-tls-") as folder,
+            LocalCluster(Path(folder), KAFKA_4, options.java) as cluster,
+        ):
+            rounds.append(_run_round(cluster, number, options.mib, options.warm_up))
+    print(f"{_format_table(rounds)}\n\nGiB are uncompressed; load average {os.getloadavg()[1]:.1f}")
 
 
 if __name__ == "__main__":
