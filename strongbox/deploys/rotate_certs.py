@@ -96,7 +96,7 @@ def _rotate_without_restart(here: HostContext, hosts: RotationHosts) -> None:
         barrier(
             name=f"wait for all hosts: {name} has its certificates", label=f"certificates of {name}"
         )
-    rotation.run_advance_ca_stages_step(hosts, RotationStep.ISSUE)
+    rotation.run_advance_ca_stages_step(hosts, RotationStep.ISSUE, plan)
     rotation.run_update_truststores_step(hosts, plan, RotationStep.DROP)
     _reload_stores_and_advance_rotation(here, hosts, plan, RotationStep.DROP)
     rotation.check_rotation_complete(hosts)
@@ -115,4 +115,4 @@ def _reload_stores_and_advance_rotation(
     controller.reload_certificates(here.controllers, is_due(CONTROLLER.unit))
     kafka.reload_certificates(here.brokers, is_due(KAFKA.unit))
     connect.reload_certificates(here.workers, is_due(CONNECT.unit))
-    rotation.run_advance_ca_stages_step(hosts, step)
+    rotation.run_advance_ca_stages_step(hosts, step, plan)

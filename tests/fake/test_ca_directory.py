@@ -60,9 +60,9 @@ hosts = deploy.RotationHosts({{"@local": host}}, dict(), settings, lambda _: sto
 plan = deploy.plan_cert_rotation(hosts)
 deploy.run_create_cas_step(hosts, plan)
 deploy.run_update_truststores_step(hosts, plan, deploy.RotationStep.TRUST)
-deploy.run_advance_ca_stages_step(hosts, deploy.RotationStep.TRUST)
+deploy.run_advance_ca_stages_step(hosts, deploy.RotationStep.TRUST, plan)
 deploy.run_issue_certificates_step(hosts, plan)
-deploy.run_advance_ca_stages_step(hosts, deploy.RotationStep.ISSUE)
+deploy.run_advance_ca_stages_step(hosts, deploy.RotationStep.ISSUE, plan)
 deploy.run_update_truststores_step(hosts, plan, deploy.RotationStep.DROP)
 deploy.check_rotation_complete(hosts)
 """
@@ -349,6 +349,19 @@ def test_urgent_ca_rotation_finishes_in_one_run_and_keeps_the_anchor_valid(host)
     host.run(0, steps=_ROTATE.format(settings), passphrase=WORDS)
     assert host.trusted() == (ca_directory.load(host.ca).get_generation(NAME, 2).certificate,)
     host.changes_nothing(0)
+
+
+def test_dry_run_shows_a_rotation_that_only_advances_a_ca(host):
+    """The first run ends before the stage is recorded, and the next waits for the new chain."""
+    _chain_to_root(host)
+    host.run(0, passphrase=WORDS)
+    first = _ROTATE.format({"rotate": "ca", "rotate_ca": "cluster"})
+    host.run(0, steps=first.partition("deploy.run_advance")[0], passphrase=WORDS)
+    count = "import pyinfra\nprint('changes:', pyinfra.state.meta[pyinfra.host].ops_change)"
+    dry = {"steps": _ROTATE.format({}) + count, "how": "--dry"}
+    host.changes_nothing(0, "CA cluster g2 advances to the stage offered", "changes: 1", **dry)
+    host.run(1, "CA cluster g2 is trusted by every host", steps=_ROTATE.format({}))
+    assert "advances" not in host.changes_nothing(0, "changes: 0", **dry)
 
 
 def test_listener_that_would_trust_a_ca_above_ours_is_refused(host):

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from pyinfra import host, logger
+from pyinfra import host, logger, state
 
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import barrier, once_per_run
@@ -73,6 +73,8 @@ class RotationPlan:
     writes: Mapping[RotationStep, Set[str]]
     #: `writes` as pairs of a host and one of its services.
     services: Mapping[RotationStep, Set[tuple[str, str]]] = field(default_factory=dict)
+    #: The steps after which a CA advances to another stage.
+    advances: Set[RotationStep] = frozenset()
 
     def make_changed_stores_host_filter(
         self, step: RotationStep, unit: str = ""
@@ -181,7 +183,8 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
         if find_wrong_store_permissions(get_cached_keystore_plan(item).seen, item.get_owner)
     }
     changes[RotationStep.ISSUE] |= {name for (name, _), it in decisions.items() if it.request}
-    return RotationPlan(announces, changes, writes, services)
+    advances = {step for item in forecasts.values() for step in RotationStep if item.advances[step]}
+    return RotationPlan(announces, changes, writes, services, advances)
 
 
 def _collect_lost_ca_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> set[str]:
@@ -383,16 +386,26 @@ def _write_stores_for_step(
     )
 
 
-def run_advance_ca_stages_step(fleet: RotationHosts, after: RotationStep) -> None:
+def run_advance_ca_stages_step(
+    fleet: RotationHosts, after: RotationStep, foreseen: RotationPlan | None = None
+) -> None:
     """Advance each CA's rotation as far as the hosts allow, such as to issuing from the new CA or
     retiring the old one.
 
     Call this once all hosts have loaded their keystores and truststores.
+
+    :param foreseen: without it, the step is not planned as a change.
     """
-    load, siem_trusts = partial(load_rotation_participants, fleet), fleet.settings.siem_trusts
+
+    def is_change() -> bool:
+        if not state.is_executing:  # the hosts do not show the earlier steps yet
+            return foreseen is not None and after in foreseen.advances
+        load = partial(load_rotation_participants, fleet)
+        return operations.can_advance_ca_rotation(fleet.hosts, load, fleet.settings.siem_trusts)
+
     run_once_on_operator_machine(
         fleet, f"TLS: advance the CA rotation ({after})", advance_cas_and_update_anchor,
-        is_change=partial(operations.can_advance_ca_rotation, fleet.hosts, load, siem_trusts),
+        is_change=is_change,
     )  # fmt: skip
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 

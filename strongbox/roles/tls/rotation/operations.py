@@ -102,10 +102,8 @@ def retire_unused_cas(unused: Sequence[CertificateAuthority], settings: TlsSetti
 
 
 def can_advance_ca_rotation(hosts: Hosts, load: Load, siem_trusts: str = "") -> bool:
-    """Return whether `advance_ca_rotation_stages` has a CA to move. False while the run is planned,
-    as that depends on the steps before it.
-    """
-    rotations = _fetch_rotations_in_progress(hosts, load, siem_trusts) if state.is_executing else {}
+    """Return whether `advance_ca_rotation_stages` has a CA to move."""
+    rotations = _fetch_rotations_in_progress(hosts, load, siem_trusts)
     return any(rotation.next_stage_change() for rotation in rotations.values())
 
 

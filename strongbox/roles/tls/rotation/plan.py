@@ -16,7 +16,7 @@ for those in the list of issued certificates.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Set
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar
 
@@ -155,6 +155,8 @@ class CaRotationForecast:
     trusted: Mapping[RotationStep, frozenset[int]]
     issuer: int
     waits_for: tuple[str, ...]
+    #: The CA generations that advance after each step, with the stages that they reach.
+    advances: Mapping[RotationStep, Mapping[int, RotationStage]] = field(default_factory=dict)
 
 
 def simulate_ca_rotation(
@@ -172,7 +174,7 @@ def simulate_ca_rotation(
     """
     if announce:
         now = replace(now, stages={**now.stages, max(now.stages) + 1: RotationStage.ANNOUNCED})
-    steps, trusted, issuer = {}, {}, 0
+    steps, trusted, advances, issuer = {}, {}, {}, 0
     for step in RotationStep:
         trusted[step] = now.trusted_generations
         if step is RotationStep.ISSUE:
@@ -191,6 +193,9 @@ def simulate_ca_rotation(
             }
         steps[step] = frozenset(changed)
         now = replace(now, stores={**now.stores, **changed})
-        now = replace(now, stages={**now.stages, **dict(now.list_possible_stage_changes())})
+        advances[step] = dict(now.list_possible_stage_changes())
+        now = replace(now, stages={**now.stages, **advances[step]})
     steps[RotationStep.TRUST] |= now.stores.keys() & teach
-    return CaRotationForecast(steps, trusted, issuer, tuple(now.clients_blocking_rotation()))
+    return CaRotationForecast(
+        steps, trusted, issuer, tuple(now.clients_blocking_rotation()), advances
+    )

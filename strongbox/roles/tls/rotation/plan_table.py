@@ -106,6 +106,10 @@ def print_rotation_plan(
         console.print("new connections use the new stores immediately: no server restarts")
     else:
         console.print(f"every certificate and truststore is up to date{left_alone}")
+    for name, forecast in forecasts.items():
+        for stages in forecast.advances.values():
+            for number, stage in stages.items():
+                console.print(f"CA {name} g{number} advances to the stage {stage.name.lower()}")
     for (host, base), decision in decisions.items():
         if decision.waits:
             console.print(f"{host}: {base}: {rewrite_commands(decision.waits)}", soft_wrap=True)
