@@ -1,6 +1,7 @@
 """The record of an erasure, with pyinfra on this machine and a loop device as the disk."""
 
 import json
+import re
 import subprocess
 
 import pytest
@@ -104,6 +105,16 @@ def test_nothing_is_erased_unless_the_record_can_be_stored_and_signed(controller
     dry = controller.pyinfra(ERASE, *by_uuid(controller), "--dry")
     assert "snapshots of the disk then no longer open" in dry and "store the erasure record" in dry
     assert opens(controller.volume.device, key) and not list_records(folder)
+
+
+def test_record_of_an_operator_without_a_key_is_signed_with_the_printed_command(controller, folder):
+    keyless = (*by_uuid(controller), "--data", "evidence_signing_key=")
+    assert "must be signed afterwards" in controller.pyinfra(ERASE, *keyless, "--dry")
+    command = re.search("ssh-keygen .*", controller.pyinfra(ERASE, *keyless))[0]
+    assert command in evidence(controller)
+    subprocess.run(["sh", "-c", command.replace(" KEY ", " signer ")], cwd=folder, check=True)
+    output = evidence(controller)
+    assert "(signed by alice)" in output and "invalid erasure record" not in output
 
 
 def test_changed_or_unsigned_record_is_reported(controller, folder):

@@ -10,6 +10,7 @@ from __future__ import annotations
 import datetime
 import hashlib
 import json
+import shlex
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -97,6 +98,11 @@ class ErasureLog:
     def folder(self) -> Path:
         return Path(self.evidence_dir) / f"{self.cluster}.erasures"
 
+    @property
+    def lacks_signing_key(self) -> bool:
+        """Whether reports are signed, but this operator cannot sign."""
+        return self.signing.is_in_use and not self.signing.key
+
     def list_finished(self) -> list[Path]:
         """Return the folders of the complete records, the oldest first."""
         return sorted(path for path in self.folder.glob("[!.]*") if path.is_dir())
@@ -175,7 +181,10 @@ class ErasureLog:
         if (folder / _SIGNATURE).exists():
             return record, self.signing.verify_folder(folder, time)
         if (start := self.signing.read_start_date()) and time.date() > start:
-            raise ValueError(f"it has no signature, but reports are signed since {start}")
+            raise ValueError(
+                f"it has no signature, but reports are signed since {start}. If it is genuine, "
+                f"sign it: {format_signing_command(folder)}"
+            )
         return record, ""
 
     def _get_staging_folder(self, record: ErasureRecord) -> Path:
@@ -207,6 +216,11 @@ class ErasureLog:
         except OperatorError as error:
             reason = str(error).removeprefix("the report was not stored, as ")
             raise OperatorError(f"{outcome}: {reason}; then run again") from None
+
+
+def format_signing_command(folder: Path) -> str:
+    """Return the command that signs a stored record with the signing key KEY."""
+    return f"ssh-keygen -Y sign -n strongbox-report -f KEY {shlex.quote(str(folder / _SUMS))}"
 
 
 def _render_sums(content: bytes) -> bytes:

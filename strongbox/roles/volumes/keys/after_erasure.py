@@ -12,7 +12,7 @@ from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_cha
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, report_change, require_fact
-from strongbox.roles.volumes.erasure_log import ErasureLog
+from strongbox.roles.volumes.erasure_log import ErasureLog, format_signing_command
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.enabled_units import list_enabled_services
 from strongbox.roles.volumes.host.volume_setup import replace_managed_block
@@ -86,13 +86,21 @@ def store_erasure_record(volume: LuksVolume, keys: VolumesHost, log: ErasureLog)
             f"serial number {complete.serial or 'unknown'}, LUKS UUID {complete.luks_uuid}, "
             f"erased at {complete.finished}"
         )
-        if log.signing.is_in_use and not log.signing.key:
-            host.log(f"{folder} is not signed: evidence_signing_key is not set", logger.warning)
+        if log.lacks_signing_key:
+            add_next_step(
+                "have an operator with a signing key check and sign the erasure record: "
+                + format_signing_command(folder)
+            )
         add_next_step(
             f"commit {keys.records_dir}, and archive the erasure record {folder}, which lists the "
             "copies of keys that may remain"
         )
 
+    if log.lacks_signing_key and not state.is_executing:
+        host.log(
+            "evidence_signing_key is not set, so the erasure record must be signed afterwards",
+            logger.warning,
+        )
     report_change(f"{volume.name}: store the erasure record in {log.folder}")
     yield make_key_action_command(volume, keys, store)
 

@@ -287,7 +287,7 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
         if log:
             log.signing.require_files()
             # Without that setting, erasing works as it did before there were records.
-            if keys.settings.decommission and log.signing.is_in_use and not log.signing.key:
+            if keys.settings.decommission and log.lacks_signing_key:
                 raise OperatorError(
                     "nothing was erased, as its record could not be signed like the reports: set "
                     "evidence_signing_key (see `strongbox help report-signing`)"
