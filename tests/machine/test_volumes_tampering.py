@@ -7,6 +7,7 @@ import os
 import secrets
 import shutil
 import subprocess
+import sys
 import uuid
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -30,6 +31,7 @@ from strongbox.roles.volumes.host.luks_keyslots import list_keyslots_opened_by_k
 from strongbox.roles.volumes.host.volume_setup import open_luks_volume
 from strongbox.roles.volumes.host.volume_status_probe import probe_volumes
 from strongbox.roles.volumes.keys import crypto_erase, header_authentication, header_restore
+from strongbox.roles.volumes.keys.header_restore import SnapshotHeader
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup
 from strongbox.roles.volumes.keys.operations import find_header_deviations, plan_volume_keys
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
@@ -633,8 +635,8 @@ def test_snapshot_gets_the_newest_header_and_its_old_keys_stop_working(host, tem
     elif root_disk == "old":
         host.pin.write_text(template.old_pin)
     assert "strongbox help backup" in host.unlock_plan()
-    assert header_restore.update_header_of_snapshot(host.life()) is True
-    assert header_restore.update_header_of_snapshot(host.life()) is False
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.REPLACED
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.KEPT
     assert host.unlock_plan() == ["OPEN", "MOUNT"]
     host.site()
     assert host.findings() == []
@@ -675,7 +677,7 @@ def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host
         with pytest.raises(OperatorError, match="does not decrypt its data"):
             header_restore.recover_luks_header(host.confirmed.life())
     before = host.stored()
-    assert header_restore.update_header_of_snapshot(host.life()) is None
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
     with pytest.raises(OperatorError, match="another volume key"):
         host.life().fetch_and_pin_header()
     assert host.stored() == before
@@ -694,12 +696,36 @@ def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host
     assert opens(host.device, recovery_key)
 
 
+@takes_long
+@pytest.mark.parametrize("root_disk", ["new", "current", "old"])
+def test_interrupted_confirmation_still_retires_the_keys_and_reuses_no_epoch(
+    host, template, monkeypatch, root_disk
+):
+    used = max(int(path.stem.split("-")[1]) for path in host.folder.glob("*"))
+    old_header(host, template)
+    if root_disk == "new":
+        host.moved()
+    elif root_disk == "old":
+        host.pin.write_text(template.old_pin)
+    life = host.confirmed.life()
+    with monkeypatch.context() as patch, pytest.raises(SystemExit):
+        patch.setattr(type(life), "write_header_pin_to_host", lambda *_: sys.exit())
+        life.fetch_and_pin_header()
+    assert not [*host.folder.glob("[!.]*")]
+
+    host.confirmed.life().fetch_and_pin_header()
+    host.site()
+    assert host.findings() == []
+    assert not any(opens(host.device, key) for key in template.old_keys.values())
+    assert min(int(token["epoch"]) for token in metadata(host.device)["tokens"].values()) > used
+
+
 def test_snapshot_loses_a_removed_keyslot_and_an_empty_disk_needs_a_confirmation(host):
     add_keyslot(host, 7, STRANGERS)
-    assert header_restore.update_header_of_snapshot(host.life()) is True
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.REPLACED
     assert not opens(host.device, STRANGERS)
     write_start(host.device, bytes(LUKS_DATA_OFFSET))
-    assert header_restore.update_header_of_snapshot(host.life()) is None
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
 
 
 @takes_long
@@ -734,7 +760,7 @@ def test_snapshot_from_the_middle_of_a_reencryption_keeps_its_header(host):
     list(steps)
     write_start(host.device, snapshot)
     host.moved()
-    assert header_restore.update_header_of_snapshot(host.life()) is None
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
     assert read_start(host.device, LUKS_DATA_OFFSET) == snapshot
 
 

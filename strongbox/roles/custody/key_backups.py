@@ -115,12 +115,18 @@ class KeyBackupStore:
         return hashlib.sha256(stored.to_json_line() + body).hexdigest()
 
     def hide_unused_backup(self, head: KeyBackupMetadata) -> Path:
-        """Rename a key backup to a hidden name that no command reads, and return the new path."""
+        """Rename a key backup to a hidden name, so that it is not used, and return the new path."""
         path = head.path.with_name(f".unused-{self.backup_sha256(head)[:8]}-{head.path.name}")
         with translate_backup_os_errors(head.path):
             head.path.rename(path)
             atomic_write.sync_folder(path.parent)
         return path
+
+    def list_hidden_epochs(self, context: KeyContext) -> list[int]:
+        """Return the epochs in the names of the volume's backups that were set aside."""
+        paths = self._volume_folder(context).glob(".unused-*")
+        epochs = (path.stem.rpartition("-")[2] for path in paths)
+        return [int(epoch) for epoch in epochs if epoch.isdecimal()]
 
     def delete_before_epoch(self, context: KeyContext, epoch: int, only: str = "") -> None:
         """Delete the key backups from before key rotation number *epoch*, as an old LUKS header and

@@ -142,13 +142,32 @@ def assess_header_trust(
         assessed = _authenticate_header_by_pin(volume, found, records) or _plan_first_header_pin(
             volume, found, records
         )
-        # The comparison with a backup comes later, and could still refuse a confirmed header.
-        if not (volume.confirmed and assessed.adoption and assessed.adoption.backup):
+        if not (volume.confirmed and _needs_confirmation(volume, assessed, records)):
             return assessed
     except NotAuthenticError:
         if not volume.confirmed:
             raise
     return _plan_first_header_pin(volume, found, records, confirmed=True)
+
+
+def _needs_confirmation(
+    volume: LuksVolume, assessed: HeaderAssessment, records: KeyBackupStore
+) -> bool:
+    """Return whether the operator's confirmation applies to a header that has passed so far."""
+    if list_header_backups(volume, records):
+        # The comparison with a backup comes later, and could still refuse the header.
+        return bool(assessed.adoption and assessed.adoption.backup)
+    # A killed run has set the backups aside, but has not retired the keys.
+    return _find_last_epoch(volume, records) > assessed.pin.get_newest_epoch(RETIRED)
+
+
+def _find_last_epoch(
+    volume: LuksVolume, records: KeyBackupStore, *backups: KeyBackupMetadata
+) -> int:
+    """Return the highest plausible epoch of *backups* and of those that were set aside, or 0."""
+    epochs = records.list_hidden_epochs(volume.make_encryption_context(BACKUP))
+    epochs += (head.epoch for head in backups)
+    return max((epoch for epoch in epochs if epoch <= _HIGHEST_EPOCH), default=0)
 
 
 def needs_first_header_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
@@ -310,8 +329,8 @@ def _plan_first_header_pin(
             # After an erasure, even a recovery key of the same epoch is another disk's.
             unused, recoveries = [*recoveries, *backups], []
             # Its keys may have been rotated since. No epoch is used twice.
-            epochs = [it.epoch for it in unused if it.epoch <= _HIGHEST_EPOCH]
-            pin = pin.with_entries(PinEntry(RETIRED, max([1, *epochs, *pin.epochs.values()])))
+            last = _find_last_epoch(volume, records, *unused)
+            pin = pin.with_entries(PinEntry(RETIRED, max(1, last, *pin.epochs.values())))
     else:
         _check_epochs_plausible([*recoveries, *backups], Pin())
         unused = [

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 from contextlib import suppress
 from dataclasses import replace
-from enum import Enum
+from enum import Enum, auto
 from typing import Any
 
 from strongbox.engine.host_calls import host_call
@@ -52,6 +52,16 @@ class HeaderRemedy(Enum):
 
     REPAIR = "repair the damaged copy of the header from the intact copy"
     RESTORE = "restore the header from the newest backup, unless the present one is intact"
+
+
+class SnapshotHeader(Enum):
+    """What became of the LUKS header of a disk that was restored from a snapshot."""
+
+    REPLACED = auto()
+    #: It is current, damaged or another volume's.
+    KEPT = auto()
+    #: The disk has no header, or the volume key has changed since.
+    NO_BACKUP_FITS = auto()
 
 
 def choose_header_remedy(
@@ -146,7 +156,9 @@ def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
                 f"the header of {volume.device} is intact: the machine key opens keyslot {slot}, "
                 "so there is nothing to restore. To open the volume, run deploys/unlock.py"
             )
-        _restore_from_backup(life, header, is_authentic)
+        newest = _get_pinned_header_backup(volume, header, life.records)
+        image = life.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
+        _restore_from_backup(life, header, newest, image, is_authentic)
     header = fetch_luks_header(life.runner, volume)
     slot = _find_slot_machine_key_opens(life, header) if header.is_intact else None
     if slot is None:
@@ -163,12 +175,9 @@ def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
     return action, f"the machine key opens keyslot {slot}"
 
 
-def update_header_of_snapshot(life: KeyExecutor) -> bool | None:
+def update_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
     """Replace the LUKS header of a disk that was restored from a snapshot with the newest backup,
     so that only the current keys open it. No key of the snapshot's time is used.
-
-    Return whether that was done, or None if no backup fits the disk: it has no header, or the
-    volume key has changed since. A header that is current, damaged or another volume's stays.
 
     :raises OperatorError: if the backup is older than the header, or does not decrypt the data.
     """
@@ -176,33 +185,40 @@ def update_header_of_snapshot(life: KeyExecutor) -> bool | None:
     found = fetch_luks_header(life.runner, volume)
     backups = header_authentication.list_header_backups(volume, records)
     if found.there and not found.claimed and backups:
-        return None
+        return SnapshotHeader.NO_BACKUP_FITS
     if found.claimed != {volume.uuid} or not found.newest_intact_copy:
-        return False
+        return SnapshotHeader.KEPT
     # An authentic header can still be old: a pin does not cover other programs' keyslots.
     if not backups or backups[0].sha256 == found.image:
         with suppress(header_authentication.NotAuthenticError):
             header_authentication.assess_header_trust(volume, found, records)
-            return False
+            return SnapshotHeader.KEPT
     old = header_authentication.validate_header_and_compute_pin(volume, found, records)
     is_other_key_pinned = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
     if not backups or old.next_volume_key or is_other_key_pinned:
-        return None
-    backup = parse_header_backup(records.decrypt_header(backups[0].context, backups[0].path))
+        return SnapshotHeader.NO_BACKUP_FITS
+    image = records.decrypt_header(volume.make_encryption_context(BACKUP), backups[0].path)
+    backup = parse_header_backup(image)
     if backup and list_volume_key_digests(backup.metadata).keys() != {old.volume_key}:
-        return None
+        return SnapshotHeader.NO_BACKUP_FITS
     confirmed = replace(life, volume=replace(volume, confirmed=True))
-    _restore_from_backup(confirmed, found, is_authentic=False, predecessor=old)
-    return True
+    _restore_from_backup(confirmed, found, backups[0], image, is_authentic=False, predecessor=old)
+    return SnapshotHeader.REPLACED
 
 
 def _restore_from_backup(
-    life: KeyExecutor, found: LuksHeader, is_authentic: bool, predecessor: Pin | None = None
+    life: KeyExecutor,
+    found: LuksHeader,
+    newest: KeyBackupMetadata,
+    image: bytes,
+    is_authentic: bool,
+    predecessor: Pin | None = None,
 ) -> None:
-    """:param predecessor: the digests of a header that the backup must be a successor of."""
+    """Write *image*, the decrypted backup *newest*, over the header.
+
+    :param predecessor: the digests of a header that the backup must be a successor of.
+    """
     volume = life.volume
-    newest = _get_pinned_header_backup(volume, found, life.records)
-    image = life.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
     backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
     pin = _build_pin_for_restored_header(life, found, backup, newest, predecessor)
     packed = gzip.compress(image, mtime=0)

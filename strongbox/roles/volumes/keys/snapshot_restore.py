@@ -11,14 +11,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pyinfra import inventory, state
+from pyinfra import inventory
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, barrier, once_per_run, report_change
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
-from strongbox.roles.volumes.keys.header_restore import update_header_of_snapshot
+from strongbox.roles.volumes.keys.header_restore import SnapshotHeader, update_header_of_snapshot
 from strongbox.roles.volumes.keys.script_runner import make_key_action_command
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 from strongbox.roles.volumes.operations import ensure_volumes_mounted
@@ -67,7 +67,10 @@ def open_restored_volumes(volumes: VolumesHost) -> None:
             set_up=False,
             predicted=replace(volumes, settings=volumes.settings.model_copy(update=every)),
         )
-    _announce_site(name="Volumes: leave the services stopped")
+    add_next_step(
+        "once all volumes are open, and with applications still blocked, install and start the "
+        "services: pyinfra INVENTORY deploys/site.py"
+    )
 
 
 def _get_unconfirmed_volumes() -> list[str]:
@@ -77,10 +80,10 @@ def _get_unconfirmed_volumes() -> list[str]:
 @operation()
 def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
     def act(executor: KeyExecutor) -> Iterator[str]:
-        is_replaced = update_header_of_snapshot(executor)
-        if is_replaced is None:
+        outcome = update_header_of_snapshot(executor)
+        if outcome is SnapshotHeader.NO_BACKUP_FITS:
             _get_unconfirmed_volumes().append(volume.name)
-        elif is_replaced:
+        elif outcome is SnapshotHeader.REPLACED:
             yield "the LUKS header was replaced, so only the current keys open the volume"
 
     report_change(f"{volume.name}: replace the LUKS header with its newest backup, if it is older")
@@ -98,15 +101,5 @@ def _require_confirmations(keys: VolumesHost) -> Commands:
             "could write to it, or if it is lost and deploys/site.py is to format the empty disk, "
             f"confirm that: pyinfra INVENTORY deploys/unlock.py --data {_SETTING}={keys.cluster} "
             f"--data volumes_header_confirm={confirmed}"
-        )
-    yield from ()
-
-
-@operation()
-def _announce_site() -> Commands:
-    if state.is_executing:
-        add_next_step(
-            "with applications still blocked, install and start the services: pyinfra INVENTORY "
-            "deploys/site.py"
         )
     yield from ()
