@@ -26,6 +26,7 @@ _RUNTIME = Path("/run/strongbox-lab")
 # each switch would wait for the scheduler.
 _HIGH_PRIORITY = ("nice", "-n", "-10")
 _GIB = 1024**3
+_KERNEL_OPTIONS = "kernel-options"
 
 
 class Uml(HostDriver):
@@ -130,6 +131,7 @@ class Uml(HostDriver):
         # A fixed MAC address keeps the other hosts' ARP caches valid after a restart.
         mac = "02:00:" + ip_address(host.address).packed[-4:].hex(":")
         names = ",".join(f"ubd{letters[disk.name]}:{disk.name}" for disk in disks)
+        options = self._folder(host) / _KERNEL_OPTIONS
         # nice, taskset, the launcher and the kernel exec one another, so the PID survives reboots.
         self._launch(
             host, *_HIGH_PRIORITY, "taskset", "-c", str(self._choose_cpu(host)),
@@ -142,8 +144,13 @@ class Uml(HostDriver):
             f"hostfs={self._root(host)}", "init=/usr/lib/lab/init", f"strongbox.disks={names}",
             f"systemd.hostname={host.name}", "systemd.show_status=yes", "selinux=0", "quiet",
             "con=null", "ssl=null", "con0=null,fd:1",
+            *(options.read_text().split() if options.exists() else ()),
             TMPDIR=str(runtime),
         )  # fmt: skip
+
+    def set_kernel_options(self, host: Host, *options: str) -> None:
+        """Extend the kernel's command line, from the next time that the lab starts the host."""
+        (self._folder(host) / _KERNEL_OPTIONS).write_text(" ".join(options))
 
     def cut(self, host: Host) -> None:
         super().cut(host)

@@ -4,47 +4,25 @@ import json
 import os
 import shutil
 import tempfile
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from lab import network
 from lab.state import READER, USER, WRITER
 from tests import vault
-from tests.key_platforms import VAULT
 from tests.lab import at_rest_support as at_rest
 from tests.lab.clients import forget
 from tests.lab.deviations import UPDATE, on_own_kernels
 from tests.lab.patches_support import BOOT, INSTALLED
 from tests.lab.verify_support import answers, check
-from tests.lab.volumes_boot_support import forward
 from tests.lab.volumes_support import DISK
 from tests.scenarios import decommission_support as decommission
+from tests.scenarios.vault_support import declare_boot_unlock, in_lab, openbao
 from tests.speed import until
 
+__all__ = ["in_lab", "openbao"]
 HOST, FQDN = "kafka1", "kafka1.lab.test"
 DEVICE, VOLUME = f"{DISK}main", f"{FQDN}/main"
-
-
-@pytest.fixture(scope="module")
-def in_lab(cluster):
-    """A function that calls another in the lab's network."""
-    with ThreadPoolExecutor(1, initializer=network.enter, initargs=(cluster.lab,)) as thread:
-        yield lambda *call: thread.submit(*call).result()
-
-
-@pytest.fixture(scope="module")
-def openbao(cluster, in_lab):
-    """It stores nothing, so its key is imported: a continued scenario needs the same one."""
-    folder = cluster.lab.folder / "openbao"
-    folder.mkdir(exist_ok=True)
-    key = bytes.fromhex(cluster.state.setdefault("vault_key", os.urandom(32).hex()))
-    with ExitStack() as stack:
-        server = in_lab(stack.enter_context, vault.running(folder, ("0.0.0.0", VAULT)))
-        in_lab(vault.import_key, server, "kafka", "aes256-gcm96", key)
-        yield server
 
 
 def _disk_image(cluster):
@@ -142,21 +120,8 @@ def test_grow_volume(cluster):
 def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
     """One run of site.py enables unlocking at boot, adds a data disk, and changes the client port,
     the keystores and the heap."""
-    cluster.everywhere(forward(VAULT))
-    defaults = cluster.folder / "group_data/all.py"
-    defaults.write_text(defaults.read_text().replace("volumes_unlock_pcrs = [7]", ""))  # no TPM
-    cluster.declare(
-        custody_kind="vault",
-        custody_vault_address=openbao.address,
-        custody_vault_key="transit/kafka",
-        custody_vault_ca_file=str(openbao.ca),
-        custody_vault_token_command=f"echo {vault.ROOT}",
-        volumes_unlock="boot",
-        volumes_unlock_identity=f"{tmp_path}/secrets/{{host}}",
-        volumes_unlock_sealed_by="host",
-        tls_store_type="pkcs12",
-        kafka_heap="400m",
-    )
+    declare_boot_unlock(cluster, openbao, tmp_path)
+    cluster.declare(tls_store_type="pkcs12", kafka_heap="400m")
     in_lab(vault.as_printed, openbao, cluster.strongbox("custody", "policy"), tmp_path)
     cluster.strongbox("custody", "rewrap")
     cluster.deploy("rotate_volume_keys")

@@ -1,0 +1,60 @@
+"""A guest with AppArmor, whose volumes are a thin LV, a multipath device and an Azure LUN."""
+
+import base64
+
+from bench.hosts import packages
+from lab import lifecycle
+from tests.lab.volumes_support import DISK
+from tests.speed import until
+
+DEVICES = {
+    "main": "/dev/mapper/system-main",
+    "data1": "/dev/disk/by-id/dm-uuid-mpath-lab-data1",
+    "data2": "/dev/disk/azure/scsi1/lun0",
+}
+LAYOUT = {name: {"device": it, "min_gib": 1, "max_gib": 2} for name, it in DEVICES.items()}
+#: The kernel's names of the disk data1.
+PATHS = ("ubdc", "ubdp")
+CREATE_THIN_VOLUME = f"""set -e
+vgcreate system {DISK}main
+lvcreate --thinpool pool --extents 95%FREE system
+lvcreate --name main --virtualsize 1800M --thinpool system/pool"""
+_PACKAGES = ("lvm2", "thin-provisioning-tools", "multipath-tools", "apparmor")
+# The guest has no Hyper-V bus, by which Azure's own rules find a LUN.
+_INSTALL = f"""set -e
+cat >/etc/udev/rules.d/59-lab-storage.rules <<'END'
+KERNEL=="{PATHS[1]}", ENV{{ID_SERIAL}}="lab-data1", SYMLINK+="disk/by-id/lab-data1"
+ENV{{ID_SERIAL}}=="lab-data2", SYMLINK+="disk/azure/scsi1/lun0"
+END
+cat >/etc/multipath.conf <<'END'
+defaults {{
+    find_multipaths greedy
+    path_checker directio
+    uid_attrs "ubd:ID_SERIAL"
+}}
+blacklist_exceptions {{
+    devnode "^({"|".join(PATHS)})$"
+    property "ID_SERIAL"
+}}
+END
+mkdir /var/tmp/debs; base64 -d | tar -C /var/tmp/debs -x
+DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io --install /var/tmp/debs/*.deb
+rm -r /var/tmp/debs"""
+
+
+def prepare_host(cluster, name):
+    """Install the packages, attach data1 a second time, and reboot."""
+    host, driver = cluster.lab.host(name), lifecycle.driver(cluster.lab)
+    cluster.ssh(name, _INSTALL, stdin=base64.b64encode(packages(*_PACKAGES)).decode())
+    image = cluster.lab.disk(host, "data1").image
+    driver.plug_image(host, PATHS[1], image, "lab-data1", keep=True)
+    driver.set_kernel_options(host, "security=apparmor")
+    cluster.tool("reboot", name)
+    assert "(enforce)" in cluster.ssh(name, "cat /sys/kernel/security/apparmor/profiles")
+    until(lambda: list_paths(cluster, name) == {*PATHS}, "both paths", 1)
+
+
+def list_paths(cluster, name):
+    """Return the paths that the multipath device has now."""
+    below = cluster.ssh(name, f"lsblk -slno KNAME {DEVICES['data1']}", check=False)
+    return {*below.split()[1:]}

@@ -1,0 +1,254 @@
+"""One host with LUKS, ZooKeeper and Connect goes back: to the last release, to its snapshots, from
+KRaft to ZooKeeper, and finally to running without strongbox.
+
+It unlocks at boot through Vault. `storage_support` describes its disks.
+"""
+
+import json
+import shutil
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from lab import lifecycle
+from tests import vault
+from tests.examples import takes_long
+from tests.scenarios import kraft_support as support
+from tests.scenarios import revocation_support as revocation
+from tests.scenarios.long import storage_support as storage
+from tests.scenarios.long.connector_support import declare_connector
+from tests.scenarios.long.own_ca_support import OwnCas
+from tests.scenarios.scenario_support import LEDGER
+from tests.scenarios.vault_support import declare_boot_unlock, in_lab, openbao
+from tests.scenarios.zookeeper_support import (
+    observe_clients,
+    read_strongbox_version,
+    up_with_release,
+)
+from tests.speed import until
+
+__all__ = ["in_lab", "openbao"]
+pytestmark = [pytest.mark.own_kernel, takes_long]
+_RELEASE, _HOST, _FQDN = "f72c95e8", "kafka1", "kafka1.lab.test"
+_SIZE = ("--driver", "uml", "--brokers", "1", "--shared-zookeepers", "1", "--data-disks", "2")
+_WORKER = ("--shared-workers", "1")
+_UNITS = ("zookeeper", "kafka", "kafka-connect")
+
+
+@pytest.fixture
+def release(cluster):
+    """The cluster with the commands of the last release."""
+    variables = {"PYTHONPATH": str(cluster.lab.folder / "release")}
+    return replace(cluster, ready=None, variables=variables)
+
+
+def _issue_host_credential(cluster, openbao, in_lab):
+    folder = cluster.lab.folder / "vault"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    declare_boot_unlock(cluster, openbao, folder)
+    policy = cluster.strongbox("custody", "policy")
+    in_lab(vault.as_printed, openbao, policy, folder)
+    secret = (folder / "secrets" / _FQDN).read_text().strip()
+    cluster.state["vault_setup"] = policy.replace(
+        "/secret-id", f"/custom-secret-id secret_id={secret}"
+    )
+
+
+def _read_pids(cluster):
+    return {*cluster.ssh(_HOST, f"systemctl show -P MainPID {' '.join(_UNITS)}").split()}
+
+
+def _reboot_unattended(cluster):
+    cluster.tool("reboot", _HOST)
+    until(lambda: cluster.ssh(_HOST, "ss -Hltn sport = 9094"), "the broker", 3)
+    until(lambda: LEDGER in support.topics(cluster), "its metadata, which arrives later", 3)
+    journal = cluster.ssh(_HOST, "journalctl -b -t strongbox-key")
+    assert all(f"strongbox-{name}: key delivered" in journal for name in storage.DEVICES)
+    assert observe_clients(cluster) == cluster.state["clients"]
+
+
+def _switch_release(cluster):
+    """Follow "Upgrade a cluster folder" from step 3, with the release of that cluster object."""
+    before, version = _read_pids(cluster), read_strongbox_version(cluster)
+    cluster.strongbox("new", ".")
+    cluster.strongbox("run", "site", "--dry", "--diff")
+    with cluster.loses_nothing():
+        cluster.strongbox("run", "site", "-y")
+    assert _read_pids(cluster).isdisjoint({"0", *before})
+    assert read_strongbox_version(cluster) != version
+    assert observe_clients(cluster) == cluster.state["clients"]
+    cluster.assert_verified()
+    cluster.assert_in_step()
+
+
+@pytest.mark.no_ledger
+def test_prepare_the_host(cluster):
+    up_with_release(cluster, _RELEASE, *_SIZE, *_WORKER)
+    storage.prepare_host(cluster, _HOST)
+    cluster.ssh(_HOST, storage.CREATE_THIN_VOLUME)
+
+
+def test_last_release_installs_the_cluster(cluster, release, openbao, in_lab):
+    cluster.declare(volumes_layout=storage.LAYOUT)
+    # With a connector, that release cannot start a worker beside a broker.
+    cluster.declare("connect", connect_beside_broker=True)
+    _issue_host_credential(release, openbao, in_lab)
+    release.install()
+    assert f"+g{_RELEASE[:7]}" in read_strongbox_version(cluster)
+    cluster.check_ledger("consumed")
+    cluster.state["clients"] = observe_clients(cluster, commit=True)
+
+
+def test_upgrade_strongbox_under_load(cluster, openbao):
+    assert "not authenticated" in cluster.python("-m", "strongbox", "status").stdout
+    _switch_release(cluster)
+    assert "not authenticated" not in cluster.strongbox("status")
+
+
+def test_roll_back_strongbox_under_load(cluster, release, openbao):
+    _switch_release(release)
+    assert f"+g{_RELEASE[:7]}" in read_strongbox_version(cluster)
+    _reboot_unattended(cluster)
+
+
+def test_upgrade_strongbox_again_and_add_a_connector(cluster, openbao):
+    declare_connector(cluster)
+    cluster.strongbox("new", ".")
+    for deploy in ("site", "access", "connectors"):
+        cluster.strongbox("run", deploy, "-y")
+    assert f"+g{_RELEASE[:7]}" not in read_strongbox_version(cluster)
+    support.assert_connector_continues(cluster)
+    cluster.state["clients"] = observe_clients(cluster)  # with the connector's ACLs
+
+
+def test_remove_each_path_of_the_multipath_device(cluster, openbao):
+    for path in storage.PATHS:
+        cluster.ssh(_HOST, f"multipathd del path {path}")
+        assert storage.list_paths(cluster, _HOST) == {*storage.PATHS} - {path}
+        cluster.check_ledger(f"without-{path}")
+        cluster.ssh(_HOST, f"sync -f /srv/strongbox-data1 && multipathd add path {path}")
+
+
+def _locate_snapshot(cluster, disk):
+    return cluster.lab.folder / f"snapshot-{disk.name}.img"
+
+
+def test_take_snapshots(cluster, openbao):
+    """One at a time while the connector writes, and ZooKeeper's last."""
+    cluster.state["flushed"] = {
+        "ledger": json.loads(json.dumps(cluster.state["ledger"])),
+        "numbers": len(support.records(cluster, "numbers")),
+    }
+    cluster.ssh(_HOST, "sync")
+    for disk in reversed(cluster.lab.disks(cluster.lab.host(_HOST))):
+        cluster.ssh(_HOST, f"dmsetup suspend --nolockfs strongbox-{disk.name}")
+        subprocess.run(["cp", disk.image, _locate_snapshot(cluster, disk)], check=True)
+        cluster.ssh(_HOST, f"dmsetup resume strongbox-{disk.name}")
+    cluster.deploy("rotate_volume_keys", volumes_rotate="machine")
+
+
+@pytest.mark.no_ledger
+def test_new_host_gets_the_snapshots(cluster):
+    host = cluster.lab.host(_HOST)
+    cluster.hang_up()
+    lifecycle.driver(cluster.lab).destroy(host)
+    for disk in cluster.lab.disks(host):
+        disk.image.parent.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["cp", _locate_snapshot(cluster, disk), disk.image], check=True)
+    cluster.resize(*_SIZE, *_WORKER)
+    storage.prepare_host(cluster, _HOST)
+    cluster.ssh(_HOST, "test ! -e /etc/strongbox")
+    cluster.state["ledger"] = cluster.state["flushed"]["ledger"]
+
+
+def test_restore_the_cluster(cluster, openbao, in_lab):
+    _issue_host_credential(cluster, openbao, in_lab)
+    cluster.strongbox("run", "unlock", "-y", "--volumes-snapshot-confirm", "lab")
+    assert cluster.ssh(_HOST, "mountpoint -q /srv/strongbox && ! pgrep java") == ""
+    for deploy in ("site", "access"):
+        cluster.strongbox("run", deploy, "-y")
+    cluster.strongbox("run", "rotate-certs", "-y", "--data", "rotate=leaf")
+    cluster.strongbox("run", "connectors", "-y", "--data", "connectors_complete=True")
+    cluster.strongbox("run", "verify", "--audit-reset", _HOST, "--audit-reset-reason", "restored")
+    shutil.rmtree(cluster.lab.folder / "vault/secrets")
+
+
+def _wait_for_the_connector(cluster):
+    """Like `assert_connector_continues`, but the snapshots may have cut a transaction in two."""
+    before, flushed = support.records(cluster, "numbers"), cluster.state["flushed"]["numbers"]
+    assert [*map(int, before[:flushed])] == [*range(1, flushed + 1)]
+    until(lambda: len(support.records(cluster, "numbers")) > len(before), "the connector", 3)
+    assert min(map(int, support.records(cluster, "numbers")[flushed:])) > flushed
+
+
+def test_restored_cluster_has_the_offsets_and_the_connector(cluster, openbao):
+    """The last step reboots this host."""
+    assert observe_clients(cluster) == cluster.state["clients"]
+    _wait_for_the_connector(cluster)
+
+
+def _read_mode(cluster):
+    """Return whether the broker uses ZooKeeper, and whether the controller runs."""
+    pid = cluster.ssh(_HOST, "systemctl show -P MainPID kafka").strip()
+    connections = cluster.ssh(_HOST, "ss -Htnp state established dport = :2182")
+    return f"pid={pid}," in connections, bool(cluster.ssh(_HOST, "ss -Hltn sport = :9096"))
+
+
+def test_migrate_to_kraft(cluster, openbao):
+    cluster.resize(*_SIZE, *_WORKER, "--shared-controllers", "1")
+    for _ in range(3):
+        cluster.strongbox("run", "migrate-to-kraft", "-y")
+    assert _read_mode(cluster) == (False, True)
+    support.declare_more(cluster, access_topics={"meanwhile": {"partitions": 1}})
+    cluster.deploy("access")
+
+
+def test_roll_back_the_migration(cluster, openbao):
+    with cluster.loses_nothing():
+        for has_controller in (True, False):
+            output = cluster.deploy("migrate_to_kraft", migrate_rollback=True)
+            assert _read_mode(cluster) == (True, has_controller)
+    assert "after this run: ZooKeeper keeps the metadata" in output
+    assert cluster.ssh(_HOST, "find /srv/*/kafka-controller -name '__cluster_metadata*'") == ""
+
+
+def test_remove_the_controller(cluster, openbao):
+    cluster.resize(*_SIZE, *_WORKER, "--shared-controllers", "0")
+    cluster.deploy("site")
+    assert cluster.ssh(_HOST, "find /etc/systemd/system -name 'kafka-controller*'") == ""
+    assert "meanwhile" in support.topics(cluster)
+    assert observe_clients(cluster) == cluster.state["clients"]
+    cluster.assert_verified()
+    cluster.assert_in_step()
+
+
+def test_prepare_to_run_without_strongbox(cluster, openbao):
+    """Step 2 of "Keep Kafka without strongbox". No later step has a cluster folder."""
+    cluster.strongbox("revoke", "demo")
+    cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
+    cluster.strongbox("revoke", "demo", "--lift")
+    cluster.strongbox("clients", "renew", "--all")
+    cluster.folder.rename(cluster.folder.with_name("archived"))
+
+
+def test_keep_kafka_without_strongbox(cluster, openbao, tmp_path):
+    cluster.ssh(
+        _HOST, "echo socket.listen.backlog.size=77 >>/etc/strongbox/kafka/server.properties"
+    )
+    former = shutil.copy(cluster.lab.clients / "demo/keystore.pem", tmp_path)
+    own = OwnCas(cluster, _HOST, tmp_path / "stores")
+    own.write_truststores(with_former=True)
+    own.write_keystores()
+    cluster.check_ledger("both-cas")
+    assert revocation.can_connect(cluster, _HOST, 9094, former)
+    own.write_truststores(with_former=False)
+    _reboot_unattended(cluster)
+    _wait_for_the_connector(cluster)
+    assert cluster.ssh(_HOST, "ss -Hltn sport = :9094").split()[2] == "77"
+    for port in (2182, 8083, 9093, 9094, 9100):
+        assert "Own CA" in cluster.served_certificate(_HOST, port).issuer.rfc4514_string()
+    assert not revocation.can_connect(cluster, _HOST, 9094, former)
+    assert LEDGER in cluster.kafka("topics", "--list")
+    assert cluster.ssh(_HOST, "systemctl --failed --no-legend") == ""
