@@ -690,7 +690,9 @@ def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host
     host.site()
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in old_keys)
-    assert min(int(token["epoch"]) for token in metadata(host.device)["tokens"].values()) > used
+    assert min(int(token["epoch"]) for token in metadata(host.device)["tokens"].values()) in range(
+        used + 1, 100
+    )
     recovery_key = host.key(Purpose.RECOVERY)
     list(Reencryption(host.life(), offline=True).run_to_completion())
     assert opens(host.device, recovery_key)
@@ -712,6 +714,12 @@ def test_interrupted_confirmation_still_retires_the_keys_and_reuses_no_epoch(
         patch.setattr(type(life), "write_header_pin_to_host", lambda *_: sys.exit())
         life.fetch_and_pin_header()
     assert not [*host.folder.glob("[!.]*")]
+    if root_disk == "old":
+        with pytest.raises(OperatorError, match="confirmation that did not finish"):
+            host.life().fetch_and_pin_header()
+    found = header_restore.fetch_luks_header(life.runner, life.volume)
+    assert describe_missing_backup(life.volume, found, life.records) == ""
+    (host.folder / ".unused-00000000-header-1000000.age").touch()
 
     host.confirmed.life().fetch_and_pin_header()
     host.site()

@@ -122,9 +122,12 @@ class KeyBackupStore:
             atomic_write.sync_folder(path.parent)
         return path
 
-    def list_hidden_epochs(self, context: KeyContext) -> list[int]:
-        """Return the epochs in the names of the volume's backups that were set aside."""
-        paths = self._volume_folder(context).glob(".unused-*")
+    def list_hidden_epochs(self, context: KeyContext, kind: str = "*") -> list[int]:
+        """Return the epochs in the names of the volume's backups that were set aside.
+
+        :param kind: only those whose file name began with this word.
+        """
+        paths = self._volume_folder(context).glob(f".unused-*-{kind}-*")
         epochs = (path.stem.rpartition("-")[2] for path in paths)
         return [int(epoch) for epoch in epochs if epoch.isdecimal()]
 

@@ -167,7 +167,8 @@ def _find_last_epoch(
     """Return the highest plausible epoch of *backups* and of those that were set aside, or 0."""
     epochs = records.list_hidden_epochs(volume.make_encryption_context(BACKUP))
     epochs += (head.epoch for head in backups)
-    return max((epoch for epoch in epochs if epoch <= _HIGHEST_EPOCH), default=0)
+    # The keys that follow must have plausible epochs too.
+    return max((epoch for epoch in epochs if epoch <= _HIGHEST_EPOCH // 2), default=0)
 
 
 def needs_first_header_pin(volume: LuksVolume, found: LuksHeader, records: KeyBackupStore) -> bool:
@@ -288,6 +289,12 @@ def _authenticate_header_by_pin(
                 f"{_format_restore_command(volume)} {format_header_confirm_option(volume)} (for "
                 "several volumes, see `strongbox help backup`)"
             )
+    known = max(map(pin.get_newest_epoch, (BACKUP, RETIRED, Purpose.RECOVERY)))
+    if not backups and pin.list_entries(BACKUP) and known < _find_last_epoch(volume, records):
+        raise NotAuthenticError(
+            f"{volume.name} may have retired keys: its newer key backups were set aside by a "
+            f"confirmation that did not finish. Repeat it: {format_header_confirm_option(volume)}"
+        )
     _check_epochs_plausible([*recoveries, *backups], pin)
     if backups and records.backup_sha256(backups[0]) in {
         item.digest for item in pin.list_entries(BACKUP)

@@ -36,7 +36,10 @@ def describe_missing_backup(volume: LuksVolume, found: LuksHeader, records: KeyB
     else:
         written = in_header if was_volume_set_up_on_this_host(volume, found) else []
     recovery = max(written, default=0)
-    if recovery > max((it.epoch for it in list_recovery_key_backups(volume, records)), default=0):
+    stored = [it.epoch for it in list_recovery_key_backups(volume, records)]
+    if volume.confirmed:  # a killed run with this confirmation may have set them aside
+        stored += records.list_hidden_epochs(volume.make_encryption_context(BACKUP), "recovery")
+    if recovery > max(stored, default=0):
         return f"the recovery key of epoch {recovery}"
     # The previous backup stays pinned until the next is written. A first one has no previous.
     header = min((item.epoch for item in pin.list_entries(BACKUP)), default=0) if pin else 0
