@@ -11,6 +11,7 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine import run_options, run_session
+from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import get_path_states, once_per_run
@@ -40,7 +41,9 @@ def begin_deploy(prefetch_all: bool = False) -> Cluster:
         prefetch_migration_phases(declared)
     require_current_folder(declared, prefetch_all)
     if is_kraft_only:
-        once_per_run("still needs ZooKeeper", lambda: refuse_zookeeper_removal(declared))
+        once_per_run(
+            "still needs ZooKeeper", lambda: refuse_zookeeper_removal(declared, get_cached_or_query)
+        )
     return declared
 
 

@@ -9,12 +9,7 @@ from typing import TypeVar
 from pyinfra import host, inventory, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.engine.fact_cache import (
-    HostQuery,
-    add_to_next_prefetch,
-    get_cached_or_query,
-    query_uncached,
-)
+from strongbox.engine.fact_cache import HostQuery, add_to_next_prefetch
 from strongbox.engine.operations import make_properties_probe, require_fact
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.migration import plan
@@ -36,6 +31,10 @@ from strongbox.wiring.irreversible_steps import require_agreement_or_confirmatio
 Node = TypeVar("Node", bound=JavaServiceHost)
 Seen = TypeVar("Seen", bound=ServiceState)
 _Query = Callable[[HostQuery[dict[str, str]], str], dict[str, str] | None]
+
+
+def _query_host(probe: HostQuery[dict[str, str]], name: str) -> dict[str, str] | None:
+    return probe.run_on(inventory.get_host(name))
 
 
 def with_migration_phase(cluster: Cluster, without: Collection[str] = ()) -> Cluster:
@@ -90,19 +89,17 @@ def prefetch_migration_phases(cluster: Cluster) -> None:
             add_to_next_prefetch(make_properties_probe(path, plan.PROPERTIES))
 
 
-def refuse_zookeeper_removal(cluster: Cluster) -> None:
+def refuse_zookeeper_removal(cluster: Cluster, query: _Query = _query_host) -> None:
     """Raise OperationError if the hosts still need ZooKeeper. Call when the inventory has none."""
     controllers, brokers = (
         [name for name in group if name not in cluster.excluded_down_hosts]
         for group in (cluster.controllers, cluster.brokers)
     )
-    phases = _read_hosts_migration_phases(
-        cluster, controllers, CONTROLLER.unit, get_cached_or_query
-    )
+    phases = _read_hosts_migration_phases(cluster, controllers, CONTROLLER.unit, query)
     # If every controller is finalised, no broker's word decides, and one is enough.
     is_final = all(phases.get(name) is MigrationPhase.FINAL for name in controllers)
     of_brokers = _read_hosts_migration_phases(
-        cluster, brokers[: 1 if is_final else None], KAFKA.unit, get_cached_or_query
+        cluster, brokers[: 1 if is_final else None], KAFKA.unit, query
     )
     # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
     can_finalise = shared_role_inputs.node_kafka_release(
@@ -118,7 +115,7 @@ def refuse_zookeeper_removal(cluster: Cluster) -> None:
 
 
 def _read_hosts_migration_phases(
-    cluster: Cluster, names: Iterable[str], unit: str, query: _Query = query_uncached
+    cluster: Cluster, names: Iterable[str], unit: str, query: _Query = _query_host
 ) -> dict[str, MigrationPhase]:
     """Return a service's migration phase on each named, reachable host that has it configured.
 
@@ -149,7 +146,7 @@ def fetch_server_properties(
     names: Iterable[str],
     of: Sequence[str],
     unit: str = "",
-    query: _Query = query_uncached,
+    query: _Query = _query_host,
 ) -> dict[str, dict[str, str]]:
     """Return the properties named in `of` from each reachable broker or controller, by
     host name.

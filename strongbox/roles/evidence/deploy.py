@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from gevent.pool import Group
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.exceptions import OperationError
 from rich.console import Console
@@ -42,7 +43,6 @@ from strongbox.roles.evidence.stored_report_reader import (
     find_previous_report,
     load_inheritance,
 )
-from strongbox.services.broker_confirmation import query_hosts_of_run
 
 Hosts = Mapping[str, ExpectedHost]
 
@@ -166,13 +166,13 @@ def _evaluate_and_report(
     run: Any = state
     run.strongbox_verdict = report.exit_code
 
-    def write_metrics(of: Any) -> None:
-        own = [answer for answer in answers if answer.host == of.name]
-        _write_verification_metrics(hosts[of.name], own, observations[of.name].assets, now)
+    def write_metrics(name: str) -> None:
+        own = [answer for answer in answers if answer.host == name]
+        _write_verification_metrics(hosts[name], own, observations[name].assets, now)
 
     if not get_run_options().dry:
         exporting = [name for name in hosts if hosts[name].metrics and name not in uninspected]
-        query_hosts_of_run(exporting, write_metrics)
+        Group().map(write_metrics, exporting)
 
 
 def _write_verification_metrics(
