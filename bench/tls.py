@@ -1,6 +1,6 @@
 """Measure a broker's CPU time: in plaintext, with stock Kafka's TLS, and with strongbox.
 
-    python -m bench.tls [--rounds 3] [--mib 256] [--warm-up 65] [--java JAVA]
+    python -m bench.tls [--rounds 3] [--mib 256] [--warm-up 330] [--java JAVA]
 
 Runs Kafka 4.4 on loopback, without a lab. One broker has the properties and JVM options that
 strongbox deploys, with the audit log and metrics. The other has the same, but only Kafka's classes.
@@ -285,7 +285,7 @@ def main() -> None:
     )
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--mib", type=int, default=256)
-    parser.add_argument("--warm-up", type=int, default=65)
+    parser.add_argument("--warm-up", type=int, default=330)
     parser.add_argument("--java", default="java")
     options = parser.parse_args()
     rounds = []
