@@ -7,9 +7,11 @@ import re
 import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
+from inspect import getfile, unwrap
 from pathlib import Path
 
-from strongbox.engine.host_calls import CallCommand, HostCallError
+from strongbox.engine.bundler import bundle_program
+from strongbox.engine.host_calls import HostCallError
 from tests.answers import call_locally
 
 MIB = 1 << 20
@@ -62,8 +64,9 @@ def call_on_own_host(call, *wrapper, replacing=()):
     """
     words = [getattr(item, "device", item) for item in call.arguments]
     device = next((it for it in words if isinstance(it, str) and it.startswith("/dev/")), "")
-    payload = "".join(CallCommand(call).payload)
-    assert all(old in payload for old, _ in replacing)
+    # Not the call's payload, which has only the part of the module that it needs.
+    source = bundle_program(Path(getfile(unwrap(call.function))))
+    assert all(old in source for old, _ in replacing)
     pairs = [("/etc/strongbox", etc_of(device)), *replacing]
     script = "".join(f"s|{old.replace('*', '[*]')}|{new}|g;" for old, new in pairs)
     return call_locally(call, "sh", "-c", 'sed "$0" | "$@"', script, *wrapper)
