@@ -7,6 +7,7 @@ same rule. All share one namespace, so no two of those modules may use a name fo
 from __future__ import annotations
 
 import ast
+import hashlib
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -116,8 +117,13 @@ def _split_statements(path: Path) -> list[_Statement]:
 @cache
 def _parse(path: Path) -> _ParsedModule:
     text = path.read_text()
-    inputs = (text, Path(__file__).read_text())
+    inputs = (text, _hash_own_source())
     return load_or_compute(f"module {path.parts[-3:]}", inputs, lambda: _parse_source(text))
+
+
+@cache
+def _hash_own_source() -> str:
+    return hashlib.sha256(Path(__file__).read_bytes()).hexdigest()
 
 
 def _parse_source(text: str) -> _ParsedModule:

@@ -6,18 +6,24 @@ change strongbox anyway. If that folder is read-only, nothing is stored.
 
 from __future__ import annotations
 
+import atexit
+import dataclasses
 import hashlib
 import marshal
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
-from typing import TypeVar
+from types import CodeType
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 _FOLDER = Path(cache_from_source(str(Path(__file__).parents[1] / "__init__.py"))).parent
 _DIGEST_BYTES = 32
+_METHODS = "dataclass methods"
+_MAX_METHODS = 10_000  # those of earlier versions accumulate
 
 
 def load_or_compute(name: str, inputs: object, compute: Callable[[], T]) -> T:
@@ -25,23 +31,61 @@ def load_or_compute(name: str, inputs: object, compute: Callable[[], T]) -> T:
 
     :param name: only the last result with this name is kept.
     :param inputs: everything that the result depends on. It is compared by its repr.
-    :param compute: returns built-in types that `marshal` supports.
+    :param compute: returns built-in types that `marshal` supports. None is not reused.
     """
-    file = _FOLDER / f"{hashlib.sha256(ascii(name).encode()).hexdigest()[:32]}.cache"
+    result: T | None = _load(name, inputs)
+    if result is None:
+        result = compute()
+        _store(name, inputs, result)
+    return result
+
+
+@cache
+def cache_dataclass_methods() -> None:
+    """Reuse the code of the methods that `dataclasses` generates, by their source text.
+
+    Python compiles five for each frozen class in every process, a third of the time of our imports.
+    Call this in commands only, as it applies to the whole process.
+    """
+    stored = _load(_METHODS, ()) or {}
+    codes: dict[str, CodeType] = {**stored} if len(stored) < _MAX_METHODS else {}
+
+    def execute(source: str, *namespaces: dict[str, Any]) -> None:
+        if source not in codes:
+            codes[source] = compile(source, "<string>", "exec", dont_inherit=True)
+        exec(codes[source], *namespaces)  # noqa: S102
+
+    @atexit.register
+    def store_if_changed() -> None:
+        if codes.keys() != stored.keys():
+            _store(_METHODS, (), codes)
+
+    vars(dataclasses)["exec"] = execute
+
+
+def _locate(name: str) -> Path:
+    return _FOLDER / f"{hashlib.sha256(ascii(name).encode()).hexdigest()[:32]}.cache"
+
+
+def _compute_digest(name: str, inputs: object, content: bytes) -> bytes:
     key = MAGIC_NUMBER + hashlib.sha256(ascii((name, inputs)).encode()).digest()
-    result: T
+    return hashlib.sha256(key + content).digest()
+
+
+def _load(name: str, inputs: object) -> Any:
     with suppress(OSError):
-        stored = file.read_bytes()
+        stored = _locate(name).read_bytes()
         digest, content = stored[:_DIGEST_BYTES], stored[_DIGEST_BYTES:]
-        if digest == hashlib.sha256(key + content).digest():
-            result = marshal.loads(content)
-            return result
-    result = compute()
-    content = marshal.dumps(result)  # type: ignore[arg-type]
+        if digest == _compute_digest(name, inputs, content):
+            return marshal.loads(content)
+    return None
+
+
+def _store(name: str, inputs: object, result: Any) -> None:
+    content = marshal.dumps(result)
     # The digest also reveals a write that was interrupted, or mixed with another process's.
     with suppress(OSError):
         _FOLDER.mkdir(0o755, exist_ok=True)
         flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW
-        with os.fdopen(os.open(file, flags, 0o644), "wb") as target:
-            target.write(hashlib.sha256(key + content).digest() + content)
-    return result
+        with os.fdopen(os.open(_locate(name), flags, 0o644), "wb") as target:
+            target.write(_compute_digest(name, inputs, content) + content)

@@ -1,4 +1,6 @@
 import os
+import subprocess
+import sys
 import tarfile
 
 import pytest
@@ -68,3 +70,27 @@ def test_replaced_archive_is_listed_again(tmp_path):
             archive.addfile(tarfile.TarInfo(f"kafka/libs/zookeeper-{version}.jar"))
         source = (tmp_path / "new").replace(tmp_path / "kafka.tgz")
         assert describe_archive(str(source), "0" * 128).outdated == is_outdated
+
+
+DATACLASS = """
+import dataclasses, pathlib, sys
+from strongbox.operator_io import disk_cache
+disk_cache._FOLDER = pathlib.Path(sys.argv[1])
+disk_cache.cache_dataclass_methods()
+compiled = []
+disk_cache.compile = lambda *given, **named: compiled.append(given) or compile(*given, **named)
+fields = [(sys.argv[2], int, int(sys.argv[3]))]
+made = dataclasses.make_dataclass("Made", fields, frozen=True)
+assert made() == made() != made(0)
+print(made(), bool(compiled))
+"""
+
+
+def test_dataclass_methods_are_reused_only_for_the_same_fields(folder):
+    def define(*field):
+        command = [sys.executable, "-c", DATACLASS, folder, *field]
+        return subprocess.check_output(command, text=True).strip()
+
+    assert [define("a", "1"), define("a", "2"), define("b", "3"), define("a", "4")] == [
+        "Made(a=1) True", "Made(a=2) False", "Made(b=3) True", "Made(a=4) False",
+    ]  # fmt: skip

@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import lru_cache
 from itertools import chain
 from pathlib import Path
 from threading import RLock
@@ -382,14 +383,19 @@ def find_ca_key_path(folder: Path, name: CaName, generation: int) -> Path:
     )
 
 
+@lru_cache(maxsize=64)  # a run reads the CA directory several times for each host
+def _parse_self_signed(content: bytes) -> x509.Certificate:
+    certificate = x509.load_pem_x509_certificate(decode_text(content, "replace").encode())
+    certificate.verify_directly_issued_by(certificate)
+    return certificate
+
+
 def _read_ca_certificate(
     path: Path, cluster: str, name: CaName, generation: int
 ) -> x509.Certificate:
     """Read a CA certificate, and check that it is self-signed and has the expected subject."""
     try:
-        text = decode_text(path.read_bytes(), "replace")
-        certificate = x509.load_pem_x509_certificate(text.encode())
-        certificate.verify_directly_issued_by(certificate)
+        certificate = _parse_self_signed(path.read_bytes())
         constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value
         certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except OSError as error:

@@ -6,8 +6,6 @@ from collections.abc import Mapping
 
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
-from rich.console import Console
-from rich.table import Table
 
 from strongbox.compliance import cryptoperiods
 from strongbox.compliance.crypto_assets import KeyKind
@@ -190,6 +188,9 @@ def _print_rotation_plan(hosts: Hosts, headers: Mapping[LuksVolume, LuksHeader])
 
     If any volume cannot be rotated, this stops the run.
     """
+    from rich.console import Console  # slow to import, and only a rotation needs it
+    from rich.table import Table
+
     table = Table("volume", "current keyslots", "planned steps", title="Key rotation")
     matched_confirmations = set()
     for name, keys in hosts.items():
