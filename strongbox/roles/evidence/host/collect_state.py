@@ -45,6 +45,7 @@ from strongbox.roles.evidence.host.host_state import (
     GuardResult,
     HostState,
     HostStateQuery,
+    Jar,
     Memberships,
     OpenSocket,
     ProcessState,
@@ -148,29 +149,48 @@ def scan_folder_tree(root: str, rules: dict[str, TreeRule], declared: set[str]) 
     return TreeScan(count, odd)
 
 
+def _read_checksums(folder: str, record: str) -> dict[str, tuple[str, str]]:
+    """Return each software file's ctime and SHA-256 as recorded at installation, by path."""
+    with open_nofollow(record) as file:
+        lines = [line.split(None, 2) for line in file.read().decode().splitlines()]
+    return {f"{folder}/{name.removeprefix('./')}": (ctime, digest) for ctime, digest, name in lines}
+
+
+def _format_ctime(info: os.stat_result) -> str:
+    seconds, rest = divmod(info.st_ctime_ns, 10**9)
+    return f"{seconds}.{rest:09}0"
+
+
 def compare_software(folder: str, record: str) -> SoftwareState:
     """Return the software files that differ from the checksums recorded at installation.
 
     A ctime cannot be forged, so only files whose ctime has changed are read.
     """
     try:
-        with open_nofollow(record) as file:
-            lines = [line.split(None, 2) for line in file.read().decode().splitlines()]
+        recorded = _read_checksums(folder, record)
     except FileNotFoundError:
         return SoftwareState(recorded=False, changed=[])
-    recorded = {
-        f"{folder}/{name.removeprefix('./')}": (ctime, digest) for ctime, digest, name in lines
-    }
     current = {
         path: item for path, item in walk_with_stat(folder) if not stat.S_ISDIR(item.st_mode)
     }
     changed = recorded.keys() ^ current.keys()
     for path in recorded.keys() & current.keys():
         ctime, digest = recorded[path]
-        seconds, rest = divmod(current[path].st_ctime_ns, 10**9)
-        if ctime != f"{seconds}.{rest:09}0" and read_path_state(path).sha256 != digest:
+        if ctime != _format_ctime(current[path]) and read_path_state(path).sha256 != digest:
             changed.add(path)
     return SoftwareState(recorded=True, changed=sorted(changed)[:_MAX_EXAMPLES])
+
+
+def _list_installed_jars(query: HostStateQuery) -> list[Jar]:
+    """Return the host's jars. As in `compare_software`, only those with a new ctime are hashed."""
+    unchanged = {}
+    for folder, record in query.installed.items():
+        with suppress(OSError, ValueError):
+            for path, (ctime, digest) in _read_checksums(folder, record).items():
+                info = os.lstat(path)
+                if stat.S_ISREG(info.st_mode) and ctime == _format_ctime(info):
+                    unchanged[path] = digest
+    return list_jars([query.software, *query.installed], unchanged)
 
 
 def inspect_account(name: str) -> Memberships:
@@ -438,8 +458,6 @@ def inspect_host(query: HostStateQuery) -> HostState:
         kafka=read(lambda: exchange_broker_frames(kafka)) if kafka else None,
         zookeeper=read(lambda: collect_znode_acls(zookeeper)) if zookeeper else None,
         guard=read(lambda: run_start_guard(query.guard, query.folders)) if query.guard else None,
-        jars=read(lambda: list_jars([query.software, *query.installed]))
-        if query.with_jars
-        else None,
+        jars=read(lambda: _list_installed_jars(query)) if query.with_jars else None,
         is_root_encrypted=read(is_root_encrypted),
     )

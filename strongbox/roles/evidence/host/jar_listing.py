@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 import zipfile
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from strongbox.roles.evidence.host.host_state import Jar
@@ -13,23 +14,47 @@ from strongbox.roles.evidence.host.host_state import Jar
 _POM = re.compile(r"META-INF/maven/[^/]+/[^/]+/pom\.properties")
 _POM_NAME = b"/pom.properties"
 _MAX_POM_BYTES = 1 << 16
+# The end of central directory record, which may follow ZIP64 records and precede a comment.
+_END_RECORD, _MAX_END_BYTES = b"PK\x05\x06", 66_000
+_MAX_SEARCHED_BYTES = 16 << 20
 
 
-def list_jars(folders: Iterable[str]) -> list[Jar]:
-    """Return the jars below the folders. A folder that is not installed has none."""
+def list_jars(folders: Iterable[str], digests: Mapping[str, str] | None = None) -> list[Jar]:
+    """Return the jars below the folders. A folder that is not installed has none.
+
+    :param digests: the SHA-256 of files that need not be read for it, by path.
+    """
     paths = {path for folder in folders for path in Path(folder).rglob("*.jar") if path.is_file()}
-    return [_read_jar(path) for path in sorted(paths)]
+    return [
+        Jar(str(path), (digests or {}).get(str(path)) or _hash_file(path), _list_artifacts(path))
+        for path in sorted(paths)
+    ]
 
 
-def _read_jar(path: Path) -> Jar:
-    digest, has_pom, tail = hashlib.sha256(), False, b""
+def _hash_file(path: Path) -> str:
+    digest = hashlib.sha256()
     with path.open("rb") as file:
         while block := file.read(1 << 20):
             digest.update(block)
-            has_pom = has_pom or _POM_NAME in block or _POM_NAME in tail + block[: len(_POM_NAME)]
-            tail = block[-len(_POM_NAME) :]
-    if not has_pom:  # names are not compressed, and parsing those of thousands of classes is slow
-        return Jar(str(path), digest.hexdigest(), [])
+    return digest.hexdigest()
+
+
+def _may_have_pom(path: Path) -> bool:
+    """Search the ZIP file's central directory as bytes: parsing thousands of names is slow."""
+    with path.open("rb") as file:
+        size = file.seek(0, os.SEEK_END)
+        file.seek(max(0, size - _MAX_END_BYTES))
+        end = file.read().rpartition(_END_RECORD)[2]
+        directory_bytes = int.from_bytes(end[8:12], "little")
+        if directory_bytes > _MAX_SEARCHED_BYTES:
+            return True
+        file.seek(max(0, size - _MAX_END_BYTES - directory_bytes))
+        return _POM_NAME in file.read()
+
+
+def _list_artifacts(path: Path) -> list[tuple[str, str, str]]:
+    if not _may_have_pom(path):
+        return []
     artifacts = set()
     try:
         with zipfile.ZipFile(path) as jar:
@@ -41,4 +66,4 @@ def _read_jar(path: Path) -> Jar:
                     artifacts.add((found["groupId"], found["artifactId"], found["version"]))
     except zipfile.BadZipFile:
         pass  # it is listed by its name and digest
-    return Jar(str(path), digest.hexdigest(), sorted(artifacts))
+    return sorted(artifacts)

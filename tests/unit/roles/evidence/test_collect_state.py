@@ -1,6 +1,7 @@
 """The host inspection program, run on folders and processes of this machine."""
 
 import grp
+import hashlib
 import os
 import pwd
 import shutil
@@ -9,6 +10,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -129,6 +131,20 @@ def test_software_record_covers_dangling_and_folder_symlinks(folder, tmp_path):
     assert collect_state.compare_software(str(folder), str(record)).changed == [
         f"{folder}/dangling"
     ]
+
+
+def test_jar_that_changed_since_its_installation_is_listed_with_its_new_digest(folder, tmp_path):
+    for name in ("kept", "changed"):
+        (folder / f"{name}.jar").write_text("old")
+    (folder / "link.jar").symlink_to("changed.jar")
+    record = tmp_path / "record"
+    record.write_bytes(subprocess.check_output(["sh", "-c", LISTING], cwd=folder))
+    for name in ("changed", "new"):
+        (folder / f"{name}.jar").write_text("new")
+    query = SimpleNamespace(software=str(folder), installed={str(folder): str(record)})
+    assert {jar.path: jar.sha256 for jar in collect_state._list_installed_jars(query)} == {
+        str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in folder.glob("*.jar")
+    }
 
 
 def test_software_comparison_finds_changed_files_and_ignores_touched_ones(folder, tmp_path):

@@ -30,6 +30,16 @@ def report_of(**hosts):
     return VerificationReport.from_results("payments", expected, hosts, FOUND[2:3], NOW)
 
 
+@pytest.mark.parametrize(("classes", "comment"), [(0, 65535), (3000, 0), (66000, 1)])
+def test_pom_is_found_before_many_classes_or_a_long_comment(tmp_path, classes, comment):
+    make_jar(tmp_path / "a.jar", "io.netty netty-common 4.1")
+    with zipfile.ZipFile(tmp_path / "a.jar", "a") as jar:
+        jar.comment = b"x" * comment
+        for number in range(classes):
+            jar.writestr(f"io/netty/{number}.class", "")
+    assert list_jars([tmp_path])[0].artifacts == [("io.netty", "netty-common", "4.1")]
+
+
 def test_each_jar_and_embedded_library_has_its_package_url(tmp_path):
     libs = tmp_path / "kafka/libs"
     for name in ("kafka_2.13-4.4.0", "connect-api-4.4.0", "zstd-jni-1.5.7-17", "own"):
