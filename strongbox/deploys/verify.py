@@ -19,9 +19,10 @@ from strongbox.roles.evidence import deploy
 from strongbox.roles.hardening.sudo_recordings import make_recordings_probe
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.system.archive_spec import ArchiveNeed
+from strongbox.wiring.access import prefetch_revocation_state
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.locked_hosts import find_locked_hosts
-from strongbox.wiring.role_checks import list_forbidden_keys
+from strongbox.wiring.role_checks import list_forbidden_keys, make_audit_logs_probe
 from strongbox.wiring.stale_folder import warn_of_stale_folder
 from strongbox.wiring.verification_inputs import build_expected_hosts
 
@@ -33,6 +34,7 @@ def verify() -> None:
     current_cluster = get_cluster_in_current_phase(unreachable.keys())
     here = get_host_context(current_cluster, host.name)
     add_to_next_prefetch(make_key_access_probe(list_forbidden_keys(here)), make_recordings_probe())
+    prefetch_revocation_state(current_cluster)
     warn_of_stale_folder(current_cluster, unreachable)
     locked = find_locked_hosts(here, unreachable)
     here.cluster_context.unavailable = {*unreachable, *locked}
@@ -43,6 +45,8 @@ def verify() -> None:
     declared = once_per_run(
         "declared evidence", lambda: build_expected_hosts(current_cluster, skipped)
     )
+    if host.name in declared.keys() - skipped:
+        add_to_next_prefetch(make_audit_logs_probe(here))
     deploy.verify_cluster(
         current_cluster.name, declared, unreachable, current_cluster.evidence_dir, locked
     )

@@ -20,6 +20,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import FactProcessError
 from pyinfra.api.facts import FactBase
 from pyinfra.api.state import BaseStateCallback
+from pyinfra.context import ctx_state
 from typing_extensions import override
 
 from strongbox.engine.host.shell_command import run_shell
@@ -31,6 +32,7 @@ from strongbox.engine.host_calls import (
     HostCallError,
     host_call,
     parse_reply,
+    try_calls,
 )
 from strongbox.engine.probes import Probe, ProbeFact
 from strongbox.engine.ssh_channel import use_ssh_channel
@@ -69,8 +71,12 @@ def make_probe_query(
 
     :param blank: the result to assume for a new host, which has no Python yet.
     """
-    probe = Probe(function, arguments, blank, limit_s=limit_s)
-    return HostQuery(ProbeFact, {"asked": probe, "_stdin": CallPayload((probe,))})
+    return make_call_query(Probe(function, arguments, blank, limit_s=limit_s))
+
+
+def make_call_query(call: HostCall[T]) -> HostQuery[T]:
+    """Return the query that makes a call, which must change nothing."""
+    return HostQuery(ProbeFact, {"asked": call, "_stdin": CallPayload((call,))})
 
 
 @dataclass(frozen=True)
@@ -160,6 +166,23 @@ def add_to_next_prefetch(*questions: HostQuery[Any]) -> None:
     _get_fact_cache().added.setdefault(host.name, []).extend(questions)
 
 
+def prefetch_calls(name: str, *calls: HostCall[Any]) -> None:
+    """Make read-only calls now, in one process with the probes of `add_to_next_prefetch`, and cache
+    their results for `get_prefetched`. A call that fails is left to its reader, who repeats it.
+    """
+    cache = _get_fact_cache()
+    calls = (*calls, *_extract_probes(cache.added.pop(name, [])))
+    for call, result in zip(calls, try_calls(inventory.get_host(name), *calls), strict=True):
+        if not isinstance(result, HostCallError):
+            cache.store(name, make_call_query(call), result)
+
+
+def get_prefetched(call: HostCall[T], name: str) -> T | None:
+    """Return a call's result if it was prefetched and no host has changed since; otherwise None."""
+    entry = _get_fact_cache().find(name, make_call_query(call)) if ctx_state.isset() else None
+    return entry.answer if entry else None
+
+
 def get_cached_or_query(question: HostQuery[T], name: str = "") -> T | None:
     """Return a query's cached result, or run the query if there is none. None means it could not be
     read.
@@ -232,8 +255,7 @@ def _prefetch_registered_queries(name: str, question: HostQuery[Any], readings: 
     """
     expected = readings.expected.get(name, ())
     missing = [item for item in expected if readings.find(name, item) is None]
-    if question in missing and len(missing) > 1:
-        missing += readings.added.pop(name, [])
+    if question in missing and len(missing := missing + readings.added.pop(name, [])) > 1:
         payload = CallPayload([_as_call(item)[0] for item in missing])
         use_ssh_channel(inventory.get_host(name))
         results = inventory.get_host(name).get_fact(

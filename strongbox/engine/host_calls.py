@@ -127,6 +127,15 @@ def _has_connector(host: Any, kind: type) -> bool:
 
 def run_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
     """Make calls in one process, as `HostCall.run_on` makes one, and return their results."""
+    results = try_calls(host, *calls)
+    for result in results:
+        if isinstance(result, HostCallError):
+            raise HostCallError(result.reason, result.kind, host.name)
+    return results
+
+
+def try_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
+    """Make calls in one process, and return each one's result or `HostCallError`."""
     _use_ssh_channel(host)
     command = CallCommand(*calls)
     sudo = not _has_connector(host, LocalConnector) or host.data.get("_sudo", True)
@@ -136,12 +145,8 @@ def run_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
         )
     except (OSError, EOFError, SSHException) as error:
         why = str(error) or "closed by the host or the network"
-        raise HostCallError(f"the host is no longer reachable: {why}", "", host.name) from None
-    results = command.parse_output(succeeded, output)
-    for result in results:
-        if isinstance(result, HostCallError):
-            raise HostCallError(result.reason, result.kind, host.name)
-    return results
+        return [HostCallError(f"the host is no longer reachable: {why}")] * len(calls)
+    return command.parse_output(succeeded, output)
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ from strongbox.engine.operations import get_path_states, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
+from strongbox.wiring.access import prefetch_revocation_state
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.migration_status import (
     prefetch_migration_phases,
@@ -39,6 +40,8 @@ def begin_deploy(prefetch_all: bool = False) -> Cluster:
     declared = get_cluster_in_current_phase(options.absent)
     if is_kraft_only := declared.controllers and not declared.has_zookeeper:
         prefetch_migration_phases(declared)
+    if prefetch_all:
+        prefetch_revocation_state(declared)
     require_current_folder(declared, prefetch_all)
     if is_kraft_only:
         once_per_run(

@@ -17,6 +17,7 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import NEW_HOST, HostCall, NoResponseError, host_call
 from strongbox.engine.operations import Commands, is_host_in_limit, once_per_run
 from strongbox.engine.run_options import get_run_options
@@ -58,6 +59,11 @@ def query_hosts_of_run(
     return {name: greenlet.get() for name, greenlet in greenlets.items()}
 
 
+def make_ranking_call(connection: ServerConnection) -> HostCall[int]:
+    """Return the call with which `rank_brokers` tests a broker. A deploy may prefetch it."""
+    return host_call(count_lost_peers, connection).within(_RANKING_S)
+
+
 def rank_brokers(query: _QueryHosts, connections: Mapping[str, ServerConnection]) -> list[str]:
     """Return the brokers' names, those that are cut off or down last.
 
@@ -65,7 +71,9 @@ def rank_brokers(query: _QueryHosts, connections: Mapping[str, ServerConnection]
     """
 
     def count_on(of: Any) -> int:
-        return host_call(count_lost_peers, connections[of.name]).within(_RANKING_S).run_on(of)
+        call = make_ranking_call(connections[of.name])
+        earlier = get_prefetched(call, of.name)
+        return call.run_on(of) if earlier is None else earlier
 
     names = [*connections]
     if len(names) < 2 or (lost := query(names[:1], count_on))[names[0]] == 0:

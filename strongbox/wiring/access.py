@@ -6,17 +6,19 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import compress, product
 
-from pyinfra import inventory, logger
+from pyinfra import host, inventory, logger
 
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.operations import is_host_in_limit
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.desired_state import build_desired_access
 from strongbox.roles.access.host import super_users as probe
 from strongbox.roles.access.host.super_users import SuperUsers
+from strongbox.roles.access.operations import make_access_listing_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.settings import PrincipalAcls
@@ -26,7 +28,11 @@ from strongbox.roles.connect.host.operator_revocations import are_operators_bloc
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
 )
-from strongbox.services.broker_confirmation import is_new_host_error, query_hosts_of_run
+from strongbox.services.broker_confirmation import (
+    is_new_host_error,
+    make_ranking_call,
+    query_hosts_of_run,
+)
 from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
 from strongbox.wiring.host_context import HostContext, get_host_context
 
@@ -35,6 +41,16 @@ def build_broker_connections(cluster: Cluster) -> dict[str, ServerConnection]:
     """Return, by broker name, how that broker's host connects to all brokers."""
     brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
     return {name: build_broker_connection(node) for name, node in brokers.items()}
+
+
+def prefetch_revocation_state(cluster: Cluster) -> None:
+    """Have the first broker's first command test that broker and list the ACLs, which saves two
+    commands if the run changes nothing. Call on every host.
+    """
+    if host.name == next(filter(is_host_in_limit, cluster.brokers), None):
+        connection = build_broker_connections(cluster)[host.name]
+        calls = make_ranking_call(connection), make_access_listing_call(connection)
+        fact_cache.add_to_next_prefetch(*(fact_cache.make_call_query(call) for call in calls))
 
 
 def list_kafka_servers(cluster: Cluster) -> dict[str, HostContext]:

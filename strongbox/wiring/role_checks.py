@@ -14,11 +14,14 @@ from strongbox.compliance.check_types import (
     bind_checks,
     collect_checks_from_modules,
 )
+from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.run_options import get_run_options
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import checks as access
 from strongbox.roles.access.settings import AccessSettings
 from strongbox.roles.audit import checks as audit
+from strongbox.roles.audit.evidence import make_logs_probe
+from strongbox.roles.audit.host.log_status import AuditLogStatus
 from strongbox.roles.audit.role import AuditHostRole
 from strongbox.roles.common import checks as common
 from strongbox.roles.connect import checks as connect
@@ -99,6 +102,11 @@ def _for_audit(here: HostContext) -> audit.CheckInput:
         here.name, role.host, here.find_previous_check_evidence, find_risk,
         lambda: get_run_options().inventory,
     )  # fmt: skip
+
+
+def make_audit_logs_probe(here: HostContext) -> HostQuery[AuditLogStatus]:
+    """Return the probe that the audit checks will run on a host."""
+    return make_logs_probe(_for_audit(here).checkpoints)
 
 
 def _for_revocation(here: HostContext) -> revocation_check.CheckInput:

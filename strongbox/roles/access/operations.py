@@ -86,7 +86,11 @@ def query_access_listing(of: Any, connection: ServerConnection) -> AccessListing
 
     :raises HostCallError: if that host, or every broker, does not respond.
     """
-    return host_call(list_access, connection).within(_LIMIT_S).run_on(of)
+    return make_access_listing_call(connection).run_on(of)
+
+
+def make_access_listing_call(connection: ServerConnection) -> HostCall[AccessListing]:
+    return host_call(list_access, connection).within(_LIMIT_S)
 
 
 def make_access_change_call(

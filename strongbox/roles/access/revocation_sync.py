@@ -12,6 +12,7 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import get_prefetched
 from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
@@ -28,6 +29,7 @@ from strongbox.roles.access import revocation_list
 from strongbox.roles.access.operations import (
     change_access,
     format_broker_query_remedy,
+    make_access_listing_call,
     query_access_listing,
 )
 from strongbox.roles.access.plan import DesiredAccess
@@ -116,11 +118,17 @@ def compare_revocations(
     """
     if of.suspended:
         return [], []
-    acls = _fetch_acls(name, question)
-    return (
-        listed.find_principals_lacking_deny_acls(acls),
-        listed.find_unlisted_revoked_principals(acls, of.declared),
-    )
+
+    def compare(acls: frozenset[Acl]) -> tuple[list[str], list[str]]:
+        return (
+            listed.find_principals_lacking_deny_acls(acls),
+            listed.find_unlisted_revoked_principals(acls, of.declared),
+        )
+
+    earlier = get_prefetched(make_access_listing_call(ServerConnection.of(question)), name)
+    if earlier and not any(compare(earlier.acls)):
+        return [], []
+    return compare(_fetch_acls(name, question))
 
 
 def select_operators(principals: Sequence[str]) -> list[str]:

@@ -49,11 +49,14 @@ Chains = Mapping[str, ChainReport]
 
 def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> AuditLogStatus:
     """Probe a host's audit logs. The result is cached for all checks."""
+    return require_fact(get_cached_or_query(make_logs_probe(checkpoints), name), "the audit log")
+
+
+def make_logs_probe(checkpoints: Sequence[Checkpoint]) -> fact_cache.HostQuery[AuditLogStatus]:
     blank = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None)
-    probe = fact_cache.make_probe_query(
+    return fact_cache.make_probe_query(
         probe_audit_logs, CONFIG, _oldest_time(checkpoints), blank=blank, limit_s=_READ_LIMIT_S
     )
-    return require_fact(get_cached_or_query(probe, name), "the audit log")
 
 
 def verify_recent_chains(

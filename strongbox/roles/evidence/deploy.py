@@ -27,7 +27,12 @@ from strongbox.engine.operations import (
 from strongbox.engine.run_options import get_run_options
 from strongbox.roles.evidence import canary_crash_proof, evaluate, tls_port_crypto_assets
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
-from strongbox.roles.evidence.facts import fetch_host_state, fetch_port_scans, fetch_tls_support
+from strongbox.roles.evidence.facts import (
+    fetch_host_state,
+    fetch_port_scans,
+    fetch_tls_support,
+    prefetch_inspection,
+)
 from strongbox.roles.evidence.key_age import render_rotation_due_metrics
 from strongbox.roles.evidence.model import (
     CheckAnswer,
@@ -211,10 +216,13 @@ def _inspect_host_cached(
         return uninspected[name]
     # Nothing answers on the ports of a host that is down, and each attempt would have to time out.
     down = {other for other, item in uninspected.items() if item.outage}
-    return once_per_run(
-        f"evidence of {name}",
-        lambda: _inspect_host(name, {key: it for key, it in hosts.items() if key not in down}),
-    )
+    up = {key: it for key, it in hosts.items() if key not in down}
+
+    def inspect() -> HostInspection:
+        prefetch_inspection(up[name], evaluate.list_ports_to_scan(up, name))
+        return _inspect_host(name, up)
+
+    return once_per_run(f"evidence of {name}", inspect)
 
 
 def _inspect_host(name: str, hosts: Hosts) -> HostInspection:

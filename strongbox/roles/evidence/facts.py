@@ -9,6 +9,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, TypeVar
 
+from strongbox.engine.fact_cache import get_prefetched, prefetch_calls
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.roles.evidence import broker_checks
@@ -70,6 +71,31 @@ def make_host_state_query(declared: ExpectedHost, is_main: bool = True) -> HostS
     )
 
 
+def prefetch_inspection(declared: ExpectedHost, targets: Sequence[ScanTarget]) -> None:
+    """Make the calls of this module's other functions in one process, which saves their starts."""
+    calls: list[HostCall[Any]] = [
+        *(
+            host_call(inspect_host, make_host_state_query(service, service is declared))
+            for service in (declared, *declared.further)
+        ),
+        _make_tls_support_call(declared),
+        _make_scan_call(declared, targets),
+    ]
+    prefetch_calls(declared.name, *(call.within(PROBE_LIMIT_S) for call in calls))
+
+
+def _make_scan_call(
+    declared: ExpectedHost, targets: Sequence[ScanTarget]
+) -> HostCall[list[PortScan | UnreachablePort]]:
+    identities = {name: (it.keystore, it.password) for name, it in declared.identities.items()}
+    return host_call(scan_peer_ports, identities, [*targets])
+
+
+def _make_tls_support_call(declared: ExpectedHost) -> HostCall[list[TlsSupport]]:
+    ports = [LocalPort(declared.hostname, item.port, item.protocol) for item in declared.listeners]
+    return host_call(enumerate_local_ports, ports)
+
+
 def fetch_host_state(host: Any, declared: ExpectedHost, is_main: bool = True) -> HostState:
     """Return the state of a pyinfra host's service, process, files and sockets."""
     query = make_host_state_query(declared, is_main)
@@ -89,28 +115,28 @@ def fetch_port_scans(
     host: Any, declared: ExpectedHost, targets: Sequence[ScanTarget]
 ) -> list[PortScan | UnreachablePort]:
     """Have a host scan other hosts' ports, and return the results in the order of *targets*."""
-    identities = {name: (it.keystore, it.password) for name, it in declared.identities.items()}
-    scans = _call_probe(host, host_call(scan_peer_ports, identities, [*targets]))
+    scans = _call_probe(host, _make_scan_call(declared, targets))
     _require_requested("ports", len(scans) == len(targets))
     used = {it.other.authority for it in scans if isinstance(it, PortScan) and it.other}
-    _require_requested("CAs", used <= {*identities, NO_CA})
+    _require_requested("CAs", used <= {*declared.identities, NO_CA})
     return scans
 
 
 def fetch_tls_support(host: Any, declared: ExpectedHost) -> list[TlsSupport]:
     """Return what each of a host's own listeners accepts. A failure is each one's ``error``."""
-    ports = [LocalPort(declared.hostname, item.port, item.protocol) for item in declared.listeners]
     try:
-        found = _call_probe(host, host_call(enumerate_local_ports, ports))
-        _require_requested("ports", len(found) == len(ports))
+        found = _call_probe(host, _make_tls_support_call(declared))
+        _require_requested("ports", len(found) == len(declared.listeners))
     except InspectionError as error:
-        return [TlsSupport({}, error=str(error))] * len(ports)
+        return [TlsSupport({}, error=str(error))] * len(declared.listeners)
     return found
 
 
 def _call_probe(host: Any, call: HostCall[T]) -> T:
+    call = call.within(PROBE_LIMIT_S)
     try:
-        return call.within(PROBE_LIMIT_S).run_on(host)
+        earlier = get_prefetched(call, host.name)
+        return call.run_on(host) if earlier is None else earlier
     except HostCallError as error:
         raise InspectionError(
             f"the probe failed on the host: {error.reason}; check SSH access to it and that "

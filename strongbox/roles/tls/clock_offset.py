@@ -10,10 +10,10 @@ from pyinfra import inventory
 from pyinfra.facts.server import Date
 from typing_extensions import override
 
-from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
-from strongbox.engine.host_calls import CallPayload, HostCallError, host_call
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_call_query
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.operations import require_fact
-from strongbox.engine.probes import Probe, ProbeFact
+from strongbox.engine.probes import Probe
 from strongbox.roles.tls.host.clock_probe import ClockReading, read_clock
 
 _NO_PYTHON = -math.inf
@@ -28,11 +28,8 @@ class _ClockProbe(Probe[Any]):
         return result.seconds - time.time() if isinstance(result, ClockReading) else result
 
 
-_PROBE = _ClockProbe(read_clock, (), _NO_PYTHON)
 #: A lower bound of the offset: the reply also waits for the other probes of its batch.
-LEAST_OFFSET: HostQuery[float] = HostQuery(
-    ProbeFact, {"asked": _PROBE, "_stdin": CallPayload((_PROBE,))}
-)
+LEAST_OFFSET: HostQuery[float] = make_call_query(_ClockProbe(read_clock, (), _NO_PYTHON))
 
 
 def get_clock_offset(name: str, negligible_s: float) -> float:

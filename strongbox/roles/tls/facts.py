@@ -18,11 +18,16 @@ from pyinfra import inventory
 from typing_extensions import override
 
 from strongbox.compat_support.former_argument_names import accepts_former_args
-from strongbox.engine.fact_cache import HostQuery, make_probe_query, query_fresh_before_change
+from strongbox.engine.fact_cache import (
+    HostQuery,
+    make_call_query,
+    make_probe_query,
+    query_fresh_before_change,
+)
 from strongbox.engine.file_plan import PathState
-from strongbox.engine.host_calls import CallPayload, HostCall, HostCallError, host_call
+from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.operations import require_fact
-from strongbox.engine.probes import Probe, ProbeFact
+from strongbox.engine.probes import Probe
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.protocol.polling import poll
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
@@ -246,7 +251,7 @@ def make_handshake_probe(
     call = make_handshakes_call(certificates.hostname, ports)
     # A new host serves nothing, but it cannot tell what another host serves.
     probe = _HandshakeProbe(call.function, call.arguments, {} if identified else None)
-    return HostQuery(ProbeFact, {"asked": probe, "_stdin": CallPayload((probe,))})
+    return make_call_query(probe)
 
 
 @accepts_former_args("name", "certificates", "asker")

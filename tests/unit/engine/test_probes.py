@@ -16,14 +16,19 @@ from pyinfra.context import ctx_config, ctx_host, ctx_inventory, ctx_state
 import strongbox
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.fact_cache import (
+    add_to_next_prefetch,
     cached_probe_results,
+    clear_fact_cache,
     get_cached_or_query,
+    get_prefetched,
     make_probe_query,
+    prefetch_calls,
     query_uncached,
     register_prefetch_queries,
 )
 from strongbox.engine.host.probe_helpers import is_port_listening
 from strongbox.engine.host.text_file_probes import probe_properties_file
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.probes import ProbeError, ProbeFact
 from strongbox.roles.hardening.host.kernel_probe import (
     KernelState,
@@ -91,6 +96,28 @@ def test_prefetched_probes_run_in_one_python_process(here, monkeypatch):
     ) == ([["/etc/passwd"]], [])
     (command,) = ran
     assert command.count("python3 -I") == 1
+
+
+def test_prefetched_calls_keep_their_results_although_one_fails(here):
+    kernel, broken = (
+        host_call(probe_kernel_state, [key], []) for key in (KEY, "net.ipv4.route.flush")
+    )
+    here.inventory.get_host("@local").data._sudo = False
+    add_to_next_prefetch(LOOSE)
+    prefetch_calls("@local", broken, kernel)
+    assert get_prefetched(kernel, "@local").sysctl == probe_kernel_state([KEY], []).sysctl
+    assert get_prefetched(broken, "@local") is None
+    assert cached_probe_results(find_wrong_permission_files) == [["/etc/passwd"]]
+    here.is_executing = True
+    clear_fact_cache()
+    assert get_prefetched(kernel, "@local") is None
+
+
+def test_added_probe_joins_a_single_registered_one(here):
+    register_prefetch_queries(KERNEL)
+    add_to_next_prefetch(LOOSE)
+    get_cached_or_query(KERNEL)
+    assert cached_probe_results(find_wrong_permission_files) == [["/etc/passwd"]]
 
 
 def test_failing_probe_raises_with_the_host_and_the_cause(here):
