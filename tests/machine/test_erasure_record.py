@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -136,9 +137,29 @@ def test_changed_or_unsigned_record_is_reported(controller, folder):
 def test_erasing_a_replaced_disk_twice_keeps_the_key_backups_of_its_successor(controller, folder):
     (pin,) = etc_of(controller.volume.device).glob(f"*/{controller.volume.keys.uuid}.json")
     pin.write_text(json.dumps(json.loads(pin.read_text()) | {"volume_key": "the successor's"}))
+    # The confirmation of a restored snapshot sets the backups of the original disk aside.
+    aside = folder / "records" / VOLUME / ".unused-00000000-header-1.sealed"
+    shutil.copy(aside.with_name("header-1.sealed"), aside)
     before = pin.read_text(), sorted(folder.glob(f"records/{VOLUME}/*"))
     confirm = ("--data", f"volumes_erase_confirm={controller.header().serial}")
     for _ in range(2):
         assert "are kept" in controller.pyinfra(ERASE, *confirm)
     assert (pin.read_text(), sorted(folder.glob(f"records/{VOLUME}/*"))) == before
-    assert json.loads((list_records(folder)[0] / "erasure.json").read_text())["was_replaced"]
+    record = json.loads((list_records(folder)[0] / "erasure.json").read_text())
+    assert record["was_replaced"]
+    assert any(aside.name in copy["detail"] for copy in record["remaining_key_copies"])
+
+
+def test_killed_erasure_leaves_no_backup_that_was_set_aside(controller, folder):
+    backups = folder / "records" / VOLUME
+    aside = backups / ".unused-00000000-header-1.sealed"
+    shutil.copy(backups / "header-1.sealed", aside)
+    killed = _KILLED.format("key_backups._delete_partial_files")  # after the visible backups
+    (folder / "killed.py").write_text(f"from strongbox.roles.custody import key_backups\n{killed}")
+    controller.pyinfra(folder / "killed.py", *by_uuid(controller), status=137)
+    assert aside.exists() and not [*backups.glob("[!.]*")]
+
+    controller.pyinfra(ERASE, *by_uuid(controller))
+    assert not backups.exists()
+    record = json.loads((list_records(folder)[0] / "erasure.json").read_text())
+    assert aside.name in record["deleted_key_backups"]

@@ -122,6 +122,10 @@ class KeyBackupStore:
             atomic_write.sync_folder(path.parent)
         return path
 
+    def list_hidden_backups(self, context: KeyContext) -> list[Path]:
+        """Return the volume's backups that were set aside."""
+        return sorted(self._volume_folder(context).glob(".unused-*"))
+
     def list_hidden_epochs(self, context: KeyContext, kind: str = "*") -> list[int]:
         """Return the epochs in the names of the volume's backups that were set aside.
 
@@ -155,7 +159,7 @@ class KeyBackupStore:
         if folder.exists():
             with self._lock_volume_folder(context):
                 _delete_partial_files(folder)
-            for path in folder.glob(".unused-*"):
+            for path in self.list_hidden_backups(context):
                 _delete_and_sync(path)
             with suppress(OSError):
                 folder.rmdir()

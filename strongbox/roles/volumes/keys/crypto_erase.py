@@ -88,9 +88,15 @@ def is_volume_erased(volume: LuksVolume, found: LuksHeader, records: KeyBackupSt
     """Return whether the volume's LUKS header and key backups are gone, and the host no longer
     trusts any header digest for it.
     """
+    return not list_backup_files(volume, records) and is_header_erased(volume, found)
+
+
+def list_backup_files(volume: LuksVolume, records: KeyBackupStore) -> list[str]:
+    """Return the file names of a volume's key backups, also of those that were set aside."""
     context = volume.make_encryption_context("header")
-    remaining_backups = records.list_header_backups(context) or records.list_recovery_keys(context)
-    return not remaining_backups and is_header_erased(volume, found)
+    backups = [*records.list_recovery_keys(context), *records.list_header_backups(context)]
+    hidden = records.list_hidden_backups(context)
+    return [*(it.file_name for it in backups), *(it.name for it in hidden)]
 
 
 def is_header_erased(volume: LuksVolume, found: LuksHeader) -> bool:

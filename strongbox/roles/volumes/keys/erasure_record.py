@@ -11,6 +11,7 @@ from strongbox.operator_io import git
 from strongbox.protocol.operator_attribution import current_operator_name
 from strongbox.roles.volumes.erasure_log import ErasureRecord, KeyCopy
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.keys.crypto_erase import list_backup_files
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.version import get_running_version
 
@@ -44,7 +45,7 @@ def build_unfinished_record(
         method=_METHOD,
         operator=current_operator_name(),
         started=_format_now(),
-        deleted_key_backups=tuple(item.file_name for item in backups),
+        deleted_key_backups=() if was_replaced else tuple(list_backup_files(volume, store)),
         wrapping_keys=tuple(sorted({f"{key.scheme} {key.key_id}" for key in wrapped})),
     )
 
@@ -67,6 +68,12 @@ def _format_now() -> str:
 
 def _list_remaining_copies(volume: LuksVolume, keys: VolumesHost) -> Iterator[KeyCopy]:
     yield _search_git_history(Path(keys.records_dir, volume.host, volume.volume).resolve())
+    if kept := list_backup_files(volume, keys.key_backup_store):
+        yield KeyCopy(
+            "this cluster folder", "unknown",
+            f"the volume's key backups were kept ({', '.join(kept)}); a header backup that was "
+            "made from this disk, as an .unused one may be, still opens it",
+        )  # fmt: skip
     yield KeyCopy(
         "other copies of the cluster folder", "unknown",
         "clones and backups keep the encrypted header and the wrapped recovery key",
