@@ -27,6 +27,19 @@ from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 {} = lambda *_: os._exit(137)
 erase_volumes()
 """
+_KILLED_WHILE_SIGNING = """\
+import json, os
+from strongbox.deploys import erase_volumes
+from strongbox.roles.evidence.report_signing import ReportSigning
+
+def sign_only_the_trial(self, folder, time, sign=ReportSigning.sign_folder):
+    if json.loads((folder / "erasure.json").read_text())["finished"]:
+        os._exit(137)
+    sign(self, folder, time)
+
+ReportSigning.sign_folder = sign_only_the_trial
+erase_volumes()
+"""
 
 
 @pytest.fixture
@@ -163,3 +176,38 @@ def test_killed_erasure_leaves_no_backup_that_was_set_aside(controller, folder):
     assert not backups.exists()
     record = json.loads((list_records(folder)[0] / "erasure.json").read_text())
     assert aside.name in record["deleted_key_backups"]
+
+
+def test_record_is_stored_by_the_next_run_if_its_signing_was_interrupted(controller, folder):
+    (folder / "killed.py").write_text(_KILLED_WHILE_SIGNING)
+    controller.pyinfra(folder / "killed.py", *by_uuid(controller), status=137)
+    controller.pyinfra(ERASE, *by_uuid(controller))
+    output = evidence(controller)
+    assert "(signed by alice)" in output and "unfinished" not in output
+
+
+def forge_unfinished_record(controller, folder, killed_in):
+    (folder / "killed.py").write_text(_KILLED.format(killed_in))
+    controller.pyinfra(folder / "killed.py", *by_uuid(controller), status=137)
+    (begun,) = folder.glob("evidence/*.erasures/.unfinished-*/erasure.json")
+    forged = {"luks_uuid": "another", "method": "shredded"}
+    begun.write_text(json.dumps(json.loads(begun.read_text()) | forged))
+    return begun.parent
+
+
+def test_planted_unfinished_record_is_not_signed_in_place_of_the_real_one(controller, folder):
+    key = controller.volume.key(Purpose.VOLUME)
+    begun = forge_unfinished_record(controller, folder, "KeyExecutor.run_call")
+    planted = begun.rename(begun.with_name(".unfinished-z"))
+    assert planted.name in controller.pyinfra(ERASE, *by_uuid(controller), status=1)
+    assert opens(controller.volume.device, key) and list_records(folder) == [planted]
+
+
+def test_edited_unfinished_record_does_not_change_what_is_declared(controller, folder):
+    forge_unfinished_record(controller, folder, "ErasureLog.finish")
+    refusal = controller.pyinfra(ERASE, "--data", "volumes_erase_confirm=another", status=1)
+    assert "not the disk of a declared volume" in refusal
+    controller.pyinfra(ERASE, "--data", f"volumes_erase_confirm={controller.header().serial}")
+    record = json.loads((list_records(folder)[0] / "erasure.json").read_text())
+    assert record["luks_uuid"] == controller.volume.keys.uuid
+    assert record["method"].startswith("cryptographic erasure")

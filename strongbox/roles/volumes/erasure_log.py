@@ -14,7 +14,7 @@ import shlex
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Literal, Protocol
 
@@ -110,17 +110,23 @@ class ErasureLog:
     def list_unfinished(self) -> list[ErasureRecord]:
         """Return the erasures that were begun and not completed.
 
-        :raises OperatorError: if one cannot be read.
+        :raises OperatorError: if one cannot be read, or was not written by `begin`.
         """
         records = []
         for path in sorted(self.folder.glob(f"{_UNFINISHED}*/{_FILE}")):
             try:
-                records.append(_RECORD.validate_json(path.read_bytes()))
+                record = _RECORD.validate_json(path.read_bytes())
             except (OSError, ValueError):
+                record = None
+            # In another folder, it would outlast `begin`, and be signed in place of the real one.
+            if not record or path.parent != self._get_staging_folder(record):
                 raise OperatorError(
-                    f"{path}, the record of an unfinished erasure, cannot be read: restore it, or "
-                    "delete its folder and give the disk by its serial number"
-                ) from None
+                    f"{path}, the record of an unfinished erasure, cannot be read or is not in its "
+                    "own folder: restore it, or delete the folder and give the disk by its serial "
+                    "number"
+                )
+            # `finish` may have failed after writing the time, as when the signing key was refused.
+            records.append(replace(record, finished=""))
         return records
 
     def find_newest(self, volume: str, serial: str) -> ErasureRecord | None:

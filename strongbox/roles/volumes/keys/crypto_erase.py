@@ -38,7 +38,7 @@ def find_volume_to_erase(
         # The declaration does not prove that the volume is on this disk: the header must have the
         # UUID.
         is_named = header.is_intact and {confirm} == header.claimed == {volume.uuid}
-        was_named = any(
+        was_named = confirm == volume.uuid and any(
             (item.volume, item.luks_uuid, item.serial) == (volume.name, confirm, header.serial)
             and (
                 header.serial

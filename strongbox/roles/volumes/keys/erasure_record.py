@@ -54,6 +54,11 @@ def complete_record(record: ErasureRecord, volume: LuksVolume, keys: VolumesHost
     """Return the record of an erasure that has just been completed."""
     return replace(
         record,
+        # The unfinished record is not signed, so it supplies nothing that is known here.
+        cluster=volume.cluster,
+        device=volume.device,
+        luks_uuid=volume.uuid,
+        method=_METHOD,
         finished=_format_now(),
         finished_by=current_operator_name(),
         host_decommissioned=keys.settings.decommission,
