@@ -728,6 +728,19 @@ def test_interrupted_confirmation_still_retires_the_keys_and_reuses_no_epoch(
     assert min(int(token["epoch"]) for token in metadata(host.device)["tokens"].values()) > used
 
 
+def test_snapshot_with_its_root_disk_gets_new_keys_if_the_backups_were_erased(host, template):
+    """Its pin accepts its header, and no backup shows that the keys were rotated since."""
+    old_header(host, template)
+    host.pin.write_text(template.old_pin)
+    shutil.rmtree(host.folder)
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
+    host.confirmed.life().fetch_and_pin_header()
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.KEPT
+    host.confirmed.site()
+    assert host.findings() == []
+    assert not any(opens(host.device, key) for key in template.old_keys.values())
+
+
 def test_snapshot_loses_a_removed_keyslot_and_an_empty_disk_needs_a_confirmation(host):
     add_keyslot(host, 7, STRANGERS)
     assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.REPLACED

@@ -191,8 +191,10 @@ def update_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
     # An authentic header can still be old: a pin does not cover other programs' keyslots.
     if not backups or backups[0].sha256 == found.image:
         with suppress(header_authentication.NotAuthenticError):
-            header_authentication.assess_header_trust(volume, found, records)
-            return SnapshotHeader.KEPT
+            pin = header_authentication.assess_header_trust(volume, found, records).pin
+            # Without a backup, the pin may be as old as the header, unless that was confirmed.
+            if backups or pin.get_newest_epoch(RETIRED):
+                return SnapshotHeader.KEPT
     old = header_authentication.validate_header_and_compute_pin(volume, found, records)
     is_other_key_pinned = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
     if not backups or old.next_volume_key or is_other_key_pinned:
