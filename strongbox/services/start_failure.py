@@ -41,6 +41,12 @@ _UNIT_FAILED = "d9b373ed55a64feb8242e02dbe79a49c"
 _PURPOSES = {"guard": "the start guard", "launch": "Java", "prove": "the redaction proof"}
 _STATUS = re.compile(r"code=(\w+), status=([\w/]+)")
 _STACK_FRAME = re.compile(r"\s+(at |\.\.\. \d+ more)")
+# Redaction takes whatever follows "password:" for a secret, so these causes go before the path.
+_UNREAD_PASSWORD_FILE = re.compile(
+    r"^((?:sh: )?cat): (/[\w./-]+\.password): "
+    r"(Permission denied|No such file or directory|Is a directory|Input/output error)$",
+    re.MULTILINE,
+)
 _SYSTEMCTL_ADVICE = ("Job for ", 'See "systemctl status ', "To force a start use ")
 
 
@@ -163,7 +169,7 @@ def _redact_lines(text: str, redact: Redact) -> list[str]:
 
     The text is redacted as a whole, as only the first line of a secret may identify it.
     """
-    lines = redact(text[:_MAX_TEXT]).split("\n")
+    lines = redact(_UNREAD_PASSWORD_FILE.sub(r"\1: \3: \2", text[:_MAX_TEXT])).split("\n")
     return [line for line in lines if line.strip("# ") and not _STACK_FRAME.match(line)]
 
 

@@ -100,6 +100,34 @@ def test_secrets_are_masked_in_every_log(example):
     assert [secret for secret in secrets if secret in "\n".join(lines)] == []
 
 
+def explain_unread_password(printed):
+    entries = [JournalEntry(line, "sh") for line in printed.split("\n")]
+    return explain(STARTING, *entries, exited("ExecStartPre"), failed())
+
+
+@pytest.mark.parametrize("cause", ["Permission denied", "No such file or directory"])
+def test_cause_of_an_unreadable_password_file_is_not_masked(cause):
+    lines = explain_unread_password(f"cat: /srv/tls/rest.password: {cause}")
+    assert f"  sh: cat: {cause}: /srv/tls/rest.password" in lines
+    assert lines[-1].endswith(f"FAILURE: cat: {cause}: /srv/tls/rest.password")
+
+
+@pytest.mark.parametrize(
+    "printed",
+    [
+        "cat: /srv/tls/rest.password: kettle",
+        "cat: /srv/tls/rest.password: kettle: Permission denied",
+        "cat: /srv/tls/rest.password: Permission denied kettle",
+        "password=x cat: /kettle.password: Permission denied",
+        "password: cat: /kettle.password: Permission denied",
+        "cat: /srv/tls/rest.password: Permission denied\npassword=kettle",
+        "-----BEGIN PRIVATE KEY-----\ncat: /srv/tls/rest.password: Permission denied\nkettle",
+    ],
+)
+def test_secret_beside_the_cause_of_an_unreadable_password_file_stays_masked(printed):
+    assert "kettle" not in "".join(explain_unread_password(printed))
+
+
 def test_private_key_is_masked_even_if_its_begin_line_is_cut_off():
     key = "-----BEGIN PRIVATE KEY-----\n" + "MIGHAgEAMBMG\n" * 50
     assert "MIGH" not in "".join(explain(console_log=key))
