@@ -43,7 +43,7 @@ class HostDriver(ABC):
         return self._folder(host) / "pid"
 
     def _machine(self, host: Host) -> str:
-        return f"{host.name}-{self.lab.namespace}"
+        return self.lab.machine(host.name)
 
     @abstractmethod
     def _root(self, host: Host) -> Path:

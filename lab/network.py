@@ -125,6 +125,16 @@ def enter(lab: Lab) -> None:
             raise LabError(f"setns {lab.namespace}: {os.strerror(ctypes.get_errno())}")
 
 
+def tap_name(host: str) -> str:
+    """Return the name of a guest's port on the bridge."""
+    return f"tap-{host}"
+
+
+def veth_name(lab: Lab, host: str) -> str:
+    """Return the name of a container's port on the bridge, which nspawn derives from its own."""
+    return f"vb-{lab.machine(host)}"
+
+
 @contextmanager
 def delay(lab: Lab, host: str | None, milliseconds: float) -> Iterator[None]:
     """Delay each direction of a running host's link during the block, so a round trip twice.
@@ -154,7 +164,7 @@ def delay(lab: Lab, host: str | None, milliseconds: float) -> Iterator[None]:
                 ip("route", "add", it.address, "dev", near)
         else:
             plan = lab.plan()
-            link = f"tap-{host}" if plan and plan.driver == UML else f"vb-{host}-{lab.namespace}"
+            link = tap_name(host) if plan and plan.driver == UML else veth_name(lab, host)
             ip("link", "add", bridge, "up", "type", "bridge")
             undo.callback(ip, "link", "delete", bridge)
             undo.callback(ip, "link", "set", link, "master", BRIDGE)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from lab import disk_image, fetch, processes, rootfs, software
 from lab.driver import HostDriver
-from lab.network import BRIDGE, inside, run
+from lab.network import BRIDGE, inside, run, veth_name
 from lab.state import NSPAWN, Host, LabError
 
 _SHUTDOWN_S = 300.0
@@ -97,7 +97,7 @@ class Nspawn(HostDriver):
     def cut(self, host: Host) -> None:
         super().cut(host)
         # The kernel removes it with the host's network, but only a moment later.
-        link = f"vb-{self._machine(host)}"
+        link = veth_name(self.lab, host.name)
         run(*inside(self.lab), "ip", "link", "delete", link, check=False)
         # Newer versions of nspawn leave this mount behind.
         exported = _RUN / "unix-export" / self._machine(host)

@@ -311,6 +311,10 @@ class Lab:
             return ""
         return first.removeprefix("# public key: ")
 
+    def machine(self, host: str) -> str:
+        """Return a host's name among the containers and control groups of all labs."""
+        return f"{host}-{self.namespace}"
+
     def host_folder(self, host: str) -> Path:
         return self.folder / "hosts.d" / host
 

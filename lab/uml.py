@@ -12,7 +12,7 @@ from pathlib import Path
 
 from lab import disk_image, fetch, kernel, preflight, processes, rootfs
 from lab.driver import HostDriver
-from lab.network import BRIDGE, inside, run
+from lab.network import BRIDGE, inside, run, tap_name
 from lab.state import LANE, UML, USER, USER_ID, Disk, Host, LabError
 
 LAUNCH = Path(__file__).with_name("uml_launch.py")
@@ -96,7 +96,7 @@ class Uml(HostDriver):
         rootfs.configure(self.lab, host, config, _INTERFACE)
 
     def _tap(self, host: Host) -> str:
-        name = f"tap-{host.name}"
+        name = tap_name(host.name)
         enter = inside(self.lab)
         if run(*enter, "ip", "link", "show", name, check=False).returncode != 0:
             run(*enter, "ip", "tuntap", "add", name, "mode", "tap")
@@ -227,4 +227,4 @@ class Uml(HostDriver):
 
     def destroy(self, host: Host) -> None:
         super().destroy(host)
-        run(*inside(self.lab), "ip", "link", "delete", f"tap-{host.name}", check=False)
+        run(*inside(self.lab), "ip", "link", "delete", tap_name(host.name), check=False)
