@@ -383,8 +383,19 @@ def fetch_reencryption_state(
         snapshots = aws.list_reencryption_snapshots()
         return derive_reencryption_state(place, key, instance, host_state, tagged, snapshots, size)
 
+    def find_unseen_volume(now: ReencryptionState | None) -> str:
+        """Return the old volume's ID if AWS reports it as attached here, and the host lacks it."""
+        old = now.old if now else None
+        if old is None or not old.is_attached or old.is_attached_elsewhere(instance):
+            return ""
+        return "" if any(it.serial == nvme_serial(old.id) for it in observed.disks) else old.id
+
     # Right after a killed run, AWS may still report the old volume as attached.
-    reencryption = aws.read_until_consistent(read, lambda now: not (now and now.outdated_copies))
+    reencryption = aws.read_until_consistent(
+        read, lambda now: not (now and now.outdated_copies) and not find_unseen_volume(now)
+    )
+    if unseen := find_unseen_volume(reencryption):
+        find_nvme_device(place, unseen, observed.disks)  # raises the refusal
     if reencryption is not None and mount.luks:
         raise EbsRefusedError(
             f"{place}: holds a LUKS volume, which is already encrypted, so "
@@ -473,7 +484,7 @@ def _reencryption_step_commands(
             yield ebs_script_command("rename.sh", ROOT, mount.target, new, old_serial)
             yield from service.come_up()
         case _:
-            if step is ReencryptionStep.DETACH and now.old:
+            if step is ReencryptionStep.DETACH and now.old and now.old.attachment != "detaching":
                 # Not part of unmounting, which a resumed run skips.
                 old = nvme_serial(now.old.id)
                 yield ebs_script_command("unused.sh", ROOT, old, str(_RELEASE_S))

@@ -1,5 +1,5 @@
-# Fails if an EBS volume is in use, so that it is not detached under a mounted file system. Unlike
-# findmnt, an exclusive open also notices a lazy unmount, and a mount in another mount namespace.
+# Fails unless an EBS volume is on this host and unused, so that it is not detached while mounted.
+# Unlike findmnt, an exclusive open also notices a lazy unmount, and another namespace's mount.
 # Arguments: ROOT (empty, but for tests), SERIAL, SECONDS to wait for its last user to end.
 set -eu
 root=$1; serial=$2; left=$3
@@ -17,3 +17,6 @@ while file=$(grep -lsE "^$serial *\$" "$root"/sys/block/nvme*/device/serial); [ 
   fi
   sleep 1
 done
+echo "the host has no NVMe disk with the serial $serial, so the volume may be in use elsewhere" \
+  "and was not detached: check that ebs_instance is this host's instance, then run again" >&2
+exit 1

@@ -1,6 +1,7 @@
 """deploys/ebs_reencrypt.py against the simulated AWS."""
 
 import json
+import shutil
 from dataclasses import replace
 
 import pytest
@@ -80,6 +81,26 @@ def test_volume_that_is_still_in_use_is_not_detached_by_a_repeated_run(cloud, br
     (broker.root / "held").unlink()
     broker.reencrypt()
     assert_moved(broker, key, old)
+
+
+@pytest.mark.parametrize("is_seen_by_the_probe", [False, True])
+def test_volume_that_the_host_does_not_show_is_not_detached(
+    cloud, broker, monkeypatch, is_seen_by_the_probe
+):
+    """As if ebs_instance named another instance, which may have the volume mounted."""
+    begin(broker)
+    for name in ("mounted", "running"):
+        (broker.root / name).unlink()
+    if is_seen_by_the_probe:
+        seen = broker.observe()
+        monkeypatch.setattr(broker, "observe", lambda: seen)
+    shutil.rmtree(broker.root / "sys", ignore_errors=True)
+    monkeypatch.setattr(cloud.disks, "write_sysfs", lambda *_: None)
+    refusal = AssertionError if is_seen_by_the_probe else EbsRefusedError
+    with pytest.raises(refusal, match="no NVMe disk with the serial"):
+        broker.reencrypt()
+    assert "DetachVolume" not in cloud.changes
+    assert is_seen_by_the_probe or not cloud.changes
 
 
 @pytest.mark.parametrize(
