@@ -33,6 +33,23 @@ def fetch(archives: Path, package: str = PACKAGE) -> Path:
     return kept
 
 
+def unpack(archives: Path, folder: Path) -> Path:
+    """Make it run on this machine, from *folder*, with Debian 13's libc. Return its launcher."""
+    for package in (PACKAGE, "libc6"):
+        subprocess.run(["dpkg-deb", "--extract", fetch(archives, package), folder], check=True)
+    java = folder / JAVA.lstrip("/")
+    for link in java.parents[1].rglob("*"):
+        if link.is_symlink() and link.readlink().is_absolute():  # into /etc
+            target = folder / link.readlink().relative_to("/")
+            link.unlink()
+            link.symlink_to(target)
+    (loader,) = folder.glob("usr/lib/*/ld-linux-*")
+    # Unlike RUNPATH, RPATH also applies to the libraries that the launcher loads.
+    paths = ("--force-rpath", "--set-rpath", f"{loader.parent}:{java.parents[1]}/lib")
+    subprocess.run(["patchelf", "--set-interpreter", loader, *paths, java], check=True)
+    return java
+
+
 def offer(lab: Lab) -> None:
     """Give each host a local repository with the package. Nothing is installed."""
     for host in lab.hosts():

@@ -186,6 +186,10 @@ class LocalCluster(ExitStack):
 
         until(is_leader, "the new partitions")
 
+    def issue_application_store(self, base: Path) -> StorePaths:
+        """Write another keystore and truststore of `APPLICATION`."""
+        return self._issue(base, profiles.client(CLUSTER, APPLICATION))
+
     def _issue(self, base: Path, spec: profiles.LeafSpec) -> StorePaths:
         base.parent.mkdir(exist_ok=True)
         return stored(str(base), spec, self._cas)

@@ -1,16 +1,38 @@
-"""Kafka's TLS engine factories on a Java without hybrid key exchange."""
+"""Kafka's TLS engine factories on a Java without hybrid key exchange, and a Connect worker on a
+hybrid-only listener."""
 
 import datetime
+import re
+from contextlib import closing
+from dataclasses import replace
 
 import pytest
+from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AclBinding, AdminClient
 
+from lab import java25
+from lab.dist.__main__ import KAFKA_4, OUTPUT
+from strongbox.roles.connect.files import render_worker_files
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.services.host import hybrid_support_probe
-from tests.machine.access_support import NAME, Java, libs, ours, stored
-from tests.speed import HANGS_S, JAVA
+from tests.examples import takes_long
+from tests.machine.access_support import HEAP, NAME, Java, libs, ours, stored
+from tests.machine.local_cluster_support import APPLICATION, LocalCluster
+from tests.machine.software import jars
+from tests.machine.workers import NUMBERS, working
+from tests.speed import HANGS_S, JAVA, until
+from tests.unit.host_files import properties, written
+from tests.unit.roles.connect.files_support import host
 from tests.unit.tls_support import CLUSTER, make_cluster
 
 __all__ = ["libs", "ours"]
+_SINGLE = (
+    "offsets.topic.num.partitions",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.min.isr",
+    "transaction.state.log.num.partitions",
+    "transaction.state.log.replication.factor",
+)
 _CONFIGURE = """\
 import java.util.Map;
 import org.apache.kafka.common.security.auth.SslEngineFactory;
@@ -53,3 +75,79 @@ def test_hybrid_only_listener_fails_to_start_on_a_java_without_ml_kem(ours, tmp_
     code, said, recorded = configure(ours, tmp_path, "HybridTls$OfPeers")
     assert (code, recorded) == (1, []), said
     assert "has no hybrid key exchange (X25519MLKEM768), which a listener requires" in said
+
+
+@pytest.fixture(scope="module")
+def java_25(tmp_path_factory):
+    OUTPUT.mkdir(parents=True, exist_ok=True)
+    return str(java25.unpack(OUTPUT, tmp_path_factory.mktemp("java")))
+
+
+@pytest.fixture(scope="module")
+def hybrid(java_25, tmp_path_factory):
+    """A cluster, and its broker, whose CLIENT listener is hybrid-only."""
+    with LocalCluster(tmp_path_factory.mktemp("cluster"), KAFKA_4, java_25) as cluster:
+        cluster.start_controller()
+        broker = cluster.start_broker(
+            1, {}, options=[JAVA[1]], kafka_heap=HEAP, kafka_client_key_exchange="hybrid",
+            properties=dict.fromkeys(_SINGLE, 1),
+        )  # fmt: skip
+        cluster.create_topics(broker, ["numbers"])
+        admin = AdminClient(cluster.client_config(broker, "INTERNAL", "ssl"))
+        acls = [
+            AclBinding(kind, "*", "literal", f"User:{APPLICATION}", "*", "all", "allow")
+            for kind in ("topic", "group", "transactional_id")
+        ]
+        for created in admin.create_acls(acls).values():
+            created.result(HANGS_S)
+        yield cluster, broker
+
+
+def start_worker(hybrid, folder, java):
+    """Start a worker with the properties that strongbox renders for its connections to brokers."""
+    cluster, broker = hybrid
+    node = replace(host(), kafka=cluster.issue_application_store(folder / "tls/kafka"))
+    rendered = properties(written(render_worker_files(node), "worker.properties").content)
+    tls = "".join(
+        f"{key}={value}\n"
+        for key, value in rendered.items()
+        if re.match(r"(\w+\.)?(ssl|security)\.", key)
+    )
+    return working(jars(KAFKA_4), folder, f"{NAME}:{broker.ports['CLIENT']}", tls, java)
+
+
+def offers_hybrid(folder):
+    """Return what a run's probe finds in a worker's runtime directory."""
+    (folder / "strongbox-worker").symlink_to("run")
+    return hybrid_support_probe.probe_process_key_exchange("worker", str(folder)).offers
+
+
+@takes_long
+def test_worker_and_its_connector_write_through_a_hybrid_only_listener(hybrid, java_25, tmp_path):
+    cluster, broker = hybrid
+    config = cluster.client_config(broker, "INTERNAL", "ssl") | {"group.id": "reader"}
+    cluster.issue_application_store(tmp_path / "tls/connector-numbers")
+    with start_worker(hybrid, tmp_path, java_25) as worker, closing(Consumer(config)) as consumer:
+        settings = {"connector.class": NUMBERS, "topic": "numbers", **worker.own_stores("numbers")}
+        status, said = worker.ask("/connectors/numbers/config", "PUT", settings)
+        assert status == 201, said
+        consumer.assign([TopicPartition("numbers", 0, 0)])
+        received = []
+
+        def has_three():
+            received.extend(it.value() for it in consumer.consume(3, 1) if not it.error())
+            return len(received) >= 3
+
+        until(has_three, "the connector's records")
+        assert received[:3] == [b"1", b"2", b"3"]
+        assert offers_hybrid(tmp_path)
+
+
+@takes_long
+def test_worker_on_a_java_without_ml_kem_is_refused_by_a_hybrid_only_listener(hybrid, tmp_path):
+    if hybrid_support_probe.probe_clients_for_hybrid_kex(JAVA[0]).java:
+        pytest.skip("needs a Java without hybrid key exchange")
+    with pytest.raises(AssertionError), start_worker(hybrid, tmp_path, JAVA[0]):
+        pass
+    assert "SSL handshake failed" in (tmp_path / "log").read_text()
+    assert not offers_hybrid(tmp_path)

@@ -198,10 +198,12 @@ def ours(libs: Path, folder: Path) -> list[str]:
 
 
 @contextmanager
-def working(libs: Path, folder: Path, broker: str, overrides: str = "") -> Iterator[Worker]:
+def working(
+    libs: Path, folder: Path, broker: str, overrides: str = "", java: str = JAVA[0]
+) -> Iterator[Worker]:
     """Run a worker until the block ends.
 
-    :param broker: the address of a broker without TLS.
+    :param broker: the address of a broker, without TLS unless *overrides* configure it.
     :param overrides: lines that are appended to its properties.
     """
     (port,) = free_ports(1)
@@ -215,7 +217,7 @@ def working(libs: Path, folder: Path, broker: str, overrides: str = "") -> Itera
     settings.write_text(_PROPERTIES.format(broker=broker, port=port, folder=folder) + overrides)
     with (folder / "console").open("wb") as said:
         process = subprocess.Popen(
-            [*JAVA, "-Xmx512m", "-XX:+PrintClassHistogram",
+            [java, *JAVA[1:], "-Xmx512m", "-XX:+PrintClassHistogram",
              "-Dorg.apache.kafka.automatic.config.providers=none", *options,
              "org.apache.kafka.connect.cli.ConnectDistributed", str(settings)],
             stdout=said, stderr=said, env=os.environ | {"RUNTIME_DIRECTORY": str(folder / "run")},
