@@ -21,6 +21,7 @@ _SELINUX = Path("/sys/fs/selinux")
 _FIPS = Path("/proc/sys/crypto/fips_enabled")
 _USER_NAMESPACES = Path("/proc/sys/user/max_user_namespaces")
 _UNITS = Path("/etc/systemd/system")
+_TCP = {"tcp", "6"}
 _PORT = r'<port\b[^>]*\bport="([\d-]+)"'
 
 
@@ -118,22 +119,26 @@ def parse_zone_open_ports(zone: str) -> Iterator[tuple[int, int]]:
     fields = dict(re.findall(r"^  ([\w -]+): ?(.*)$", zone, re.M))
     ranges = re.findall(r"([\d-]+)/tcp", fields.get("ports", ""))
     services = fields.get("services", "").split()
-    if fields.get("target") == "ACCEPT":
+    if fields.get("target") == "ACCEPT" or _TCP & {*fields.get("protocols", "").split()}:
         ranges.append("0-65535")
     for rule in re.findall(r"^\s+(rule .*\baccept)\b", zone, re.M):
         rule_services = re.findall(r'service name="([^"]+)"', rule)
         rule_ports = re.findall(r'(?<!-)\bport port="([\d-]+)" protocol="tcp"', rule)
         services += rule_services
-        ranges += rule_ports or (
-            [] if rule_services or " port " in rule or "protocol" in rule else ["0-65535"]
-        )
-    for service in services:
+        is_limited = rule_services or " port " in rule or "protocol" in rule
+        ranges += rule_ports if is_limited and not _names_all_of_tcp(rule) else ["0-65535"]
+    for service in services:  # which grows by those that they include
         files = [folder / f"services/{service}.xml" for folder in _FIREWALLD]
         text = next(("\n".join(read_file_lines(file)) for file in files if file.exists()), "")
-        ranges += [port for port in re.findall(_PORT, text) if port]
+        ranges += ["0-65535"] if _names_all_of_tcp(text) else re.findall(_PORT, text)
+        services += {*re.findall(r'<include service="([^"]+)"', text)} - {*services}
     for port_range in ranges:
         first, _, last = port_range.partition("-")
         yield int(first), int(last or first)
+
+
+def _names_all_of_tcp(rule_or_service: str) -> bool:
+    return bool(_TCP & {*re.findall(r'\bprotocol value="(\w+)"', rule_or_service)})
 
 
 def find_fapolicyd_denied_folders(folders: list[str]) -> list[str]:
