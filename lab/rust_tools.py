@@ -33,8 +33,14 @@ def fetch(archives: Path) -> Path:
     return kept
 
 
-def _compile(work: Path) -> Path:
+def compile_sudo(work: Path) -> Path:
+    """Compile sudo-rs in an empty folder, and return the program."""
     (work / "libpam.so").symlink_to(next(Path("/usr/lib").glob("*/libpam.so.0")))
+    _install_crate(work, f"sudo-rs@{SUDO}", "pam-login")
+    return work / "bin/sudo"
+
+
+def _install_crate(work: Path, crate: str, features: str) -> None:
     # Unoptimised, to save time. A debug build would read its messages from the source folder.
     variables = os.environ | {
         "CARGO_PROFILE_RELEASE_OPT_LEVEL": "0",
@@ -44,11 +50,12 @@ def _compile(work: Path) -> Path:
         "LIBSTDBUF_DIR": _FOLDER,
     }
     cargo = ("cargo", "install", "--locked", f"--root={work}", f"--target-dir={work}")
-    for crate in (
-        (f"sudo-rs@{SUDO}", "--features=pam-login"),
-        (f"coreutils@{COREUTILS}", "--features=unix,feat_external_libstdbuf"),
-    ):
-        subprocess.run([*cargo, *crate], env=variables, check=True)
+    subprocess.run([*cargo, crate, f"--features={features}"], env=variables, check=True)
+
+
+def _compile(work: Path) -> Path:
+    compile_sudo(work)
+    _install_crate(work, f"coreutils@{COREUTILS}", "unix,feat_external_libstdbuf")
     with tarfile.open(work / "programs.tar", "w") as archive:
         for name in ("sudo", "visudo", "coreutils"):
             archive.add(work / "bin" / name, name)

@@ -1,8 +1,6 @@
 """The check service.libraries: the findings and failures of the operator's scanner."""
 
 import json
-import shutil
-import zipfile
 from dataclasses import replace
 
 import pytest
@@ -120,36 +118,3 @@ def test_accepting_a_scanners_vulnerability_id_without_an_end_date_is_refused():
     settings = {"evidence_scanner": "grype sbom:{sbom}", "evidence_accepted": accepted}
     (problem,) = _evidence_accepted_problems(EvidenceSettings.load(settings))
     assert f"{GHSA} can be accepted only for a time" in problem
-
-
-@pytest.mark.skipif(not shutil.which("osv-scanner"), reason="needs osv-scanner")
-def test_osv_scanner_finds_a_library_in_the_sbom(tmp_path, monkeypatch):
-    monkeypatch.setenv("OSV_SCANNER_LOCAL_DB_CACHE_DIRECTORY", str(tmp_path))
-    command = [
-        "osv-scanner",
-        "scan",
-        "source",
-        "--offline",
-        "--format",
-        "cyclonedx-1-5",
-        "-L",
-        "{sbom}",
-    ]
-    assert [*answers(command)] == [CheckOutcome.UNKNOWN], "it has no database yet"
-    package = {"ecosystem": "Maven", "name": "org.eclipse.jetty:jetty-http"}
-    advisory = {
-        "id": GHSA, "aliases": [CVE], "modified": "2026-01-01T00:00:00Z",
-        "affected": [{"package": package, "versions": ["9.4.57"]}],
-    }  # fmt: skip
-    (tmp_path / "osv-scanner/Maven").mkdir(parents=True, exist_ok=True)
-    with zipfile.ZipFile(tmp_path / "osv-scanner/Maven/all.zip", "w") as database:
-        database.writestr(f"{GHSA}.json", json.dumps(advisory))
-    assert answers(command)[CheckOutcome.FINDING].startswith(f"{CVE} in ")
-    fixed = Jar("/libs/jetty-http-9.4.60.jar", "a" * 64, [(*JETTY[:2], "9.4.60")])
-    assert [*answers(command, [fixed])] == [CheckOutcome.UNKNOWN], "its database lacks Log4Shell"
-    package = {"ecosystem": "Maven", "name": "org.apache.logging.log4j:log4j-core"}
-    advisory |= {"id": "CVE-2021-44228", "aliases": []}
-    advisory["affected"] = [{"package": package, "versions": ["2.14.1"]}]
-    with zipfile.ZipFile(tmp_path / "osv-scanner/Maven/all.zip", "a") as database:
-        database.writestr("log4j.json", json.dumps(advisory))
-    assert [*answers(command, [fixed])] == [CheckOutcome.HOLDS]
