@@ -18,14 +18,21 @@ import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from confluent_kafka.admin import (
     AclBinding,
     AclBindingFilter,
@@ -37,6 +44,7 @@ from confluent_kafka.admin import (
     ConfigResource,
     NewPartitions,
     NewTopic,
+    OffsetSpec,
     ResourcePatternType,
     ResourceType,
     ScramCredentialInfo,
@@ -52,6 +60,7 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from lab.load import prepare, read_properties
+from lab.state import PROJECT
 from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.engine.settings import CommonSettings
 from strongbox.operator_io.secret_source import Secret
@@ -1224,6 +1233,71 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
     ]
     found = access(broker, "change", gone)
     assert (found["changes"], found["absent"]) == ([], ["bills", "orders"])
+
+
+@takes_long
+def test_viewer_in_the_manual_sees_topics_lag_and_acls_but_no_message(
+    broker: Running, tmp_path: Path
+) -> None:
+    """It makes the requests that fill the pages of a web UI."""
+    manual = (PROJECT / "docs/topics-acls-quotas.md").read_text()
+    (printed,) = re.findall(r'(?m)^"viewer": .*', manual)
+    topics = {"viewed": {"partitions": 1, "replicas": 2, "min.insync.replicas": 1}}
+    rights = json.loads(f"{{{printed}}}") | {
+        "seller": {"may": ["All topic viewed", "All group seller"]}
+    }
+    access(broker, "change", declared_access(topics=topics, rights=rights))
+    seller, viewer = (
+        read_properties(broker.bundle(tmp_path, name, "CLIENT") / "librdkafka.properties")
+        for name in ("seller", "viewer")
+    )
+    start = TopicPartition("viewed", 0, 0)
+
+    def is_written(config: dict[str, str]) -> bool:
+        producer, errors = Producer(config), []
+        producer.produce("viewed", b"private", on_delivery=lambda error, _: errors.append(error))
+        producer.flush(HANGS_S)
+        assert not errors[0] or errors[0].code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+        return not errors[0]
+
+    def result(futures: dict[Any, Any]) -> Any:
+        (future,) = futures.values()
+        return future.result(HANGS_S)
+
+    assert is_written(seller) and not is_written(viewer)
+    with closing(Consumer(seller | {"group.id": "seller"})) as consumer:
+        consumer.commit(offsets=[start], asynchronous=False)
+
+    admin = AdminClient(viewer)
+    assert len(admin.describe_cluster().result(HANGS_S).nodes) == 2
+    assert len(admin.list_topics(timeout=HANGS_S).topics["viewed"].partitions[0].replicas) == 2
+    configs = result(admin.describe_configs([ConfigResource("topic", "viewed")]))
+    assert configs["min.insync.replicas"].value == "1"
+    assert "seller" in {it.group_id for it in admin.list_consumer_groups().result(HANGS_S).valid}
+    assert result(admin.describe_consumer_groups(["seller"])).members == []
+    committed = result(admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions("seller")]))
+    end = result(admin.list_offsets({start: OffsetSpec.latest()}))
+    assert (committed.topic_partitions[0].offset, end.offset) == (0, 1)
+    anything = AclBindingFilter("any", None, "any", None, None, "any", "any")
+    assert "User:seller" in {it.principal for it in admin.describe_acls(anything).result(HANGS_S)}
+
+    with closing(
+        Consumer(viewer | {"group.id": "seller", "enable.auto.commit": False})
+    ) as consumer:
+        consumer.assign([start])
+        assert consumer.poll(HANGS_S).error().code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+    of_broker = [ConfigResource("broker", "1")]
+    for refused in (
+        admin.describe_configs(of_broker),
+        admin.delete_topics(["viewed"]),
+        admin.delete_consumer_groups(["seller"]),
+    ):
+        with pytest.raises(KafkaException, match="AUTHORIZATION_FAILED"):
+            result(refused)
+    rights["viewer"]["may"].append("DescribeConfigs cluster")
+    access(broker, "change", declared_access(rights=rights))
+    assert "log.retention.ms" in result(admin.describe_configs(of_broker))
+    assert not access(broker, "change", declared_access(delete_topics="viewed"))["changes"]
 
 
 def test_revoked_principal_is_denied_on_its_open_connection(
