@@ -1719,6 +1719,13 @@ def test_consumer_lag_is_exported_while_another_partition_is_offline(
     finally:
         os.kill(pid, signal.SIGCONT)
 
+    def has_returned() -> bool:
+        """The resumed broker's own metadata still lists it, so only a change is proof."""
+        (created,) = admin.create_topics([NewTopic(f"back-{os.urandom(4).hex()}", 1, 2)]).values()
+        return not created.exception(HANGS_S)
+
+    until(has_returned, "the return of the broker")
+
 
 def test_scram_passwords_are_in_no_file_of_the_cluster(broker: Running) -> None:
     broker.users("set", billing={"SCRAM-SHA-512": canary()})
