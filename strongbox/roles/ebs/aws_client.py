@@ -638,10 +638,13 @@ class EbsAwsClient:
 
     def detach_volume(self, volume: str, instance: str, device: str) -> None:
         """Detach a volume if it is attached, and wait until it is available."""
-        self._changed.pop(volume, None)
         done = ("IncorrectState", "InvalidAttachment.NotFound")
         where = {"VolumeId": volume, "InstanceId": instance, "Device": device}
         self.send_request("ec2", "detach_volume", done=done, **where)
+        self.wait_until_detached(volume, instance, device)
+
+    def wait_until_detached(self, volume: str, instance: str, device: str) -> None:
+        self._changed.pop(volume, None)
         self.wait_for_volume(volume, "available")
         self._devices[instance][device] = False
 

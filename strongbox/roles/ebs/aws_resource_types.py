@@ -121,6 +121,11 @@ class EbsDisk:
     def is_attached(self) -> bool:
         return (self.state, self.attachment) == ("in-use", "attached")
 
+    @property
+    def is_detach_accepted(self) -> bool:
+        """Whether the volume is detaching, or has no attachment, whatever its state."""
+        return self.attachment in ("detaching", "")
+
     def is_attached_elsewhere(self, instance: Ec2Instance) -> bool:
         return any(name != instance.id for name in self.attached_to)
 

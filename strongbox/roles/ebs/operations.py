@@ -484,7 +484,7 @@ def _reencryption_step_commands(
             yield ebs_script_command("rename.sh", ROOT, mount.target, new, old_serial)
             yield from service.come_up()
         case _:
-            if step is ReencryptionStep.DETACH and now.old and now.old.attachment != "detaching":
+            if step is ReencryptionStep.DETACH and now.old and not now.old.is_detach_accepted:
                 # Not part of unmounting, which a resumed run skips.
                 old = nvme_serial(now.old.id)
                 yield ebs_script_command("unused.sh", ROOT, old, str(_RELEASE_S))

@@ -257,6 +257,9 @@ def apply_reencryption_step(
     place, key, timeout_s = now.place, now.key, aws.wait_s * SNAPSHOT_TIMEOUT_FACTOR
     old, new = now.old, now.new
     match step:
+        case ReencryptionStep.DETACH if old and old.is_detach_accepted:
+            # No request: the host has not confirmed that the volume is unused.
+            aws.wait_until_detached(old.id, now.instance.id, old.device)
         case ReencryptionStep.DETACH if old:
             aws.detach_volume(old.id, now.instance.id, old.device)
         case ReencryptionStep.SNAPSHOT if now.snapshot:
