@@ -8,6 +8,8 @@ Example:
     pyinfra INVENTORY deploys/verify.py
 """
 
+from contextlib import suppress
+
 from pyinfra import host
 
 from strongbox.engine.deploy_needs import DeployNeeds
@@ -46,7 +48,8 @@ def verify() -> None:
         "declared evidence", lambda: build_expected_hosts(current_cluster, skipped)
     )
     if host.name in declared.keys() - skipped:
-        add_to_next_prefetch(make_audit_logs_probe(here))
+        with suppress(Exception):  # as from a damaged report: the audit checks then report it
+            add_to_next_prefetch(make_audit_logs_probe(here))
     deploy.verify_cluster(
         current_cluster.name, declared, unreachable, current_cluster.evidence_dir, locked
     )

@@ -10,6 +10,7 @@ needed.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
@@ -169,12 +170,17 @@ def add_to_next_prefetch(*questions: HostQuery[Any]) -> None:
 def prefetch_calls(name: str, *calls: HostCall[Any]) -> None:
     """Make read-only calls now, in one process with the probes of `add_to_next_prefetch`, and cache
     their results for `get_prefetched`. A call that fails is left to its reader, who repeats it.
+
+    :raises HostCallError: if the process reached its time limit, which must not pass twice.
     """
     cache = _get_fact_cache()
     calls = (*calls, *_extract_probes(cache.added.pop(name, [])))
+    deadline = time.monotonic() + max(call.limit_s for call in calls)
     for call, result in zip(calls, try_calls(inventory.get_host(name), *calls), strict=True):
         if not isinstance(result, HostCallError):
             cache.store(name, make_call_query(call), result)
+        elif time.monotonic() >= deadline:
+            raise result
 
 
 def get_prefetched(call: HostCall[T], name: str) -> T | None:

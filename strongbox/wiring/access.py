@@ -17,8 +17,8 @@ from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.desired_state import build_desired_access
 from strongbox.roles.access.host import super_users as probe
+from strongbox.roles.access.host.reconcile import prefetch_access
 from strongbox.roles.access.host.super_users import SuperUsers
-from strongbox.roles.access.operations import make_access_listing_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.revocation_sync import RevocationContext
 from strongbox.roles.access.settings import PrincipalAcls
@@ -49,7 +49,7 @@ def prefetch_revocation_state(cluster: Cluster) -> None:
     """
     if host.name == next(filter(is_host_in_limit, cluster.brokers), None):
         connection = build_broker_connections(cluster)[host.name]
-        calls = make_ranking_call(connection), make_access_listing_call(connection)
+        calls = make_ranking_call(connection), host_call(prefetch_access, connection)
         fact_cache.add_to_next_prefetch(*(fact_cache.make_call_query(call) for call in calls))
 
 

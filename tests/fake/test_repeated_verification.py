@@ -131,6 +131,13 @@ def test_earlier_releases_checkpoint_is_found_behind_a_finding(verify):
     assert verify(LINES) == PASSED
 
 
+def test_checkpoint_with_an_impossible_date_makes_only_the_audit_checks_unknown(verify):
+    verify(LINES)
+    text = re.sub(r"-\d\d(-\d\d \d\d:\d\d:\d\d)", r"-13\1", json.dumps(verify.report))
+    rewrite(verify.stored, **json.loads(text))
+    assert verify(LINES) == "could not tell"
+
+
 def test_host_that_is_renamed_in_the_inventory_keeps_its_checkpoints(verify, inventory):
     verify.data["common_hostname"] = "kafka-1.example.com"
     verify(LINES)

@@ -86,11 +86,7 @@ def query_access_listing(of: Any, connection: ServerConnection) -> AccessListing
 
     :raises HostCallError: if that host, or every broker, does not respond.
     """
-    return make_access_listing_call(connection).run_on(of)
-
-
-def make_access_listing_call(connection: ServerConnection) -> HostCall[AccessListing]:
-    return host_call(list_access, connection).within(_LIMIT_S)
+    return host_call(list_access, connection).within(_LIMIT_S).run_on(of)
 
 
 def make_access_change_call(

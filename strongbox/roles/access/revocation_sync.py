@@ -13,7 +13,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import get_prefetched
-from strongbox.engine.host_calls import HostCallError
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -26,10 +26,10 @@ from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
+from strongbox.roles.access.host.reconcile import prefetch_access
 from strongbox.roles.access.operations import (
     change_access,
     format_broker_query_remedy,
-    make_access_listing_call,
     query_access_listing,
 )
 from strongbox.roles.access.plan import DesiredAccess
@@ -125,7 +125,7 @@ def compare_revocations(
             listed.find_unlisted_revoked_principals(acls, of.declared),
         )
 
-    earlier = get_prefetched(make_access_listing_call(ServerConnection.of(question)), name)
+    earlier = get_prefetched(host_call(prefetch_access, ServerConnection.of(question)), name)
     if earlier and not any(compare(earlier.acls)):
         return [], []
     return compare(_fetch_acls(name, question))

@@ -219,7 +219,10 @@ def _inspect_host_cached(
     up = {key: it for key, it in hosts.items() if key not in down}
 
     def inspect() -> HostInspection:
-        prefetch_inspection(up[name], evaluate.list_ports_to_scan(up, name))
+        try:
+            prefetch_inspection(up[name], evaluate.list_ports_to_scan(up, name))
+        except InspectionError as error:
+            return HostInspection(problem=str(error))
         return _inspect_host(name, up)
 
     return once_per_run(f"evidence of {name}", inspect)

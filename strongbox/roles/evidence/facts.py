@@ -6,7 +6,8 @@ A call that fails raises `InspectionError`, and does not end the run for that ho
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from strongbox.engine.fact_cache import get_prefetched, prefetch_calls
@@ -81,7 +82,8 @@ def prefetch_inspection(declared: ExpectedHost, targets: Sequence[ScanTarget]) -
         _make_tls_support_call(declared),
         _make_scan_call(declared, targets),
     ]
-    prefetch_calls(declared.name, *(call.within(PROBE_LIMIT_S) for call in calls))
+    with _explaining_failure():
+        prefetch_calls(declared.name, *(call.within(PROBE_LIMIT_S) for call in calls))
 
 
 def _make_scan_call(
@@ -134,9 +136,15 @@ def fetch_tls_support(host: Any, declared: ExpectedHost) -> list[TlsSupport]:
 
 def _call_probe(host: Any, call: HostCall[T]) -> T:
     call = call.within(PROBE_LIMIT_S)
-    try:
+    with _explaining_failure():
         earlier = get_prefetched(call, host.name)
         return call.run_on(host) if earlier is None else earlier
+
+
+@contextmanager
+def _explaining_failure() -> Iterator[None]:
+    try:
+        yield
     except HostCallError as error:
         raise InspectionError(
             f"the probe failed on the host: {error.reason}; check SSH access to it and that "

@@ -27,6 +27,7 @@ from strongbox.engine.fact_cache import (
     register_prefetch_queries,
 )
 from strongbox.engine.host.probe_helpers import is_port_listening
+from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.engine.host_calls import host_call
 from strongbox.engine.probes import ProbeError, ProbeFact
@@ -111,6 +112,12 @@ def test_prefetched_calls_keep_their_results_although_one_fails(here):
     here.is_executing = True
     clear_fact_cache()
     assert get_prefetched(kernel, "@local") is None
+
+
+def test_prefetch_that_reaches_its_time_limit_raises(here):
+    here.inventory.get_host("@local").data._sudo = False
+    with pytest.raises(OperationError, match="no result within the time limit of 1 s"):
+        prefetch_calls("@local", host_call(run_shell, "sleep 5", "").within(1))
 
 
 def test_added_probe_joins_a_single_registered_one(here):

@@ -71,7 +71,11 @@ from strongbox.roles.access.plan import (
     plan_access_changes,
     undeclared_acls,
 )
-from strongbox.services.host.own_broker import BrokerReport, wait_for_own_broker
+from strongbox.services.host.own_broker import (
+    BrokerReport,
+    list_registered_brokers,
+    wait_for_own_broker,
+)
 from strongbox.services.record_retention import (
     RETENTION_DEFAULTS,
     derive_topic_retention,
@@ -386,6 +390,14 @@ def list_access(connection: ServerConnection) -> AccessListing:
         return replace(listing, is_isolated=survey.is_isolated)
     except _QUERY_ERRORS as error:
         raise CallError(str(error)) from None
+
+
+def prefetch_access(connection: ServerConnection) -> AccessListing:
+    """As `list_access`, but give up if the host's own broker does not answer: a run must not wait
+    for every broker before it has read anything else.
+    """
+    list_registered_brokers(connection.to(connection.servers[0]))
+    return list_access(connection)
 
 
 def compare_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
