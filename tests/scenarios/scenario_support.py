@@ -142,7 +142,9 @@ class Scenario(Cluster):
 
     def served_certificate(self, host: str, port: int) -> x509.Certificate:
         """Return the certificate that a new connection to the port gets."""
-        shown = self.within("openssl", "s_client", "-connect", f"{self.address(host)}:{port}")
+        address = self.address(host)
+        target = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+        shown = self.within("openssl", "s_client", "-connect", target)
         assert "BEGIN CERTIFICATE" in shown.stdout, shown.stderr
         return x509.load_pem_x509_certificate(shown.stdout.encode())
 

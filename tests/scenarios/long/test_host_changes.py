@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from contextlib import ExitStack
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from lab import lifecycle, network
 from tests.examples import takes_long
 from tests.lab.kraft_support import followers
+from tests.lab.restarts_support import restarted_since
 from tests.lab.verify_support import answers, reports, verify
 from tests.scenarios import kraft_support as support
 from tests.scenarios.long import debian_mirror_support as mirror
@@ -201,12 +203,56 @@ def test_change_the_address_of_a_shared_host(cluster):
     assert "Verification: OK" in checked.stdout, checked.stdout
 
 
-def test_consumers_fetch_from_the_follower_in_their_rack(cluster):
-    for number, host in enumerate(cluster.hosts, 1):
+def _declare_racks(cluster, *numbers):
+    for host, number in zip(cluster.hosts, numbers, strict=True):
         cluster.declare(host, kafka_rack=f"site{number}")
+
+
+def _read_replicas(cluster, topic):
+    partitions = sorted(support.topics(cluster)[topic], key=lambda it: it["partition"])
+    return [{it["id"] for it in partition["replicas"]} for partition in partitions]
+
+
+def test_spread_existing_partitions_over_new_racks(cluster):
+    """The topic is balanced, so only the racks are a reason to move its first partition."""
+    pairs = ("--replica-assignment", "1:2,2:3,3:1", "--config", "min.insync.replicas=1")
+    cluster.kafka("topics", "--create", "--topic", "pairs", *pairs)
+    (record := cluster.lab.folder / "record").write_text("before-the-racks")
+    support.client(cluster, "admin").kcat("-P", "-t", "pairs", "-p", "0", str(record))
+    _declare_racks(cluster, 1, 1, 2)
+    cluster.deploy("site")
+    found = answers(verify(cluster)[0], "finding")
+    assert "pairs-0" in str(
+        [lines for (check, _), lines in found.items() if check == "kafka.racks"]
+    )
+    with cluster.loses_nothing():
+        cluster.strongbox("run", "move-partitions", "-y")
+    replicas = _read_replicas(cluster, "pairs")
+    assert all(it in ({1, 3}, {2, 3}) for it in replicas), replicas
+    assert support.records(cluster, "pairs") == [record.read_text()]
+    assert "kafka.racks" in {check for check, _ in answers(verify(cluster)[0], "holds")}
+    cluster.kafka("topics", "--delete", "--topic", "pairs")
+
+
+def test_restart_renew_and_verify_with_latency_between_racks(cluster):
+    """Each host becomes a rack. A round trip between two passes four delays, and takes 20 ms."""
+    _declare_racks(cluster, 1, 2, 3)
     with (cluster.folder / "group_data/lab.py").open("a") as file:
         file.write(f"kafka_config['replica.selector.class'] = {_SELECTOR!r}\n")
-    cluster.deploy("site")
+    pids = cluster.pids()
+    with ExitStack() as delays:
+        for host in cluster.hosts:
+            delays.enter_context(network.delay(cluster.lab, host, 5))
+        with cluster.loses_nothing():
+            cluster.deploy("site")
+            former = [cluster.served_certificate(host, 9093) for host in cluster.hosts]
+            cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
+        assert restarted_since(cluster, pids) == {*cluster.hosts}
+        assert all(cluster.served_certificate(host, 9093) not in former for host in cluster.hosts)
+        cluster.assert_verified()
+
+
+def test_consumers_fetch_from_the_follower_in_their_rack(cluster):
     (partition, *_) = support.topics(cluster)[LEDGER]
     for broker in {1, 2, 3} - {partition["leader"]}:
         where = ("-t", LEDGER, "-p", str(partition["partition"]), "-X", f"client.rack=site{broker}")
