@@ -185,7 +185,8 @@ def prefetch_calls(name: str, *calls: HostCall[Any]) -> None:
 
 def get_prefetched(call: HostCall[T], name: str) -> T | None:
     """Return a call's result if it was prefetched and no host has changed since; otherwise None."""
-    entry = _get_fact_cache().find(name, make_call_query(call)) if ctx_state.isset() else None
+    is_in_run = ctx_state.isset()  # type: ignore[no-untyped-call]
+    entry = _get_fact_cache().find(name, make_call_query(call)) if is_in_run else None
     return entry.answer if entry else None
 
 
