@@ -187,6 +187,11 @@ def test_a_broker_moves_onto_an_encrypted_volume(on_aws, pyinfra):
     assert on_aws.cloud.changes == ["CreateKey", "CreateAlias", "EnableKeyRotation"]
 
     on_aws.says("kafka1", {})
+    ended(run("-y"), 1, f"the host has no NVMe disk with the serial {serial(old)}")
+    assert on_aws.cloud.changes == []
+
+    # The host shows the old volume, unmounted, and never the new one.
+    on_aws.says("kafka1", {serial(old): "Amazon Elastic Block Store"})
     ended(run("-y"), 1, "the host has no NVMe disk with the serial vol")
     assert on_aws.cloud.changes == [
         "CreateSnapshot", "CreateVolume", "DeleteVolume",
