@@ -231,7 +231,8 @@ def test_verify_reports_a_failed_task_and_a_modified_plugin(copies: Copies) -> N
     print(found)
     assert {*found} == {("connect.declared", "connect1"), ("files.software", "connect2")}
     assert "shop-copy: task 0 failed" in found["connect.declared", "connect1"][0]
-    assert found["files.software", "connect2"] == [f"changed since installation: {jar}"]
+    (finding,) = found["files.software", "connect2"]
+    assert finding.startswith(f"changed since installation: {jar}: investigate")
 
     sql("copy", "alter table orders drop constraint paid")
     assert copies.connectors("restart", "shop-copy").stdout == "restart: shop-copy\n"

@@ -15,7 +15,7 @@ from strongbox.roles.evidence.host.host_state import (
     HostState,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
-from strongbox.system.archive_spec import SOFTWARE
+from strongbox.system.archive_spec import SOFTWARE, checksum_list_path
 
 Managed = ManagedDirectory | ManagedFile
 
@@ -181,8 +181,9 @@ def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckRe
         for folder, state in require_readable(seen.installed).items()
     }
     findings += [
-        f"changed since installation: {join_truncated(state.changed)}"
-        for state in installations.values()
+        f"changed since installation: {join_truncated(state.changed)}: investigate, move away "
+        f"{folder} and {checksum_list_path(folder)}, run deploys/site.py, and restart the service"
+        for folder, state in installations.items()
         if state.changed
     ]
     unrecorded = [folder for folder, state in installations.items() if not state.recorded]
