@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import re
 import zipfile
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from strongbox.engine.host.path_probes import sha256_of_file
 from strongbox.roles.evidence.host.host_state import Jar
 
 _POM = re.compile(r"META-INF/maven/[^/]+/[^/]+/pom\.properties")
@@ -32,11 +32,7 @@ def list_jars(folders: Iterable[str], digests: Mapping[str, str] | None = None) 
 
 
 def _hash_file(path: Path) -> str:
-    digest = hashlib.sha256()
-    with path.open("rb") as file:
-        while block := file.read(1 << 20):
-            digest.update(block)
-    return digest.hexdigest()
+    return sha256_of_file(str(path.resolve()))  # a jar may be a link
 
 
 def _may_have_pom(path: Path) -> bool:
