@@ -69,6 +69,8 @@ ssl.engine.factory.class=strongbox.{factory}
         formatting = ["kafka.tools.StorageTool", "format", "-t", "A" * 21 + "Q", "-c", self.config]
         subprocess.run([*java.command, *formatting], check=True, timeout=HANGS_S)
         java.kafka(self.config, text)
+        # A listener loses its TLS sessions when its stores are first polled, which precedes this.
+        self.revoke(RevocationEntry("CN=nobody", "1"))
 
     def issue(self, name, lifetime=YEAR, age=0 * _DAY):
         (cas, keyring), spec = self.cas, profiles.client(CLUSTER, name)
