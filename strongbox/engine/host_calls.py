@@ -25,6 +25,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.connectors.fake import FakeConnector
 from pyinfra.connectors.local import LocalConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine
+from pyinfra.context import ctx_state
 from typing_extensions import override
 
 from strongbox.engine import bundler
@@ -139,9 +140,10 @@ def try_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
     _use_ssh_channel(host)
     command = CallCommand(*calls)
     sudo = not _has_connector(host, LocalConnector) or host.data.get("_sudo", True)
+    is_verbose = ctx_state.isset() and ctx_state.get().print_input
     try:
         succeeded, output = host.run_shell_command(
-            command, print_output=False, print_input=False, _sudo=sudo, _stdin=command.payload
+            command, print_output=False, print_input=is_verbose, _sudo=sudo, _stdin=command.payload
         )
     except (OSError, EOFError, SSHException) as error:
         why = str(error) or "closed by the host or the network"

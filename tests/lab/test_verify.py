@@ -88,8 +88,10 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
         "volumes_unencrypted",
     }
     for host in cluster.hosts:
-        # One of the commands tests sudo.
-        assert 2 <= len(re.findall(rf"\[{host}\]\S* +>>> ", output)) <= 9
+        # The number of pages depends on the size of the audit logs.
+        commands = re.findall(rf"\[{host}\]\S* +>>> (?!.*read_log_page)(.*)", output)
+        assert 2 <= len(commands) <= 9
+        assert sum("inspect_host" in command for command in commands) == 1
 
 
 def said_long_ago(cluster: Cluster, host: str, claim: str, words: str) -> None:
