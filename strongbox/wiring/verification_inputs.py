@@ -174,7 +174,7 @@ def _build_expected_host(
     # release keep their keys.
     weaker_lines = [
         *map(cluster.restore_former_keys_in_message, list_weaker_settings(node)),
-        *(line for item in services for line in _describe_takeover_risks(node.name, item)),
+        *dict.fromkeys(line for it in services for line in _describe_takeover_risks(node.name, it)),
     ]
     weaker_lines += [
         f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records"
@@ -345,7 +345,9 @@ def _find_switched_off_checks(
 
 
 def _has_plaintext_zookeeper(here: HostContext) -> bool:
-    return bool(here.broker and here.broker.ensemble and here.broker.ensemble.store is None)
+    """During a migration, controllers still write to ZooKeeper after the brokers have left it."""
+    clients = (here.broker, here.controller)
+    return any(it and it.ensemble and it.ensemble.store is None for it in clients)
 
 
 def parse_unit_java_command(unit: str, java: str) -> list[str]:
@@ -454,9 +456,11 @@ def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
             f"{_fetch_takeover_join_date(name, folder) or 'an unknown day'}, and anyone who can "
             "reach it has full access"
         )
-    if here.broker is None:
-        return
-    if (least := here.broker.settings.effective_min_isr) < here.broker.settings.min_insync_replicas:
+    broker = here.broker
+    if (
+        broker
+        and (least := broker.settings.effective_min_isr) < broker.settings.min_insync_replicas
+    ):
         yield f"kafka_joins: min_insync_replicas = {least}, as on the old brokers"
     if _has_plaintext_zookeeper(here):
         yield (

@@ -46,6 +46,7 @@ class Protection(NamedTuple):
     :param absent: the verdict if the main check is switched off everywhere.
     :param partial: the verdict if it is switched off in part.
     :param exposure: what the verdict *absent* means for the data.
+    :param premises: the IDs of further checks, on which the main check relies.
     """
 
     title: str
@@ -55,11 +56,12 @@ class Protection(NamedTuple):
     absent: str = NOT_ENCRYPTED.text
     partial: str = "Not all encrypted"
     exposure: str = ""
+    premises: tuple[str, ...] = ()
 
     def includes(self, check: Check) -> bool:
         # Message encryption also cites the controls of TLS and disks, but says nothing about them.
         cited = {*check.serves} & {*_END_TO_END.requirements} or {*check.serves}
-        return not cited.isdisjoint(self.requirements)
+        return check.id in self.premises or not cited.isdisjoint(self.requirements)
 
 
 TLS = Protection("TLS", ("PCI 4.2.1", "SC-8", "SC-8(1)"), "wire.plaintext")
@@ -69,9 +71,10 @@ AT_REST = Protection(
     "At rest", ("SC-28", "SC-28(1)"), "volumes.encrypted",
     exposure="Data is stored on the root file system, not on encrypted volumes",
 )  # fmt: skip
+# An undeclared JVM option or environment variable can turn dumps on in many ways.
 _DUMPS = Protection(
     "Dumps and logs", ("SC-4", "SI-11"), "service.dumps", "Protected", "Not checked",
-    _PARTLY_CHECKED,
+    _PARTLY_CHECKED, premises=("service.options", "service.environment"),
 )  # fmt: skip
 _END_TO_END = Protection(
     "End to end", ("PCI 3.5.1.2",), "messages.encrypted", "For selected topics",
@@ -239,10 +242,13 @@ class ProtectionSummary:
         return f"{kinds} for the data volumes on {self._count_of_all(hosts)}" if kinds else ""
 
     def _describe_dumps(self) -> str:
-        passing = self._find_passing_hosts
-        if hosts := passing(_DUMPS.main_check) & passing("logs.redacted"):
-            return f"JVM dumps are off and logs are redacted on {self._count_of_all(hosts)}"
-        return ""
+        checks = (_DUMPS.main_check, *_DUMPS.premises, "logs.redacted")
+        if not (hosts := set.intersection(*map(self._find_passing_hosts, checks))):
+            return ""
+        swap = (
+            ", swap is off or encrypted," if hosts <= self._find_passing_hosts("host.swap") else ""
+        )
+        return f"JVM dumps are off{swap} and logs are redacted on {self._count_of_all(hosts)}"
 
     def _describe_messages(self) -> str:
         return "; ".join(

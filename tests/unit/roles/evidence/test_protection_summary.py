@@ -13,11 +13,14 @@ from strongbox.compliance.crypto_assets import (
     KeyKind,
     ProtocolAsset,
 )
+from strongbox.inventory.cluster import with_takeover_phase
+from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.evidence.evaluate import evaluate_all_checks
 from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
-from strongbox.wiring.verification_inputs import list_all_checks
-from tests.unit.roles.evidence.outcomes_support import EBS, hosts
+from strongbox.roles.migration.plan import MigrationPhase
+from strongbox.wiring.verification_inputs import build_expected_hosts, list_all_checks
+from tests.unit.roles.evidence.outcomes_support import EBS, declare, hosts
 from tests.unit.roles.evidence.report_support import NOW
 
 FINDING, UNKNOWN, OFF, HOLDS = CheckOutcome
@@ -86,7 +89,8 @@ def test_encrypted_cluster_has_five_ticks_with_facts_and_is_drawn(luks):
     [
         ("wire.cipher", {TRANSIT}), ("host.ports", {TRANSIT}), ("volumes.keys", {REST}),
         ("logs.redacted", {DUMPS}), ("host.swap", {REST, DUMPS}), ("messages.encrypted", {END}),
-        ("keys.age", {ROTATION}), ("host.clock", set()),
+        ("keys.age", {ROTATION}), ("host.clock", set()), ("service.options", {DUMPS}),
+        ("service.environment", {DUMPS}),
     ],
 )  # fmt: skip
 def test_check_that_did_not_pass_on_one_host_unticks_its_lines_only(luks, check, lines, outcome):
@@ -139,6 +143,23 @@ def test_takeover_unticks_the_lines_that_depend_on_the_old_hosts(luks):
     assert unticked(report) == {TRANSIT, REST, DUMPS}
     assert re.search("At rest . Partly checked kafka_joins: hosts of the old", screen(report))
     assert "At rest ✗ Failed" in screen(change(report, "volumes.keys", FINDING))
+
+
+@pytest.mark.parametrize("phase", [MigrationPhase.KRAFT, MigrationPhase.FINAL])
+def test_takeover_is_not_encrypted_while_controllers_write_to_the_old_zookeeper(tmp_path, phase):
+    joins = {"brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092}}
+    joins |= {"zookeeper": "old1:2181/old", "protocol": "2.8"}
+    cluster = declare(tmp_path, ("controllers", "brokers"), kafka_joins=joins)
+    cluster = replace(with_takeover_phase(cluster, Phase.CLOSED), migration=phase)
+    report, is_open = passing(build_expected_hosts(cluster)), phase is MigrationPhase.KRAFT
+    assert unticked(report) == ({TRANSIT, REST, DUMPS} if is_open else set())
+    assert bool(re.search("In transit . Not all encrypted", screen(report))) is is_open
+
+
+def test_fact_about_dumps_claims_only_what_passed(luks):
+    assert "swap is off or encrypted, and logs are redacted on 9 of 9" in screen(luks)
+    assert "swap is" not in screen(change(luks, "host.swap", OFF))
+    assert "redacted on 8 of 9" in screen(change(luks, "service.options", FINDING))
 
 
 def test_accepted_unencrypted_disks_are_not_encrypted_whatever_else_is_unknown(tmp_path):
