@@ -741,6 +741,20 @@ def test_snapshot_with_its_root_disk_gets_new_keys_if_the_backups_were_erased(ho
     assert not any(opens(host.device, key) for key in template.old_keys.values())
 
 
+def test_earlier_confirmation_does_not_count_for_a_second_restore(host, template):
+    old_header(host, template)
+    host.confirmed.site()
+    header, pin = read_start(host.device, LUKS_DATA_OFFSET), host.pin.read_text()
+    keys = [host.key(purpose) for purpose in Purpose]
+    crypto_erase.crypto_erase_volume(host.life())
+    write_start(host.device, header)
+    host.pin.write_text(pin)
+    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
+    host.confirmed.site()
+    assert host.findings() == []
+    assert not any(opens(host.device, key) for key in keys)
+
+
 def test_snapshot_loses_a_removed_keyslot_and_an_empty_disk_needs_a_confirmation(host):
     add_keyslot(host, 7, STRANGERS)
     assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.REPLACED
@@ -820,6 +834,17 @@ def test_volume_with_only_its_luks_signature_wiped_does_not_count_as_erased(host
     assert crypto_erase.is_volume_erased(
         host.keys, fetch_luks_header(local, host.keys), host.records
     )
+
+
+@pytest.mark.parametrize("zeroed", [0, 32768])
+def test_clone_of_an_erased_disk_does_not_count_as_erased_while_it_has_keyslots(host, zeroed):
+    header = read_start(host.device, LUKS_DATA_OFFSET)
+    crypto_erase.crypto_erase_volume(host.life())
+    write_start(host.device, bytes(zeroed) + header[zeroed:])
+    subprocess.run(["wipefs", "--all", "--quiet", host.device], check=True)
+    assert not crypto_erase.is_header_erased(host.keys, fetch_luks_header(local, host.keys))
+    crypto_erase.crypto_erase_volume(host.life())
+    assert not read_start(host.device, LUKS_DATA_OFFSET).strip(b"\0")
 
 
 def test_a_keyslot_of_another_program_is_reported_unless_it_is_declared(host):

@@ -113,6 +113,8 @@ class LuksHeader:
     :param declared: the lines of the host's list of volumes.
     :param rotation_requests: the host's records of requested key rotations, by file name; see
         `roles.volumes.keys.rotation_requests`.
+    :param has_remnants: the device has no signature, but its header area is not all zeros, as after
+        ``wipefs``.
     """
 
     there: bool = False
@@ -127,6 +129,7 @@ class LuksHeader:
     pins: Mapping[str, str] = field(default_factory=dict)
     declared: tuple[str, ...] = ()
     rotation_requests: Mapping[str, int] = field(default_factory=dict)
+    has_remnants: bool = False
 
     @property
     def newest_intact_copy(self) -> HeaderCopy | None:

@@ -350,6 +350,9 @@ class Disk:
             pins=read_header_pins(),
             declared=tuple(read_file_lines(DECLARED)),
             rotation_requests=read_rotation_requests(),
+            has_remnants=not claimed
+            and "TYPE" not in tags
+            and bool(self.read(0, LUKS_DATA_OFFSET).strip(b"\0")),
         )
 
     def dump_luks_metadata(self) -> Any:

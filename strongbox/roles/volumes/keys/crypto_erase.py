@@ -101,8 +101,9 @@ def list_backup_files(volume: LuksVolume, records: KeyBackupStore) -> list[str]:
 
 def is_header_erased(volume: LuksVolume, found: LuksHeader) -> bool:
     """Return whether the host has completed the erasure of the volume's LUKS header."""
-    # A header without its signature still has its keyslots. Only an erase empties the pin.
-    return _is_header_gone(found) and parse_stored_header_pin(volume, found) == Pin()
+    # Only an erasure empties the pin, but that may have been of another disk of this volume.
+    is_overwritten = _is_header_gone(found) and not found.has_remnants
+    return is_overwritten and parse_stored_header_pin(volume, found) == Pin()
 
 
 def _is_header_gone(found: LuksHeader) -> bool:

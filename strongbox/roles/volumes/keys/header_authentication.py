@@ -157,12 +157,11 @@ def _needs_confirmation(
     if list_header_backups(volume, records):
         # The comparison with a backup comes later, and could still refuse the header.
         return bool(assessed.adoption and assessed.adoption.backup)
-    retired = assessed.pin.get_newest_epoch(RETIRED)
     # An erasure has deleted the backups, so the keys of a restored pin may have been rotated since.
-    if assessed.pin.list_entries(BACKUP) and not retired:
+    if assessed.pin.list_entries(BACKUP) and not assessed.pin.is_newly_confirmed():
         return True
     # A killed run has set the backups aside, but has not retired the keys.
-    return _find_last_epoch(volume, records) > retired
+    return _find_last_epoch(volume, records) > assessed.pin.get_newest_epoch(RETIRED)
 
 
 def _find_last_epoch(
