@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 import click
-from pyinfra import state
-from pyinfra.api.exceptions import PyinfraError
+from pyinfra import inventory, state
+from pyinfra.api.exceptions import OperationError, PyinfraError
 
 from strongbox.engine.deploy_needs import DeployNeeds
 
@@ -54,6 +54,15 @@ def get_run_options() -> RunOptions:
             "roles`"
         )
     return run_options
+
+
+def require_on_command_line(setting: str) -> None:
+    """Stop the run unless a setting that is in effect was given with ``--data``."""
+    if setting not in inventory.get_override_data():  # type: ignore[no-untyped-call]
+        raise OperationError(
+            f"{setting} is for one run: remove it from group_data and the inventory, and give it "
+            "with --data. Nothing was changed"
+        )
 
 
 def require_all_hosts(reason: str) -> None:

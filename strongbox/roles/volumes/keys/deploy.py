@@ -10,7 +10,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.compliance import cryptoperiods
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.engine.operations import barrier, is_host_in_limit, once_per_run
-from strongbox.engine.run_options import require_all_hosts
+from strongbox.engine.run_options import require_all_hosts, require_on_command_line
 from strongbox.roles.volumes.boot.deploy import remove_boot_unlock
 from strongbox.roles.volumes.crypto_assets import find_keys_due_for_rotation
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
@@ -146,6 +146,8 @@ def erase_volume(hosts: Hosts) -> None:
     and store the erasure record. Call this on every host.
     """
     this_host = hosts[host.name]
+    if this_host.settings.decommission:
+        require_on_command_line("volumes_decommission")
     log = this_host.erasure_log
     volume = crypto_erase.find_volume_to_erase(
         this_host.settings.erase_confirm,

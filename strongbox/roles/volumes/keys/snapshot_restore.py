@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pyinfra import inventory
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, barrier, once_per_run, report_change
+from strongbox.engine.run_options import require_on_command_line
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.keys.header_restore import SnapshotHeader, update_header_of_snapshot
 from strongbox.roles.volumes.keys.script_runner import make_key_action_command
@@ -30,11 +30,7 @@ def are_disks_restored(volumes: VolumesHost) -> bool:
     """Return whether the operator has confirmed that. Stop the run if the confirmation is wrong."""
     if not (given := volumes.settings.snapshot_confirm):
         return False
-    if _SETTING not in inventory.get_override_data():  # type: ignore[no-untyped-call]
-        raise OperationError(
-            f"{_SETTING} is for one run: remove it from group_data and the inventory, and give it "
-            "with --data. Nothing was changed"
-        )
+    require_on_command_line(_SETTING)
     if given != volumes.cluster:
         raise OperationError(
             f"{_SETTING}: {given!r} is not this cluster's name, which is {volumes.cluster}: check "
