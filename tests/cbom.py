@@ -3,6 +3,7 @@
 import json
 import re
 
+from cyclonedx.model.bom import Bom
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 
@@ -11,6 +12,7 @@ def validated(text):
     """Return the parsed CBOM. Checks the schema, and the references, which it does not cover."""
     assert JsonStrictValidator(SchemaVersion.V1_6).validate_str(text) is None
     found = json.loads(text)
+    assert len(Bom.from_json(json.loads(text)).components) == len(found["components"])
     defined = re.findall(r'"bom-ref": "(.*)"', text)
     used = re.findall(r'Ref": "(.*)"', text) + found["compositions"][0]["assemblies"]
     for item in found["components"]:
