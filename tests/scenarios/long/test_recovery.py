@@ -146,7 +146,7 @@ def test_old_headers_need_a_confirmation(cluster):
 def test_restored_cluster_has_the_flushed_records_and_offsets(cluster):
     for deploy in ("site", "access"):
         cluster.strongbox("run", deploy, "-y")
-    cluster.strongbox("run", "rotate-certs", "-y", "--data", "rotate=leaf")
+    cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
     found = _read_load(cluster)
     for partition, records in cluster.state["load"].items():
         assert found[partition][: len(records)] == records

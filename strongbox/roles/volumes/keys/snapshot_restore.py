@@ -67,6 +67,7 @@ def open_restored_volumes(volumes: VolumesHost) -> None:
         "once all volumes are open, and with applications still blocked, install and start the "
         "services: pyinfra INVENTORY deploys/site.py"
     )
+    add_next_step("then follow the remaining steps of the restore in `strongbox help backup`")
 
 
 def _get_unconfirmed_volumes() -> list[str]:
