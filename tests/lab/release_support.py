@@ -16,6 +16,13 @@ def extract_release(commit, tree):
     return tree
 
 
+def drop_driver_import(inventory):
+    """The lab's drivers import strongbox by names that early releases lack. Their inventory only
+    asks whether hosts have their own kernel, which these do."""
+    text = inventory.read_text().replace("from lab.lifecycle import driver as _driver\n", "")
+    inventory.write_text(text.replace("_driver(_lab).own_kernel", "True"))
+
+
 def run_release(cluster, tree, *words, **environment):
     """Run ``python -m WORDS`` in an extracted release."""
     return subprocess.run(

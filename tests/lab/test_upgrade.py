@@ -27,7 +27,7 @@ from tests.examples import takes_long
 from tests.fake.conftest import ended
 from tests.lab import outage
 from tests.lab.conftest import INVENTORY, SITE, Cluster, changed, lab_beside, nothing_lost, said
-from tests.lab.release_support import extract_release, run_release
+from tests.lab.release_support import drop_driver_import, extract_release, run_release
 from tests.lab.restarts_support import restarted_since
 from tests.lab.verify_support import answers, verify
 from tests.lab.volumes_support import ROTATE, UNLOCK, unlock
@@ -175,13 +175,6 @@ class TestUpgradesAndRollbacks:
         assert read_strongbox_version(running) == current
         running.assert_verified()
         running.assert_in_step()
-
-
-def drop_driver_import(inventory):
-    """The lab's drivers import strongbox by names that `RELEASE` lacks. Its inventory only asks
-    them whether hosts have their own kernel, which these do."""
-    text = inventory.read_text().replace("from lab.lifecycle import driver as _driver\n", "")
-    inventory.write_text(text.replace("_driver(_lab).own_kernel", "True"))
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,7 @@
 """OpenBao in a scenario's network, through which hosts unlock their volumes at boot."""
 
 import os
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -50,4 +51,18 @@ def declare_boot_unlock(cluster, openbao, folder):
         volumes_unlock="boot",
         volumes_unlock_identity=f"{folder}/secrets/{{host}}",
         volumes_unlock_sealed_by="host",
+    )
+
+
+def issue_host_credential(cluster, openbao, in_lab, host):
+    """Set up unlocking at boot for a cluster's only host, with a new credential."""
+    folder = cluster.lab.folder / "vault"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    declare_boot_unlock(cluster, openbao, folder)
+    policy = cluster.strongbox("custody", "policy")
+    in_lab(vault.as_printed, openbao, policy, folder)
+    secret = (folder / "secrets" / cluster.lab.host(host).fqdn).read_text().strip()
+    cluster.state["vault_setup"] = policy.replace(
+        "/secret-id", f"/custom-secret-id secret_id={secret}"
     )

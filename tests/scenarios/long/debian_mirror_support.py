@@ -17,7 +17,7 @@ UPGRADE = """
 set -e; export DEBIAN_FRONTEND=noninteractive
 get='apt-get -q -y -oDpkg::Options::=--force-confold -oDpkg::Options::=--force-unsafe-io'
 $get update; $get upgrade --without-new-pkgs; $get full-upgrade
-$get install openjdk-21-jre-headless openjdk-17-jre-headless-; $get autoremove
+$get install systemd-cryptsetup openjdk-21-jre-headless openjdk-17-jre-headless-; $get autoremove
 """
 # apt on this machine, with the host's list of installed packages.
 _DOWNLOAD = """
@@ -26,7 +26,7 @@ get="apt-get -qq -y -oAPT::Sandbox::User=root -oDir::State=$PWD -oDir::State::st
   -oDir::Cache=$PWD -oDir::Cache::archives=$PWD/debs -oDir::Etc::SourceList=$PWD/sources.list
   -oDir::Etc::SourceParts=$PWD/empty -oDir::Etc::PreferencesParts=$PWD/empty"
 $get update
-$get --download-only full-upgrade openjdk-21-jre-headless
+$get --download-only full-upgrade systemd-cryptsetup openjdk-21-jre-headless
 cd debs; for file in *.deb; do ln -f "$file" "../mirror/$(echo "$file" | tr % _)"; done
 cd ../mirror
 for file in *.deb; do
@@ -37,13 +37,13 @@ done >Packages
 """
 
 
-class _Server(ThreadingHTTPServer):
+class _Ipv6Server(ThreadingHTTPServer):
     address_family = AF_INET6
 
 
 @contextmanager
 def serve_upgrade(cluster, host):
-    """Make the mirror the host's only source of packages during the block. The lab needs IPv6."""
+    """Make the mirror the host's only source of packages during the block."""
     folder, address = cluster.lab.folder / "trixie", str(cluster.lab.gateway.ip)
     folder.mkdir(exist_ok=True)
     (folder / "status").write_text(cluster.ssh(host, "cat /var/lib/dpkg/status"))
@@ -53,9 +53,10 @@ def serve_upgrade(cluster, host):
     )
     subprocess.run(["sh", "-c", _DOWNLOAD], cwd=folder, check=True)
     handler = partial(SimpleHTTPRequestHandler, directory=folder / "mirror")
+    kind, name = (_Ipv6Server, f"[{address}]") if ":" in address else (ThreadingHTTPServer, address)
     with ThreadPoolExecutor(1, initializer=network.enter, initargs=(cluster.lab,)) as in_lab:
-        server = in_lab.submit(_Server, (address, 0), handler).result()
-    source = f"deb [trusted=yes] http://[{address}]:{server.server_port}/ ./\n"
+        server = in_lab.submit(kind, (address, 0), handler).result()
+    source = f"deb [trusted=yes] http://{name}:{server.server_port}/ ./\n"
     cluster.ssh(host, "rm -f /etc/apt/sources.list.d/*; cat >/etc/apt/sources.list", stdin=source)
     with server:
         Thread(target=server.serve_forever).start()

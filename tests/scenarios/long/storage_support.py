@@ -21,7 +21,7 @@ lvcreate --thinpool pool --extents 95%FREE system
 lvcreate --name main --virtualsize 1800M --thinpool system/pool"""
 _PACKAGES = ("lvm2", "thin-provisioning-tools", "multipath-tools", "apparmor")
 # The guest has no Hyper-V bus, by which Azure's own rules find a LUN.
-_INSTALL = f"""set -e
+_CONFIGURE = f"""set -e
 cat >/etc/udev/rules.d/59-lab-storage.rules <<'END'
 KERNEL=="{PATHS[1]}", ENV{{ID_SERIAL}}="lab-data1", SYMLINK+="disk/by-id/lab-data1"
 ENV{{ID_SERIAL}}=="lab-data2", SYMLINK+="disk/azure/scsi1/lun0"
@@ -36,16 +36,22 @@ blacklist_exceptions {{
     devnode "^({"|".join(PATHS)})$"
     property "ID_SERIAL"
 }}
-END
+END"""
+_INSTALL = """set -e
 mkdir /var/tmp/debs; base64 -d | tar -C /var/tmp/debs -x
 DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io --install /var/tmp/debs/*.deb
 rm -r /var/tmp/debs"""
 
 
+def install_packages(cluster, host, *names):
+    cluster.ssh(host, _INSTALL, stdin=base64.b64encode(packages(*names)).decode())
+
+
 def prepare_host(cluster, name):
     """Install the packages, attach data1 a second time, and reboot."""
     host, driver = cluster.lab.host(name), lifecycle.driver(cluster.lab)
-    cluster.ssh(name, _INSTALL, stdin=base64.b64encode(packages(*_PACKAGES)).decode())
+    cluster.ssh(name, _CONFIGURE)
+    install_packages(cluster, name, *_PACKAGES)
     image = cluster.lab.disk(host, "data1").image
     driver.plug_image(host, PATHS[1], image, "lab-data1", keep=True)
     driver.set_kernel_options(host, "security=apparmor")

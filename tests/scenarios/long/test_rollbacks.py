@@ -12,7 +12,6 @@ from dataclasses import replace
 import pytest
 
 from lab import lifecycle
-from tests import vault
 from tests.examples import takes_long
 from tests.scenarios import kraft_support as support
 from tests.scenarios import revocation_support as revocation
@@ -20,7 +19,7 @@ from tests.scenarios.long import storage_support as storage
 from tests.scenarios.long.connector_support import declare_connector
 from tests.scenarios.long.own_ca_support import OwnCas
 from tests.scenarios.scenario_support import LEDGER
-from tests.scenarios.vault_support import declare_boot_unlock, in_lab, openbao
+from tests.scenarios.vault_support import in_lab, issue_host_credential, openbao
 from tests.scenarios.zookeeper_support import (
     observe_clients,
     read_strongbox_version,
@@ -30,7 +29,7 @@ from tests.speed import until
 
 __all__ = ["in_lab", "openbao"]
 pytestmark = [pytest.mark.own_kernel, takes_long]
-_RELEASE, _HOST, _FQDN = "f72c95e8", "kafka1", "kafka1.lab.test"
+_RELEASE, _HOST = "f72c95e8", "kafka1"
 _SIZE = ("--driver", "uml", "--brokers", "1", "--shared-zookeepers", "1", "--data-disks", "2")
 _WORKER = ("--shared-workers", "1")
 _UNITS = ("zookeeper", "kafka", "kafka-connect")
@@ -41,19 +40,6 @@ def release(cluster):
     """The cluster with the commands of the last release."""
     variables = {"PYTHONPATH": str(cluster.lab.folder / "release")}
     return replace(cluster, ready=None, variables=variables)
-
-
-def _issue_host_credential(cluster, openbao, in_lab):
-    folder = cluster.lab.folder / "vault"
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir()
-    declare_boot_unlock(cluster, openbao, folder)
-    policy = cluster.strongbox("custody", "policy")
-    in_lab(vault.as_printed, openbao, policy, folder)
-    secret = (folder / "secrets" / _FQDN).read_text().strip()
-    cluster.state["vault_setup"] = policy.replace(
-        "/secret-id", f"/custom-secret-id secret_id={secret}"
-    )
 
 
 def _read_pids(cluster):
@@ -94,7 +80,7 @@ def test_last_release_installs_the_cluster(cluster, release, openbao, in_lab):
     cluster.declare(volumes_layout=storage.LAYOUT)
     # With a connector, that release cannot start a worker beside a broker.
     cluster.declare("connect", connect_beside_broker=True)
-    _issue_host_credential(release, openbao, in_lab)
+    issue_host_credential(release, openbao, in_lab, _HOST)
     release.install()
     assert f"+g{_RELEASE[:7]}" in read_strongbox_version(cluster)
     cluster.check_ledger("consumed")
@@ -164,12 +150,12 @@ def test_new_host_gets_the_snapshots(cluster):
 
 
 def test_restore_the_cluster(cluster, openbao, in_lab):
-    _issue_host_credential(cluster, openbao, in_lab)
+    issue_host_credential(cluster, openbao, in_lab, _HOST)
     cluster.strongbox("run", "unlock", "-y", "--volumes-snapshot-confirm", "lab")
     assert cluster.ssh(_HOST, "mountpoint -q /srv/strongbox && ! pgrep java") == ""
     for deploy in ("site", "access"):
         cluster.strongbox("run", deploy, "-y")
-    cluster.strongbox("run", "rotate-certs", "-y", "--data", "rotate=leaf")
+    cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
     cluster.strongbox("run", "connectors", "-y", "--data", "connectors_complete=True")
     cluster.strongbox("run", "verify", "--audit-reset", _HOST, "--audit-reset-reason", "restored")
     shutil.rmtree(cluster.lab.folder / "vault/secrets")
