@@ -140,7 +140,7 @@ def try_calls(host: Any, *calls: HostCall[Any]) -> list[Any]:
     _use_ssh_channel(host)
     command = CallCommand(*calls)
     sudo = not _has_connector(host, LocalConnector) or host.data.get("_sudo", True)
-    is_verbose = ctx_state.isset() and ctx_state.get().print_input
+    is_verbose = ctx_state.isset() and ctx_state.get().print_input  # type: ignore[no-untyped-call]
     try:
         succeeded, output = host.run_shell_command(
             command, print_output=False, print_input=is_verbose, _sudo=sudo, _stdin=command.payload

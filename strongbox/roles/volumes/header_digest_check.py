@@ -128,12 +128,6 @@ class Pin:
         """
         return max((item.epoch for item in self.list_entries(purpose)), default=0)
 
-    def is_newly_confirmed(self) -> bool:
-        """Return whether a confirmation has retired the keys, and no header was backed up since."""
-        retired = self.get_newest_epoch(RETIRED)
-        backups = self.list_entries(BACKUP)
-        return retired > 0 and not any(it.digest and it.epoch > retired for it in backups)
-
     def get_backed_up_header_digests(self) -> set[str]:
         """Return the digests of the LUKS headers whose backups the host trusts."""
         return {item.fingerprint for item in self.list_entries(BACKUP)}

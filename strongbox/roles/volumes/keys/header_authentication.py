@@ -158,10 +158,16 @@ def _needs_confirmation(
         # The comparison with a backup comes later, and could still refuse the header.
         return bool(assessed.adoption and assessed.adoption.backup)
     # An erasure has deleted the backups, so the keys of a restored pin may have been rotated since.
-    if assessed.pin.list_entries(BACKUP) and not assessed.pin.is_newly_confirmed():
+    if assessed.pin.list_entries(BACKUP) and not is_newly_confirmed(assessed.pin):
         return True
     # A killed run has set the backups aside, but has not retired the keys.
     return _find_last_epoch(volume, records) > assessed.pin.get_newest_epoch(RETIRED)
+
+
+def is_newly_confirmed(pin: Pin) -> bool:
+    """Return whether a confirmation has retired the keys, and no header was backed up since."""
+    retired, backups = pin.get_newest_epoch(RETIRED), pin.list_entries(BACKUP)
+    return retired > 0 and not any(it.digest and it.epoch > retired for it in backups)
 
 
 def _find_last_epoch(

@@ -193,7 +193,7 @@ def update_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
         with suppress(header_authentication.NotAuthenticError):
             pin = header_authentication.assess_header_trust(volume, found, records).pin
             # Without a backup, the pin may be as old as the header, unless that was confirmed.
-            if backups or pin.is_newly_confirmed():
+            if backups or header_authentication.is_newly_confirmed(pin):
                 return SnapshotHeader.KEPT
     old = header_authentication.validate_header_and_compute_pin(volume, found, records)
     is_other_key_pinned = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
