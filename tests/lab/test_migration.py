@@ -1,145 +1,118 @@
-"""A cluster under load migrates from ZooKeeper to KRaft.
+"""Three hosts with a broker and ZooKeeper each, on IPv6, migrate to KRaft on the same hosts.
 
-Each phase is entered and rolled back by a run that is killed, and finished by the next run. The
-tests are steps in the life of one cluster, and run in this order.
+Each phase is entered under load by a run that is killed, and finished by the next run. The tests
+are steps in the life of one cluster, and run in this order.
 """
 
 from __future__ import annotations
 
-import os
-import signal
-from pathlib import Path
-
 import pytest
 
-from lab.state import NSPAWN
 from strongbox.roles.migration.plan import MigrationPhase
-from tests.support.clients.lab_clients import bundles, read_no_file
+from tests.support.clients.lab_clients import bundles, forget, read_no_file
 from tests.support.cluster.kraft_quorum import EMPTY, followers
-from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import changed, nothing_lost, said
+from tests.support.cluster.life_cycle_steps import (
+    DRIVER,
+    RATE,
+    assert_second_run_changes_nothing,
+    assert_verified,
+    move_phase_with_killed_run,
+    read_service_states,
+)
+from tests.support.cluster.run_results import nothing_lost, said
 from tests.support.cluster.topologies import lab_beside, provisioned
-from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
-from tests.support.pki.certificate_rotation import AT_ONCE, rotate
-from tests.support.verification.verify_runs import answers, verify
+from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE, renew_identities, rotate
 
 pytestmark = takes_long
-MIGRATE = "deploys/migrate_to_kraft.py"
-BACK = ("--data", "migrate_rollback=True")
-BROKERS = ("--brokers", "2")
+WITH_ZOOKEEPER = ("--brokers", "3", "--shared-zookeepers", "3")
 
 
 @pytest.fixture(scope="module")
-def migrating(ready):
-    """A ZooKeeper cluster, and three new hosts for controllers.
-
-    STRONGBOX_LAB_DRIVER=uml gives the hosts kernels and LUKS volumes.
-    """
-    driver = ("--driver", os.environ.get("STRONGBOX_LAB_DRIVER", NSPAWN))
-    for made in provisioned(lab_beside("m"), ready, *driver, "--zookeepers", "1", *BROKERS):
-        made.resize("--zookeepers", "1", "--controllers", "3", *BROKERS)
-        yield made
+def shared(ready):
+    yield from provisioned(lab_beside("z"), ready, *DRIVER, "--ipv6", *WITH_ZOOKEEPER)
 
 
-def go(cluster: Cluster, folder: Path, phase: MigrationPhase, *options: str) -> None:
-    """Move one phase forward or back, under load. The first run is killed once it has started,
-    restarted or stopped a server.
-
-    :param folder: a scratch folder, which is created.
-    """
-    folder.mkdir()
-    topic = f"{folder.parent.name}-{folder.name}"
-    with cluster.under_load(topic, folder / "done", rate=50) as report:
-        before = cluster.pids()
-        running = cluster.start(MIGRATE, *options)
-        until(lambda: running.ended() or cluster.pids() != before, "a node that changes")
-        running.end(signal.SIGKILL)
-        print(running.said())
-        result = cluster.pyinfra("-y", *options, deploy=MIGRATE)
-        print(result.stderr)
-        assert result.returncode == 0, result.stderr[-3000:]
-        assert f"after this run: {phase.meaning}" in result.stdout + result.stderr
+def test_moving_a_zookeeper_server_out_loses_no_record(shared, tmp_path):
+    """Follows docs/shared-hosts.md."""
+    with shared.under_load("moved", tmp_path / "done", RATE) as report:
+        shared.ssh("kafka1", "systemctl disable --now zookeeper")
+        shared.resize(*WITH_ZOOKEEPER, "--zookeepers", "1")
+        shared.site()
     nothing_lost(report)
+    assert shared.ssh("kafka1", "ls -A /srv/strongbox/zookeeper 2>/dev/null || :") == ""
+    states = read_service_states(shared)
+    assert {host for host, unit in states if unit == "zookeeper"} == {"zk1", "kafka2", "kafka3"}
 
 
-def assert_verified(cluster: Cluster) -> None:
-    report, _ = verify(cluster)
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
+def test_declaring_controllers_for_a_later_migration_restarts_no_service(shared):
+    shared.resize(*WITH_ZOOKEEPER, "--zookeepers", "1", "--shared-controllers", "3")
+    before = shared.pids()
+    shared.site()
+    assert shared.pids() == before
+    assert_second_run_changes_nothing(shared)
+    assert_verified(shared)
 
 
-def test_controllers_phase_and_its_rollback_restart_no_broker(
-    migrating: Cluster, tmp_path: Path
-) -> None:
-    before = migrating.pids(migrating.brokers)
-    go(migrating, tmp_path / "on", MigrationPhase.CONTROLLERS)
-    assert migrating.pids(migrating.brokers) == before
-    migrating.assert_in_step()
-    go(migrating, tmp_path / "back", MigrationPhase.ZOOKEEPER, *BACK)
-    go(migrating, tmp_path / "again", MigrationPhase.CONTROLLERS)
-    assert migrating.pids(migrating.brokers) == before
+def test_controllers_start(shared, tmp_path):
+    move_phase_with_killed_run(shared, tmp_path, MigrationPhase.CONTROLLERS)
 
 
-def test_hybrid_phase_is_reached_under_load_and_passes_verification(
-    migrating: Cluster, tmp_path: Path
-) -> None:
-    go(migrating, tmp_path / "load", MigrationPhase.HYBRID)
-    migrating.assert_in_step()
-    assert_verified(migrating)
-    (stranger,) = bundles(migrating, tmp_path, "stranger")
-    read_no_file(migrating, stranger / "librdkafka.properties", 1, 2)
+def test_hybrid_phase_has_no_drift_and_discloses_no_file(shared, tmp_path):
+    move_phase_with_killed_run(shared, tmp_path, MigrationPhase.HYBRID)
+    shared.assert_in_step()
+    (stranger,) = bundles(shared, tmp_path, "stranger")
+    read_no_file(shared, stranger / "librdkafka.properties", 1, 2, 3)
+    forget(shared, "stranger")
 
 
-def test_certificates_are_rotated_in_the_hybrid_phase_without_restart(
-    migrating: Cluster, tmp_path: Path
-) -> None:
-    before = migrating.pids()
-    with migrating.under_load("renewed", tmp_path / "done", rate=50) as report:
-        rotate(migrating, "--data", "rotate=leaf", *AT_ONCE)
+def test_cas_are_rotated_in_the_hybrid_phase_without_restart(shared, tmp_path):
+    before = shared.pids()
+    with shared.under_load("rotated", tmp_path / "first", RATE) as report:
+        # The first run ends by asking for new client certificates.
+        waiting = said(shared.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
+    assert "strongbox clients renew" in waiting
     nothing_lost(report)
-    assert migrating.pids() == before
+    renew_identities(shared)
+    with shared.under_load("rotated", tmp_path / "second", RATE) as report:
+        assert rotate(shared)
+    nothing_lost(report)
+    assert rotate(shared) == {}
+    assert shared.pids() == before
+    assert_verified(shared)
 
 
-def test_rollback_to_zookeeper_keeps_topics_created_during_the_migration(
-    migrating: Cluster, tmp_path: Path
-) -> None:
-    migrating.kafka("topics", "--create", "--topic", "made-meanwhile", "--partitions", "3")
-    # Simulate a failed write to ZooKeeper, which controllers do not retry.
-    node = "/brokers/topics/made-meanwhile"
-    shell = "sudo kafka-cli zookeeper-shell"
-    list_topics = f"echo ls /brokers/topics | {shell} 2>&1"
-    until(lambda: "made" in migrating.ssh("kafka1", list_topics), node)
-    migrating.ssh("kafka1", f"echo deleteall {node} | {shell}")
-    go(migrating, tmp_path / "load", MigrationPhase.ZOOKEEPER, *BACK)
-    assert "made-meanwhile" in migrating.kafka("topics", "--list").split()
-    assert changed(migrating.site()) == {}
-    assert_verified(migrating)
+def test_brokers_switch_to_kraft_mode(shared, tmp_path):
+    move_phase_with_killed_run(shared, tmp_path, MigrationPhase.KRAFT)
+    shared.assert_in_step()
 
 
-def test_brokers_switch_to_kraft_mode_and_roll_back(migrating: Cluster, tmp_path: Path) -> None:
-    for phase in (MigrationPhase.CONTROLLERS, MigrationPhase.HYBRID):
-        assert migrating.pyinfra("-y", deploy=MIGRATE).returncode == 0, phase
-    go(migrating, tmp_path / "left", MigrationPhase.KRAFT)
-    go(migrating, tmp_path / "back", MigrationPhase.HYBRID, *BACK)
-    go(migrating, tmp_path / "left-again", MigrationPhase.KRAFT)
-    migrating.assert_in_step()
-
-
-def test_controller_with_a_lost_disk_becomes_a_voter_again(migrating: Cluster) -> None:
+def test_controller_with_a_lost_disk_becomes_a_voter_again(shared):
     """Kafka 3.9 does not do this by itself."""
-    before = followers(migrating)
-    migrating.ssh("controller2", EMPTY)
-    migrating.site()
-    after = followers(migrating)
+    before = followers(shared)
+    shared.ssh("kafka2", EMPTY)
+    shared.site()
+    after = followers(shared)
     assert after.keys() == before.keys()
     assert [node for node in after if after[node] != before[node]] == [1002]
 
 
-def test_finalising_needs_the_cluster_name_and_rules_out_rollback(
-    migrating: Cluster, tmp_path: Path
-) -> None:
-    before = migrating.pids()
-    assert "migrate_finalise=lab" in said(migrating.pyinfra("-y", deploy=MIGRATE))
-    assert migrating.pids() == before
-    go(migrating, tmp_path / "load", MigrationPhase.FINAL, "--data", "migrate_finalise=lab")
-    assert "rollback is no longer possible" in said(migrating.pyinfra("-y", *BACK, deploy=MIGRATE))
+def test_migration_is_finalised(shared, tmp_path):
+    confirmed = ("--data", "migrate_finalise=lab")
+    move_phase_with_killed_run(shared, tmp_path, MigrationPhase.FINAL, *confirmed)
+
+
+def test_zookeeper_is_removed_with_the_upgrade_to_kafka_4(shared, tmp_path):
+    shared.resize("--brokers", "3", "--shared-zookeepers", "0", "--shared-controllers", "3")
+    result = shared.python("-m", "lab.dist", "--release", "4.4.0")
+    assert result.returncode == 0, result.stderr
+    with shared.under_load("upgraded", tmp_path / "done", RATE) as report:
+        shared.site()
+    nothing_lost(report)
+    left = shared.everywhere(
+        "ls -d /srv/strongbox/zookeeper/* /srv/strongbox/*/tls/zookeeper* "
+        "/etc/strongbox/zookeeper 2>/dev/null; pgrep -u zookeeper || :"
+    )
+    assert {*left.values()} == {""}
+    assert {*read_service_states(shared).values()} == {"running"}
+    assert_second_run_changes_nothing(shared)

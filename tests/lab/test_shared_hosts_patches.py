@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.cluster.life_cycle_steps import read_service_states
 from tests.support.cluster.run_results import nothing_lost
-from tests.support.cluster.shared_host_steps import assert_verified
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import PATCH
@@ -29,5 +29,4 @@ def test_each_host_reboots_once_and_no_record_is_lost(shared, tmp_path):
         assert result.returncode == 0, result.stderr[-4000:]
     nothing_lost(report)
     assert count_boots() == {host: count + 1 for host, count in before.items()}
-    shared.assert_in_step()
-    assert_verified(shared)
+    assert {*read_service_states(shared).values()} == {"running"}

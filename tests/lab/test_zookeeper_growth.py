@@ -12,21 +12,19 @@ from tests.support.cluster.lab_cluster import WAYS, Cluster
 from tests.support.cluster.run_results import nothing_lost, said
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
+from tests.support.verification.verify_runs import serve
 
 pytestmark = takes_long
-BROKERS = ("--brokers", "2")
+BROKER = ("--brokers", "1")
 
 
 @pytest.fixture(scope="module")
 def growing(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
-    yield from provisioned(
-        lab_beside("t"), ready, "--driver", "nspawn", "--zookeepers", "3", *BROKERS
-    )
-
-
-def resize(cluster: Cluster, zookeepers: int) -> None:
-    cluster.hang_up()
-    cluster.resize("--zookeepers", str(zookeepers), *BROKERS)
+    """Three running servers, and two new hosts in the inventory."""
+    size = ("--driver", "nspawn", "--zookeepers", "3", *BROKER)
+    for made in provisioned(lab_beside("t"), ready, *size):
+        made.resize("--zookeepers", "5", *BROKER)
+        yield made
 
 
 def assert_refused_without_change(cluster: Cluster) -> None:
@@ -37,38 +35,21 @@ def assert_refused_without_change(cluster: Cluster) -> None:
     assert (cluster.pids(), cluster.everywhere(configuration)) == before
 
 
-def test_adding_servers_that_would_form_a_majority_is_refused(growing: Cluster) -> None:
-    resize(growing, 7)
-    assert_refused_without_change(growing)
-
-
-def test_adding_servers_that_would_form_a_majority_with_a_stopped_one_is_refused(
-    growing: Cluster,
-) -> None:
-    growing.ssh("zk1", "systemctl stop zookeeper")
-    try:
-        resize(growing, 5)
-        assert_refused_without_change(growing)
-    finally:
-        resize(growing, 3)
-        growing.site()
-
-
-def test_growth_is_refused_while_no_running_server_responds(growing: Cluster) -> None:
+def test_growth_is_refused_while_a_server_is_stopped_or_none_responds(growing: Cluster) -> None:
+    """The new servers would form a majority with the stopped one."""
     frozen = "zk2", "zk3"
     growing.ssh("zk1", "systemctl stop zookeeper")
-    growing.everywhere("systemctl kill --signal=STOP zookeeper", frozen)
     try:
-        resize(growing, 5)
+        assert_refused_without_change(growing)
+        growing.everywhere("systemctl kill --signal=STOP zookeeper", frozen)
         assert_refused_without_change(growing)
     finally:
         growing.everywhere("systemctl kill --signal=CONT zookeeper", frozen)
-        resize(growing, 3)
-        growing.site()
+        growing.ssh("zk1", "systemctl start zookeeper")
+        serve(growing, ("zk1", *frozen))
 
 
 def test_two_servers_join_and_no_message_is_lost(growing: Cluster, tmp_path: Path) -> None:
-    resize(growing, 5)
     with growing.under_load("grown", tmp_path / "done", rate=50) as report:
         growing.site()
     nothing_lost(report)

@@ -49,24 +49,28 @@ def restart_under_load(cluster, *command, **data):
     return output
 
 
-def install_one_broker(cluster, quorum):
-    cluster.up("--driver", "uml", "--brokers", "1", quorum, "1")
-    cluster.install()
-    cluster.check_ledger("consumed")
-    cluster.state["clients"] = observe_clients(cluster, commit=True)
+def clone_release(cluster, commit, tree):
+    """Return the cluster with the commands of a release without shared hosts.
 
-
-def roll_back_and_upgrade(cluster, commit, tree):
-    """Go back to a release without shared hosts, through a reboot, and forward again.
-
-    It runs as in a clone, with its own settings for the lab, on the same ca/ and custody/. The
-    steps follow "Roll back" in docs/upgrade-strongbox.md.
+    It runs as in a clone, with its own settings for the lab, on the same ca/ and custody/.
     """
     drop_driver_import(extract_release(commit, tree) / INVENTORY)
     with (tree / INVENTORY).open("a") as inventory:
         inventory.write(_ONE_BROKER)
     release = replace(cluster, ready=None, variables={"PYTHONPATH": str(tree)})
     release.folder = tree
+    return release
+
+
+def commit_offsets(cluster):
+    """Record what clients see, for `roll_back_and_upgrade`."""
+    cluster.check_ledger("consumed")
+    cluster.state["clients"] = observe_clients(cluster, commit=True)
+
+
+def roll_back_and_upgrade(cluster, commit, tree):
+    """Go back through a reboot by "Roll back" in docs/upgrade-strongbox.md, and forward again."""
+    release = clone_release(cluster, commit, tree)
     if commit == "92111d4e":
         release.strongbox("ca", "sign", "-i", INVENTORY, "--yes")
     release.deploy("site", "--dry", "--diff")

@@ -2,14 +2,16 @@
 
 import pytest
 
-from tests.scenarios.long.release_support import install_one_broker, roll_back_and_upgrade
+from tests.scenarios.long.release_support import commit_offsets, roll_back_and_upgrade
 from tests.support.execution.thorough import takes_long
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
 
 def test_install_with_kraft(cluster):
-    install_one_broker(cluster, "--controllers")
+    cluster.up("--driver", "uml", "--brokers", "1", "--controllers", "1")
+    cluster.install()
+    commit_offsets(cluster)
 
 
 @pytest.mark.parametrize("commit", ["92111d4e", "87263551", "d65b259", "c739e52"])

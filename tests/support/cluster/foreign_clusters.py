@@ -82,8 +82,8 @@ class Kind:
 
 
 KINDS = {
-    "2.8": Kind(KAFKA_2),
-    "3.9": Kind(KAFKA_3, "/old", 2),
+    "2.8": Kind(KAFKA_2, "/old", 2),
+    "3.9": Kind(KAFKA_3),
     "controllers": Kind(KAFKA_4),
 }
 

@@ -115,6 +115,14 @@ class Taken:
     def scram_users(self) -> str:
         return self.ours.kafka("configs", "--describe", "--entity-type", "users")
 
+    @contextmanager
+    def loses_nothing(self) -> Iterator[None]:
+        """Produce and consume in plaintext during the block."""
+        done = self.inventory.with_name("done")
+        with self.ours.under_load("orders", done, 100, "--replicas", "2") as report:
+            yield
+        nothing_lost(report)
+
     def is_reassigning(self) -> bool:
         """Return whether replicas of the topic `bulk` are being added."""
         return "Adding" in self.ours.kafka("topics", "--describe", "--topic", "bulk")
@@ -181,14 +189,19 @@ def taking_over(name: str, ready: object, tmp_path: Path) -> Iterator[Taken]:
         made.down()
 
 
-def _move_partitions(taken: Taken) -> None:
-    """Run the first three phases. The second is rolled back once, and the third is killed."""
-    ours = taken.ours
+def join(taken: Taken) -> None:
+    """Run the first phase."""
+    taken.declare_scram_user("partner")
     joined = taken.phase()
     assert "all new brokers have joined the old cluster" in joined
     assert "the passwords of partner are not set or changed until" in joined
-    read_no_file(ours, taken.bundle("stranger"), 101, 102, 103)
+    read_no_file(taken.ours, taken.bundle("stranger"), 101, 102, 103)
     assert taken.replicas() <= {1, 2}
+
+
+def move_partitions(taken: Taken) -> None:
+    """Run the second phase, which is rolled back once, and the third, which is killed."""
+    ours = taken.ours
     assert "the new brokers lead all partitions" in taken.phase()
     assert taken.replicas() == {1, 2, 101, 102, 103}
     taken.phase(*BACK)
@@ -203,28 +216,19 @@ def _move_partitions(taken: Taken) -> None:
     assert taken.replicas() == {101, 102, 103}
 
 
-def complete_all_phases(taken: Taken, tmp_path: Path) -> None:
-    """Take over under load, while the clients switch to TLS. Each run that restarts servers is
-    killed once."""
+def assert_plaintext_client_is_reported(taken: Taken) -> None:
+    refused = said(taken.run("-y"))
+    assert "applications must stop using the plaintext ports first" in refused
+    assert "rdkafka-10.77.0.1 from 10.77.0.1" in refused
+    needed = taken.strongbox("adopt", "--applications", str(taken.inventory))
+    assert '"rdkafka-10.77.0.1": {"produces": ["orders"], "consumes": ["orders"]' in needed
+
+
+def complete_with_tls_clients(taken: Taken, tmp_path: Path) -> None:
+    """Run the last phases under load. Each run that restarts servers is killed once."""
     ours, old, declared = taken.ours, taken.theirs, taken.inventory.with_name("declared.py")
     at_once = ("--data", "adopt_quiet_hours=0.01")  # the brokers' time resolution
     final = ("--data", "adopt_finalise=lab")
-    taken.declare_scram_user("partner")
-    with ours.under_load("orders", tmp_path / "before", 100, "--replicas", "2") as before:
-        _move_partitions(taken)
-        if not old.kind.has_ensemble:
-            assert "as the group controllers" in said(taken.run("-y"))
-            taken.with_controllers()
-            taken.interrupted()
-            assert "the new controllers are voters beside the old ones" in taken.phase()
-            assert "the new brokers have all replicas" in taken.phase(*BACK)
-            taken.phase()
-        refused = said(taken.run("-y"))
-        assert "applications must stop using the plaintext ports first" in refused
-        assert "rdkafka-10.77.0.1 from 10.77.0.1" in refused
-        needed = taken.strongbox("adopt", "--applications", str(taken.inventory))
-        assert '"rdkafka-10.77.0.1": {"produces": ["orders"], "consumes": ["orders"]' in needed
-    nothing_lost(before)
     ours.client = taken.bundle("shop")
     encrypted = taken.bundle_on_host("java")
     with (
