@@ -19,11 +19,31 @@ pytest.register_assert_rewrite(
 
 from lab.dist.__main__ import KAFKA_3
 from tests.machine.software import jars
-from tests.support.execution.thorough import THOROUGH, examples
+from tests.support.execution.thorough import THOROUGH, examples, takes_long
 
 # No deadline, as the machine may be busy. Only thorough runs use random examples.
 settings.register_profile("strongbox", examples(100, most=100), derandomize=not THOROUGH)
 settings.load_profile("strongbox")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--only-long", action="store_true", help="Leave out what `make test-scenarios` runs."
+    )
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("--only-long"):
+        config.hook.pytest_deselected(items=[*filter(_runs_in_scenarios, items)])
+        items[:] = [item for item in items if not _runs_in_scenarios(item)]
+
+
+def _runs_in_scenarios(item: pytest.Item) -> bool:
+    """Return whether it is a short test on real hosts, which a thorough run would only repeat."""
+    if not item.nodeid.startswith(("tests/lab/", "tests/machine/")):
+        return False
+    is_varied = {"THOROUGH", "examples"} & vars(item.module).keys()
+    return not is_varied and takes_long.mark not in item.iter_markers()
 
 
 def pytest_configure() -> None:

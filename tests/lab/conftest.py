@@ -30,10 +30,11 @@ from tests.support.cluster.topologies import (
 __all__ = ["ready"]
 _ATTACHED = json.loads(os.environ.get(ATTACH, "null"))
 _SHARED_FILES = selection.load(PROJECT).shared
-# These run last on each shared cluster, in this order, as the last leaves it with other settings.
+# These run last on each shared cluster, in this order, as the last two leave other settings.
 _LAST_FILES = (
     "test_faults.py", "test_hardening.py", "test_kafka_guards.py", "test_zookeeper_faults.py",
-    "test_access.py", "test_rotation.py", "test_rotation_kills.py", "test_site_restarts.py",
+    "test_rotation.py", "test_rotation_faults.py", "test_zookeeper_rotation.py",
+    "test_site_restarts.py", "test_access.py",
 )  # fmt: skip
 # The groups that have short tests, the slowest first. All others follow.
 _SLOWEST = ("cluster", "machine", "disks")

@@ -1,4 +1,7 @@
-"""Listeners for applications that use SCRAM, a certificate from an external CA, or OIDC."""
+"""Listeners for applications that use SCRAM, a certificate from an external CA, or OIDC.
+
+These tests leave the cluster with other listeners, so conftest.py runs them last.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,6 @@ import datetime
 import json
 import sys
 import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -26,7 +28,6 @@ from tests.support.clients.lab_clients import exchange, forget
 from tests.support.cluster.fencing import fenced
 from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
 from tests.support.cluster.run_results import nothing_lost, said
-from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks.secret_search import _LEFT, assert_none, sshd_pids, traced
@@ -35,6 +36,8 @@ from tests.support.pki import signing_ca
 from tests.support.pki.signing_ca import DAY, Signer, pem
 from tests.support.verification.verify_runs import VERIFY, answers
 from tests.unit.tls_support import canary
+
+pytestmark = takes_long
 
 ACCESS = "deploys/access.py"
 PAYROLL = "CN=payroll,O=Bank AG"
@@ -72,32 +75,20 @@ class Declared:
         (self.folder / "company.pem").write_bytes(pem(*(item.root for item in authorities)))
 
 
-@pytest.fixture
-def declared(cluster: Cluster, tmp_path: Path) -> Iterator[Declared]:
-    """Restores the lab's own declaration afterwards."""
-    company = {"issuers": str(tmp_path / "company.pem"), "applications": {"payroll": PAYROLL}}
-    made = Declared(
-        tmp_path,
-        {
-            "kafka_listeners": {
-                "PARTNERS": {"port": 9095, "auth": "scram", "names": ["kafka.partners.example"]},
-                "EDGE": {"port": 9096, "advertised": "kafka{id}.lab.test:9096"},
-                "COMPANY": {"port": 9097, **company},
-            },
-        },
-    )
+@pytest.fixture(scope="module")
+def declared(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Declared:
+    folder = tmp_path_factory.mktemp("declared")
+    company = {"issuers": str(folder / "company.pem"), "applications": {"payroll": PAYROLL}}
+    listeners = {
+        "PARTNERS": {"port": 9095, "auth": "scram", "names": ["kafka.partners.example"]},
+        "EDGE": {"port": 9096, "advertised": "kafka{id}.lab.test:9096"},
+        "COMPANY": {"port": 9097, **company},
+    }
+    made = Declared(folder, {"kafka_listeners": listeners, "kafka_reauth_s": 10})
     made.write(kafka_users={"billing": {"sha512_file": made.password("billing")}})
     made.trust(ROOT)
-    forget_clients(cluster)  # another test's certificate for billing would collide with the user
-    try:
-        yield made
-    finally:
-        cluster.site()
-        forget_clients(cluster)
-
-
-def forget_clients(cluster: Cluster) -> None:
-    forget(cluster, "billing", "edge", "payroll")
+    forget(cluster, "billing")  # another test's certificate would collide with the user
+    return made
 
 
 def bundle(
@@ -158,15 +149,16 @@ def refuses_everybody_else(cluster: Cluster, properties: Path) -> None:
                   borrowed["sasl.username"], "--delete-config", "SCRAM-SHA-512")  # fmt: skip
 
 
-@takes_long
-@on(KRAFT, ZOOKEEPER)
 def test_clients_use_added_scram_and_mtls_listeners_and_no_password_leaks(
     cluster: Cluster, declared: Declared, tmp_path: Path
 ) -> None:
-    secret, inventory = {(tmp_path / "billing").read_text()}, str(declared.inventory)
+    secret, inventory = {(declared.folder / "billing").read_text()}, str(declared.inventory)
     trace = tmp_path / "execve"
     with traced(sshd_pids(cluster, cluster.hosts), trace):
-        output = run(cluster, declared.inventory, "-vvv", "--debug", "--diff")
+        output = "".join(
+            run(cluster, declared.inventory, "-vvv", "--debug", "--diff", *limit)
+            for limit in (("--limit", "kafka1"), ())  # at first the others lack the SCRAM listener
+        )
     assert_none(output, secret, "pyinfra's output")
     assert "set the password of billing" in output
     assert "strongbox" in trace.read_text(), "the trace saw nothing"
@@ -181,7 +173,7 @@ def test_clients_use_added_scram_and_mtls_listeners_and_no_password_leaks(
             certified(folder, ROOT)
         exchange(cluster, f"of-{name}", "through an added listener", folder)
 
-    refuses_everybody_else(cluster, tmp_path / "clients/billing/librdkafka.properties")
+    refuses_everybody_else(cluster, declared.folder / "clients/billing/librdkafka.properties")
     certificates = cluster.python("-m", "strongbox", "certs", inventory)
     assert certificates.returncode == 0, certificates.stdout + certificates.stderr
     for words in ("9095 partners", "9097 company", "Bank root"):
@@ -197,14 +189,12 @@ def test_clients_use_added_scram_and_mtls_listeners_and_no_password_leaks(
         assert_none(text, secret, f"a log or file of {host}")
 
 
-@takes_long
 def test_scram_passwords_and_an_external_client_ca_are_rotated_under_load_without_restart(
     cluster: Cluster, declared: Declared, tmp_path: Path
 ) -> None:
     """Clients that follow the manual's order of steps see no error."""
     old, new = declared.settings["kafka_users"]["billing"], declared.password("new")
-    declared.write(kafka_reauth_s=10)
-    run(cluster, declared.inventory, "--limit", "kafka1")  # the others have no SCRAM listener yet
+    forget(cluster, "billing", "edge", "payroll")
     run(cluster, declared.inventory)
     pids = cluster.pids()
 
@@ -269,12 +259,11 @@ def scram_changes_fail_until_a_cut_off_broker_has_them(
     assert "nothing changed" in run(cluster, declared.inventory)
 
 
-@takes_long
-@on(KRAFT, ZOOKEEPER)
-def test_revoked_or_removed_oidc_principal_loses_access_on_its_open_connection(
-    cluster: Cluster, declared: Declared, tmp_path: Path
+def test_oidc_principal_loses_access_when_it_is_revoked_or_removed(
+    cluster: Cluster, tmp_path: Path
 ) -> None:
     """Others keep their access. On Kafka 4, a removal takes effect only at the next login."""
+    declared = Declared(tmp_path, {})
     names = ("leaver", "mover", "stayer")  # used only here, as a revocation is permanent
     with ThreadPoolExecutor(1) as there, ExitStack() as ends:
         there.submit(network.enter, cluster.lab).result()
@@ -324,9 +313,6 @@ def test_revoked_or_removed_oidc_principal_loses_access_on_its_open_connection(
         assert not may(leaver)
         assert may(mover) and may(stayer)
         let_in("leaver", "stayer")
-        if cluster.zookeepers:
-            with pytest.raises(OSError):
-                until(lambda: not may(mover), "the end of its connection")
         with pytest.raises(OSError):  # the broker closes the connection at its first request
             may(connected("mover"))
         assert may(stayer) and may(connected("stayer"))

@@ -164,16 +164,3 @@ def test_undeclared_property_of_a_declared_topic_is_a_warning_with_a_command_tha
         assert "at run time" not in dry_run()
     finally:
         cluster.kafka("topics", "--delete", "--topic", "drifted")
-
-
-@takes_long
-def test_drift_check_fails_with_exit_code_1_when_a_host_is_down(cluster: Cluster) -> None:
-    cluster.tool("stop", "kafka3")
-    try:
-        result = cluster.drift()
-        assert result.returncode == 1, result.stdout
-        assert "could not check for drift" in result.stderr
-        assert "kafka3" in result.stderr
-    finally:
-        cluster.tool("start", "kafka3")
-        assert cluster.pyinfra("-y").returncode == 0

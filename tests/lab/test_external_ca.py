@@ -22,6 +22,7 @@ from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.clients.refused_connections import attempt, probe
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import changed, nothing_lost, said
+from tests.support.cluster.topologies import ONE_BROKER, on
 from tests.support.execution.thorough import takes_long
 from tests.support.pki import signing_ca
 from tests.support.pki.signing_ca import DAY, pem
@@ -67,6 +68,7 @@ def shown(cluster: Cluster, broker: str) -> tuple[x509.Certificate, ...]:
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_client_listener_switches_to_an_external_intermediate_ca_and_back(
     cluster: Cluster, outside: Path, tmp_path: Path
 ) -> None:
@@ -126,7 +128,7 @@ def refuses_who_is_signed_outside(cluster: Cluster, folder: Path) -> None:
         cluster,
         [attempt(cluster, "kafka1", 9094, certificate=item, ca=str(root))
          for item in (own, str(identity))],
-        "kafka2",
+        "controller1",
     )  # fmt: skip
     assert answers[0] == "answered"
     assert answers[1].startswith("refused"), answers

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -129,9 +130,16 @@ def begun(cluster: Cluster) -> Running:
 
 @takes_long
 def test_losing_the_deploy_lock_stops_the_run(cluster: Cluster) -> None:
+    """Until then, the lock refuses a run that is limited to one host."""
     run = begun(cluster)
-    cluster.ssh("kafka2", "pkill -f '[f]lock --nonblock 9'")
+    run.process.send_signal(signal.SIGSTOP)
+    try:
+        limited = cluster.pyinfra("-y", "--limit", "kafka2")
+        cluster.ssh("kafka2", "pkill -f '[f]lock --nonblock 9'")
+    finally:
+        run.process.send_signal(signal.SIGCONT)
     output = run.finish()
+    assert "another run holds the lock on this host" in said(limited)
     assert run.process.returncode == 1, output[-3000:]
     assert "this run's lock on kafka2 is gone" in output
     assert cluster.pyinfra("-y").returncode == 0
@@ -220,12 +228,17 @@ def test_host_that_becomes_unreachable_during_a_run_stops_it(cluster: Cluster) -
 
 @takes_long
 def test_unlock_can_skip_an_unreachable_host_and_start_the_others(cluster: Cluster) -> None:
-    """As after a power cut: two servers are down, and one of the other hosts is lost."""
+    """As after a power cut: two servers are down, and one of the other hosts is lost.
+
+    Drift cannot be checked meanwhile.
+    """
     without = ("--data", "volumes_without=kafka3")
     cluster.tool("stop", "kafka3")
     for host in ("kafka1", "controller1"):
         cluster.ssh(host, f"systemctl stop {cluster.service(host)}")
     try:
+        drift = said(cluster.drift())
+        assert "could not check for drift" in drift and "kafka3" in drift
         assert "--data skip_hosts=kafka3" in said(cluster.pyinfra("-y", deploy=UNLOCK))
         assert cluster.active("kafka1") == "inactive"
         refused = said(cluster.pyinfra("-y", *without, deploy="deploys/move_partitions.py"))

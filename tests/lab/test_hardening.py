@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.lab_cluster import Cluster
+from tests.support.cluster.topologies import ONE_BROKER, on
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.process_attachment import ATTACH
 
-BROKER = "kafka3"
+BROKER = "kafka1"
 DUMP = "deploys/heap_dump.py"
 # Lists heap dumps and core dumps, which are recognized by their first bytes.
 LEFT = r"""find / -xdev -type f -size +100k ! -path '/opt/*' ! -path '/usr/*' 2>/dev/null |
@@ -62,6 +63,7 @@ def ended(cluster: Cluster) -> str:
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_broker_out_of_memory_exits_without_a_heap_dump(cluster: Cluster, changed: Changed) -> None:
     """With heap dumps enabled the search finds one, which shows that it works."""
     tiny = (("-Xms[0-9]+m -Xmx[0-9]+m", "-Xms20m -Xmx20m"),)
@@ -82,6 +84,7 @@ def attach(cluster: Cluster, user: str, pid: str) -> str:
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_broker_refuses_ptrace_from_non_root_users_and_leaves_no_core_dump(
     cluster: Cluster, changed: Changed
 ) -> None:
@@ -114,6 +117,7 @@ def aborted(cluster: Cluster) -> tuple[str, list[str]]:
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_world_readable_files_are_drift_and_are_fixed_without_following_symlinks(
     cluster: Cluster,
 ) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from lab.state import PROJECT
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
+from tests.support.cluster.topologies import KRAFT, ONE_BROKER, ZOOKEEPER, on
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 
@@ -44,7 +44,6 @@ def orders(cluster: Cluster) -> Iterator[None]:
         cluster.kafka("topics", "--delete", "--topic", "orders")
 
 
-@on(KRAFT, long=[ZOOKEEPER])
 def test_records_are_deleted_as_printed(cluster: Cluster, orders: None) -> None:
     (script,) = printed("Delete records")
     cluster.ssh("kafka1", f"set -e\n{script}test ! -e /srv/strongbox/kafka/tmp/delete.json")
@@ -65,6 +64,7 @@ def test_groups_are_listed_by_kafka_4_and_refused_by_3(cluster: Cluster) -> None
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_consumer_and_share_groups_are_inspected_and_reset_as_printed(
     cluster: Cluster, orders: None
 ) -> None:

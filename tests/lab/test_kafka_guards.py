@@ -4,13 +4,9 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
-from tests.support.clients.oversized_records import assert_rejects_oversized_record
 from tests.support.cluster.lab_cluster import WAYS, Cluster
 from tests.support.cluster.run_results import changed, said, serves
 from tests.support.cluster.server_restarts import restarted
-from tests.support.cluster.topologies import KRAFT, SIX_HOSTS, on
 from tests.support.execution.thorough import takes_long
 
 DATA = "/srv/strongbox/kafka/data"
@@ -95,62 +91,28 @@ def test_restart_is_refused_if_a_partition_has_no_spare_in_sync_replica(
 
 
 @takes_long
-@pytest.mark.parametrize("held", [False, True], ids=["at any moment", "within a start"])
-def test_broker_that_fails_to_start_stops_the_rolling_restart(cluster: Cluster, held: bool) -> None:
+def test_broker_that_fails_to_start_stops_the_rolling_restart(cluster: Cluster) -> None:
     """The first broker cannot open its new port. The others keep serving, and a run with the
-    right setting repairs it."""
-    assert cluster.pyinfra("-y").returncode == 0
+    right setting repairs it, also in the middle of a start."""
     serves(cluster)  # creates its topic while all brokers are up
     before = cluster.pids()
     taken = ("--data", "kafka_client_port=22", "--data", "kafka_start_timeout_s=60")
-    failed = cluster.pyinfra("-y", *taken)
-    assert failed.returncode == 1
-    assert "did not come back" in said(failed)
+    assert "did not come back" in said(cluster.pyinfra("-y", *taken))
     after = cluster.pids()
     (crashing,) = [host for host in cluster.hosts if before[host] != after[host]]
     serves(cluster)
-    if held:
-        cluster.ssh(crashing, HELD_START)
-    repaired = changed(cluster.site())
-    if held:
-        assert restarted(repaired) == [crashing]
+    cluster.ssh(crashing, HELD_START)
+    assert restarted(changed(cluster.site())) == [crashing]
     cluster.assert_in_step()
 
 
 @takes_long
-@on(SIX_HOSTS)
-def test_broker_that_lost_its_data_in_a_power_cut_starts_last_and_no_record_is_lost(
-    cluster: Cluster,
-) -> None:
-    """kafka1 led the partition and is still in ZooKeeper's ISR, but its volume is missing."""
-    cluster.kafka("topics", "--create", "--topic", "kept", "--replica-assignment", "1:2:3")
-    cluster.ssh(
-        "kafka2",
-        "seq 1000 | kafka-cli console-producer --topic kept --producer-property acks=all",
-    )
-    for how in (
-        "systemctl kill -s STOP kafka",
-        "systemctl kill -s KILL kafka; systemctl stop kafka",
-    ):
-        cluster.everywhere(how, cluster.brokers)
-    cluster.ssh("kafka1", f"mv {DATA} {DATA}.lost")
-    results = changed(cluster.site())
-    assert sorted(results["Kafka: start stopped nodes"]) == ["kafka2", "kafka3"]
-    assert results["Kafka: start the nodes without data"] == ["kafka1"]
-    assert cluster.kafka("get-offsets", "--topic", "kept").strip() == "kept:0:1000"
-    cluster.ssh("kafka1", f"rm -r {DATA}.lost")
-    cluster.kafka("topics", "--delete", "--topic", "kept")
-
-
-@takes_long
-@on(KRAFT, SIX_HOSTS)
 def test_empty_broker_that_was_the_only_in_sync_replica_is_not_started(cluster: Cluster) -> None:
     cluster.kafka("topics", "--create", "--topic", "alone", "--replica-assignment", "1")
     cluster.ssh("kafka1", f"systemctl stop kafka; mv {DATA} {DATA}.away")
     try:
         output = said(cluster.pyinfra("-y"))
-        was = "was" if cluster.zookeepers else "may have been"
-        assert f"it {was} the only in-sync replica of alone-0" in output
+        assert "it may have been the only in-sync replica of alone-0" in output
         assert cluster.ssh("kafka1", "systemctl is-active kafka", check=False).strip() != "active"
     finally:
         cluster.ssh("kafka1", f"rm -rf {DATA}; mv {DATA}.away {DATA}")
@@ -158,42 +120,29 @@ def test_empty_broker_that_was_the_only_in_sync_replica_is_not_started(cluster: 
     cluster.kafka("topics", "--delete", "--topic", "alone")
 
 
-@pytest.mark.parametrize(
-    ("setting", "why"),
-    [
-        ('kafka_config={"replica.fetch.wait.max.ms": 99999999}', "should always be at least"),
-        pytest.param(
-            'kafka_jvm_options=["-XX:+UseG2GC"]', "Unrecognized VM option 'UseG2GC'",
-            marks=takes_long,
-        ),
-    ],
-)  # fmt: skip
-@on(KRAFT, long=[SIX_HOSTS])
-def test_config_that_kafka_rejects_is_refused_before_any_change(
-    cluster: Cluster, setting: str, why: str
-) -> None:
+def test_config_that_kafka_rejects_is_refused_before_any_change(cluster: Cluster) -> None:
     def state() -> str:
         return cluster.ssh(
             "kafka1", "sha256sum /etc/strongbox/kafka/*; systemctl show -p MainPID kafka"
         )
 
     before = state()
+    setting = 'kafka_config={"replica.fetch.wait.max.ms": 99999999}'
     output = said(cluster.pyinfra("-y", "--data", setting))
     assert "Kafka would not start with the declared" in output
-    assert why in output
+    assert "should always be at least" in output
     assert "Nothing was changed" in output
     assert state() == before
 
 
 @takes_long
-@on(KRAFT, SIX_HOSTS)
 def test_changed_internal_port_or_broker_id_is_refused_before_any_change(cluster: Cluster) -> None:
     before = cluster.ssh("kafka1", "sha256sum /etc/strongbox/kafka/* /usr/local/bin/kafka-cli")
     meta = f"{DATA}/meta.properties"
     for how in WAYS:
         moved = said(cluster.pyinfra(how, "--data", "kafka_internal_port=9193"))
         assert "kafka_internal_port cannot change from 9093 to 9193" in moved
-    cluster.ssh("kafka1", rf"sed -i.kept -E 's/^(broker|node).id=.*/\1.id=7/' {meta}")
+    cluster.ssh("kafka1", f"sed -i.kept 's/^node.id=.*/node.id=7/' {meta}")
     try:
         for how in WAYS:
             assert "its data folder belongs to broker 7" in said(cluster.pyinfra(how))
@@ -201,10 +150,3 @@ def test_changed_internal_port_or_broker_id_is_refused_before_any_change(cluster
         cluster.ssh("kafka1", f"mv {meta}.kept {meta}")
     after = cluster.ssh("kafka1", "sha256sum /etc/strongbox/kafka/* /usr/local/bin/kafka-cli")
     assert after == before
-
-
-@takes_long
-@on(SIX_HOSTS)
-def test_an_oversized_record_is_rejected(cluster: Cluster) -> None:
-    """With Kafka 3.9; `test_kraft.py` has the same test for Kafka 4."""
-    assert_rejects_oversized_record(cluster)

@@ -12,12 +12,13 @@ from pathlib import Path
 from lab.network import inside
 from tests.support.clients.lab_clients import bundles, exchange, forget
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
-from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
+from tests.support.cluster.topologies import KRAFT, ONE_BROKER, ZOOKEEPER, on
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_100_000_messages_arrive_in_order(cluster: Cluster) -> None:
     result = cluster.run(*cluster.load("--topic", "bulk", "--messages", "100000"))
     report = json.loads(result.stdout)
@@ -76,6 +77,7 @@ def test_packet_capture_contains_no_message_plaintext(cluster: Cluster, tmp_path
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_applications_exchange_encrypted_records_that_brokers_cannot_read(
     cluster: Cluster, tmp_path: Path
 ) -> None:

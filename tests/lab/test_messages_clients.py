@@ -24,12 +24,13 @@ from lab.network import enter, inside_with_names
 from lab.state import PROJECT
 from tests.support.clients import lab_clients
 from tests.support.cluster.lab_cluster import Cluster, Running, lab_with
+from tests.support.cluster.topologies import ONE_BROKER, on
 from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services.vault import Vault, serving
 from tests.support.leaks import broker_search
 
-pytestmark = takes_long
+pytestmark = [takes_long, on(ONE_BROKER)]
 
 JARS = PROJECT / "libraries/java/age/target/jars"  # of `make libraries`
 APPLICATION = PROJECT / "tests/data/Application.java"

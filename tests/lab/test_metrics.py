@@ -13,9 +13,8 @@ import pytest
 from tests.support.clients.lab_clients import bundles, forget
 from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
 from tests.support.cluster.run_results import said
-from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
 from tests.support.execution.speed import until
-from tests.support.execution.thorough import THOROUGH, takes_long
+from tests.support.execution.thorough import takes_long
 from tests.support.monitoring.prometheus import RULES, TEMPLATES, Prometheus, watching
 from tests.support.monitoring.prometheus import programs as programs
 from tests.support.pki.certificate_rotation import AT_ONCE, rotate
@@ -29,6 +28,8 @@ client = AdminClient(read_properties(Path(sys.argv[1])))
 for _ in range(30):
     assert client.list_topics("watched", timeout=120).topics["watched"].error
 """
+# The tests that restart the servers keep these until the last one.
+HEAPS = ("--data", "kafka_heap=390m", "--data", "controller_heap=200m")
 # What makes each alert fire, and after how many minutes.
 OF = 'cluster="a",instance="b",job="kafka-strongbox"'
 FIRES = {
@@ -138,7 +139,6 @@ def prometheus(cluster: Cluster, programs: Path) -> Iterator[Prometheus]:
 
 
 @takes_long
-@on(KRAFT, ZOOKEEPER)
 def test_healthy_cluster_has_data_for_every_panel_and_no_alert(prometheus: Prometheus) -> None:
     prometheus.tells_all()
 
@@ -152,8 +152,6 @@ def test_metrics_port_in_use_is_refused_before_any_change(cluster: Cluster) -> N
         assert cluster.ssh("kafka2", f"stat -c %a {folder}") == "711\n"
     finally:
         cluster.ssh("kafka2", f"systemctl stop taken; chmod 700 {folder}")
-    if THOROUGH:
-        cluster.assert_in_step()
 
 
 @takes_long
@@ -161,9 +159,8 @@ def test_no_alert_fires_during_rolling_restarts_and_certificate_rotation(
     prometheus: Prometheus,
 ) -> None:
     cluster = prometheus.cluster
-    cluster.site("--data", "kafka_heap=390m", "--data", "controller_heap=200m")
+    cluster.site(*HEAPS)
     rotate(cluster, "--data", "rotate=leaf", *AT_ONCE)
-    cluster.site()
     assert prometheus.asked('max_over_time(ALERTS{alertstate="firing"}[1d])') == []
 
 
@@ -189,7 +186,7 @@ def test_each_injected_fault_raises_its_alert(prometheus: Prometheus, tmp_path: 
     prometheus.expects("HostSilent")
     cluster.ssh(other, "systemctl stop kafka")
     prometheus.expects("WritesRefused")
-    cluster.site()
+    cluster.site(*HEAPS)
     login = f"openssl s_client -connect $(getent hosts {broker} | cut -d' ' -f1):9094 </dev/null"
     ends = "for _ in $(seq 30); do timeout 5 " + login + " >/dev/null 2>&1; done; :"
     cluster.ssh(asker, ends)

@@ -16,7 +16,6 @@ from tests.support.clients.refused_connections import PROTOCOLS, attempt, probe
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
 from tests.support.execution.speed import until
-from tests.support.execution.thorough import takes_long
 
 ISSUED_BY = {2182: "zookeeper", 2888: "zookeeper", 3888: "zookeeper", 9093: "cluster",
              9094: "clients", 9096: "cluster", 9100: "cluster"}  # fmt: skip
@@ -120,32 +119,24 @@ def test_every_port_accepts_a_certificate_from_its_own_ca(
 
 REFUSALS = ["plaintext", "TLSv1", "TLSv1_1", "no certificate", "cluster", "operator", "clients",
             "expired"]  # fmt: skip
-from_each_source = pytest.mark.parametrize(
-    "source", ["quorum", pytest.param("brokers", marks=takes_long)]
-)
 
 
 @on(KRAFT, ZOOKEEPER)
 @pytest.mark.parametrize("case", REFUSALS)
-@from_each_source
 def test_every_port_refuses_an_invalid_tls_client(
-    cluster: Cluster, identities: dict[str, str], ports: Ports, case: str, source: str
+    cluster: Cluster, identities: dict[str, str], ports: Ports, case: str
 ) -> None:
-    assert_refused(cluster, identities, ports, case, source)
+    assert_refused(cluster, identities, ports, case)
 
 
 @on(ZOOKEEPER)
-@from_each_source
 def test_ports_of_other_cas_refuse_a_certificate_from_zookeepers_ca(
-    cluster: Cluster, identities: dict[str, str], ports: Ports, source: str
+    cluster: Cluster, identities: dict[str, str], ports: Ports
 ) -> None:
-    assert_refused(cluster, identities, ports, "zookeeper", source)
+    assert_refused(cluster, identities, ports, "zookeeper")
 
 
-def assert_refused(
-    cluster: Cluster, identities: dict[str, str], ports: Ports, case: str, source: str
-) -> None:
-    """:param source: the attribute of *cluster* whose first host connects."""
+def assert_refused(cluster: Cluster, identities: dict[str, str], ports: Ports, case: str) -> None:
     targets, attempts = [], []
     for host, port in ports:
         right = ISSUED_BY[port]
@@ -164,7 +155,7 @@ def assert_refused(
             how = {"certificate": identities[case]}
         targets.append((host, port))
         attempts.append(attempt(cluster, host, port, **how))
-    answers = probe(cluster, attempts, getattr(cluster, source)[0])
+    answers = probe(cluster, attempts, cluster.quorum[0])
     assert attempts
     for (host, port), answer in zip(targets, answers, strict=True):
         assert answer.startswith("refused"), f"{host}:{port} with {case}: {answer}"

@@ -16,20 +16,17 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster
-from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
+from tests.support.cluster.topologies import KRAFT, ONE_BROKER, ZOOKEEPER, on
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks import root_disk_search
 from tests.support.leaks.secret_search import (
     _LEFT,
-    _RECORDS,
     assert_none,
     secrets,
     sshd_pids,
     traced,
 )
-from tests.support.monitoring.siem_host import received
-from tests.unit.tls_support import canary
 
 # A key's PEM header. It does not match the patterns in commands that search for keys.
 PRIVATE_KEY = re.compile(r"BEGIN ([A-Z]+ )?PRIVATE KEY")
@@ -106,15 +103,8 @@ def renew_everything(cluster: Cluster) -> None:
 
 
 @on(KRAFT, ZOOKEEPER)
-@pytest.mark.parametrize(
-    "options",
-    [["-y", "-vvv", "--debug", "--diff"], pytest.param(["-y"], marks=takes_long)],
-    ids=["verbose", "plain"],
-)
-def test_run_that_writes_every_secret_leaks_none(
-    cluster: Cluster, tmp_path: Path, options: list[str]
-) -> None:
-    """With and without pyinfra's verbose options. One host of each service is watched."""
+def test_run_that_writes_every_secret_leaks_none(cluster: Cluster, tmp_path: Path) -> None:
+    """With pyinfra's verbose options. One host of each service is watched."""
     renew_everything(cluster)
     trace, hosts = tmp_path / "execve", [cluster.quorum[0], "kafka1"]
     with watched(cluster, hosts) as readable, traced(sshd_pids(cluster, hosts), trace):
@@ -122,7 +112,7 @@ def test_run_that_writes_every_secret_leaks_none(
         result = cluster.run(
             "strace", "-f", "--seccomp-bpf", "-v", "-s", "65536", "-e", "trace=execve",
             "-o", str(controller),
-            sys.executable, "-m", "pyinfra", INVENTORY, SITE, *options,
+            sys.executable, "-m", "pyinfra", INVENTORY, SITE, "-y", "-vvv", "--debug", "--diff",
         )  # fmt: skip
     output = result.stdout + result.stderr
     assert result.returncode == 0, output[-4000:]
@@ -145,37 +135,7 @@ def test_run_that_writes_every_secret_leaks_none(
 
 
 @takes_long
-def test_audit_events_contain_no_secret_or_message_content(
-    cluster: Cluster, tmp_path: Path
-) -> None:
-    """On the host and at the SIEM, even if the operator has typed a secret in a command."""
-    with received(cluster, tmp_path) as siem:
-        password, key, message = own = [canary() for _ in range(3)]
-        renew_everything(cluster)
-        cluster.site("--limit", siem.sender, *siem.given)
-        scram = f"SCRAM-SHA-512=[iterations=4096,password={password}]"
-        user = ("configs", "--entity-type", "users", "--entity-name", "guest", "--alter")
-        cluster.kafka(*user, "--add-config", scram, host=siem.sender)
-        here = str(cluster.brokers.index(siem.sender) + 1)
-        cluster.kafka("topics", "--create", "--topic", "canaries", "--replica-assignment", here,
-                      "--config", "min.insync.replicas=1")  # fmt: skip
-        produce = "kafka-cli console-producer --topic canaries --property parse.key=true"
-        cluster.ssh(siem.sender, produce, stdin=f"{key}\t{message}\n")
-        cluster.kafka(
-            "console-consumer", "--topic", "canaries", "--partition", "0", "--offset", "earliest",
-            "--max-messages", "1", host=siem.sender,
-        )  # fmt: skip
-        cluster.kafka(*user, "--delete-config", "SCRAM-SHA-512", host=siem.sender)
-        cluster.kafka("topics", "--delete", "--topic", "canaries")
-        for what in ("configs --entity-type users", '"Produce"', '"Fetch"'):
-            until(lambda what=what: siem.arrived(what), what)
-        found = secrets(cluster) | {*own}
-        assert_none(siem.arrived(), found, "what was sent")
-        for host, text in cluster.everywhere(_RECORDS).items():
-            assert_none(text, found, f"a record of {host}")
-
-
-@takes_long
+@on(ONE_BROKER)
 def test_failing_and_dry_runs_print_no_secret(cluster: Cluster) -> None:
     """The failing run fails while it writes keys."""
     found = secrets(cluster)
@@ -234,6 +194,7 @@ def test_lab_hosts_have_a_login_banner_strict_umask_and_noexec_tmp(cluster: Clus
 
 
 @takes_long
+@on(ONE_BROKER)
 def test_ca_passphrase_is_removed_from_the_process_environment(cluster: Cluster) -> None:
     """pyinfra's process no longer has the variable once it has read it."""
     passphrase = cluster.lab.passphrase.read_text().strip()

@@ -10,14 +10,12 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
-from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster, lab_with
-from tests.support.cluster.run_results import changed, nothing_lost, said, serves
+from tests.support.cluster.lab_cluster import SITE, Cluster
+from tests.support.cluster.run_results import changed, nothing_lost, said
 from tests.support.cluster.server_restarts import active_controller, restarted, restarted_since
-from tests.support.cluster.topologies import KRAFT, SIX_HOSTS, ZOOKEEPER, on
+from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
 from tests.support.execution.speed import until
-from tests.support.execution.thorough import THOROUGH, takes_long
+from tests.support.execution.thorough import takes_long
 from tests.support.hosts.state_snapshots import snapshot
 
 
@@ -40,7 +38,7 @@ def settled(cluster: Cluster) -> dict[str, str]:
     return now
 
 
-@on(KRAFT, SIX_HOSTS if THOROUGH else ZOOKEEPER)
+@on(KRAFT, ZOOKEEPER)
 def test_rolling_restart_follows_the_dry_run_plan_and_loses_no_message(
     cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -69,10 +67,7 @@ def test_rolling_restart_follows_the_dry_run_plan_and_loses_no_message(
     ):
         running = pool.submit(cluster.site, *settings)
         until(lambda: restarted_since(cluster, before) or running.done(), "a restart", every_s=2)
-        for options in ((), ("--limit", "kafka2")) if THOROUGH else ((),):
-            assert "another run holds the lock on this host" in said(
-                cluster.pyinfra("-y", *options)
-            )
+        assert "another run holds the lock on this host" in said(cluster.pyinfra("-y"))
         done = changed(running.result())
     nothing_lost(report)
     assert restarted_since(cluster, before) == set(cluster.hosts)
@@ -87,52 +82,34 @@ def test_rolling_restart_follows_the_dry_run_plan_and_loses_no_message(
 
 
 @takes_long
-def test_a_run_that_was_killed_between_restarts_is_finished_by_the_next(
+def test_change_is_finished_although_each_run_but_the_last_is_interrupted(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    settings = other_heaps(cluster, 4)
-    with cluster.under_load("killed", tmp_path / "done", 300) as report:
-        there, run = cluster.pids(), cluster.start(SITE, *settings)
-        until(
-            lambda: restarted_since(cluster, there, *cluster.brokers) or run.ended(),
-            "the first restart of a broker",
-            every_s=2,
-        )
-        run.end(signal.SIGKILL)
-        left = set(cluster.hosts) - restarted_since(cluster, there)
-        assert left
-        resumed = changed(cluster.site(*settings))
-        assert left <= set(restarted(resumed))
-        assert restarted_since(cluster, there) == set(cluster.hosts)
-    nothing_lost(report)
-    assert_nothing_to_do(cluster, *settings)
-
-
-def assert_nothing_to_do(cluster: Cluster, *options: str, inventory: str = INVENTORY) -> None:
-    dry = cluster.python("-m", "pyinfra", inventory, SITE, "--dry", "--json", *options)
-    assert not [item for item in json.loads(dry.stdout)["plan"] if item["hosts_with_change"]]
-
-
-MOMENTS = ("TLS: keys", "Kafka: configuration", "Kafka: restart 1", "Kafka: restart 2")
-
-
-@takes_long
-@pytest.mark.parametrize("moment", MOMENTS)
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_run_interrupted_at_any_step_is_finished_by_the_next(
-    cluster: Cluster, tmp_path: Path, number: signal.Signals, moment: str
-) -> None:
-    """Two brokers restart, so the second restart is the last."""
+    """Each run gets further than the one before. The fourth is killed between two restarts."""
+    settings, before = other_heaps(cluster, 4), cluster.pids()
     cluster.ssh("controller1", "rm /srv/strongbox/kafka-controller/tls/controller.pem")
-    # Each case has its own heap, or nothing would restart.
-    heap = {"kafka_heap": f"{392 + 2 * MOMENTS.index(moment) + (number is signal.SIGINT)}m"}
-    inventory = lab_with(tmp_path)
-    with inventory.open("a") as file:
-        file.write(f"brokers[:2] = [(name, data | {heap}) for name, data in brokers[:2]]\n")
-    run = cluster.start(SITE, "-v", inventory=str(inventory))  # -v prints each operation's start
-    until(lambda: f"Starting operation: {moment}" in run.said() or run.ended(), moment)
-    run.end(number)
-    serves(cluster)
-    finished = cluster.python("-m", "pyinfra", str(inventory), SITE, "-y")
-    assert finished.returncode == 0, finished.stderr[-4000:]
-    assert_nothing_to_do(cluster, inventory=str(inventory))
+
+    def interrupt(operation: str, number: signal.Signals) -> None:
+        run = cluster.start(SITE, "-v", *settings)  # -v prints each operation's start
+        until(lambda: f"Starting operation: {operation}" in run.said() or run.ended(), operation)
+        assert not run.ended(), run.said()[-4000:]
+        run.end(number)
+
+    def count_restarts() -> int:
+        return len(restarted_since(cluster, before, *cluster.brokers))
+
+    with cluster.under_load("interrupted", tmp_path / "done", 300) as report:
+        interrupt("TLS: keys", signal.SIGINT)
+        interrupt("Kafka: configuration", signal.SIGKILL)
+        interrupt("Kafka: restart 1", signal.SIGINT)
+        run = cluster.start(SITE, *settings)
+        until(lambda: count_restarts() >= 2 or run.ended(), "the second broker's restart", 1)
+        assert not run.ended(), run.said()[-4000:]
+        run.end(signal.SIGKILL)
+        left = set(cluster.hosts) - restarted_since(cluster, before)
+        assert left
+        assert left <= set(restarted(changed(cluster.site(*settings))))
+    nothing_lost(report)
+    assert restarted_since(cluster, before) == set(cluster.hosts)
+    dry = cluster.pyinfra("--dry", "--json", *settings)
+    assert not [item for item in json.loads(dry.stdout)["plan"] if item["hosts_with_change"]]

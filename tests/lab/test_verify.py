@@ -7,7 +7,6 @@ import json
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from itertools import zip_longest
 from typing import Any
 
 import pytest
@@ -113,28 +112,9 @@ def at_once(deviations: Sequence[Deviation]) -> Any:
     return pytest.param(deviations, id=f"{len(deviations)} at once")
 
 
-def one_on_each_host(deviations: Sequence[Deviation]) -> list[Any]:
-    """Return long cases in which no host has two deviations."""
-    hosts = dict.fromkeys(item.host for item in deviations)
-    by_host = ([item for item in deviations if item.host == host] for host in hosts)
-    cases = ([*filter(None, items)] for items in zip_longest(*by_host))
-    return [
-        pytest.param(case, id="; ".join(item.what for item in case), marks=takes_long)
-        for case in cases
-    ]
-
-
 def on_disk(with_zookeeper: bool) -> pytest.MarkDecorator:
-    chosen = [item for item in ON_DISK if item.needs_zookeeper == with_zookeeper]
-    # Each start of one of Kafka's tools takes seconds.
-    slow = [item for item in chosen if item.undo.startswith("kafka-cli")]
-    quick = [item for item in chosen if item not in slow]
-    return pytest.mark.parametrize("deviations", [at_once(quick), *one_on_each_host(slow)])
-
-
-def in_processes(with_zookeeper: bool) -> pytest.MarkDecorator:
-    chosen = [item for item in IN_PROCESSES if item.needs_zookeeper == with_zookeeper]
-    return pytest.mark.parametrize("deviations", one_on_each_host(chosen))
+    quick = [it for it in ON_DISK if it.needs_zookeeper == with_zookeeper and not it.is_slow]
+    return pytest.mark.parametrize("deviations", [at_once(quick)])
 
 
 def check_on_disk(cluster: Cluster, deviations: Sequence[Deviation]) -> None:
@@ -164,17 +144,12 @@ def test_each_deviation_of_zookeeper_is_reported_by_its_check(
 
 
 @takes_long
-@in_processes(with_zookeeper=False)
-def test_deviation_in_a_running_broker_is_reported_although_its_files_are_correct(
-    cluster: Cluster, deviations: Sequence[Deviation]
-) -> None:
-    check(cluster, deviations)
+def test_each_deviation_that_kafkas_tools_make_is_reported_by_its_check(cluster: Cluster) -> None:
+    check(cluster, [it for it in ON_DISK if it.is_slow and not it.needs_zookeeper])
 
 
 @takes_long
-@on(ZOOKEEPER)
-@in_processes(with_zookeeper=True)
-def test_deviation_in_a_running_zookeeper_is_reported_although_its_files_are_correct(
-    cluster: Cluster, deviations: Sequence[Deviation]
+def test_deviations_in_a_running_broker_are_reported_although_its_files_are_correct(
+    cluster: Cluster,
 ) -> None:
-    check(cluster, deviations)
+    check(cluster, [it for it in IN_PROCESSES if not it.needs_zookeeper])

@@ -1,4 +1,4 @@
-"""Changes that would break the ensemble are refused, and a frozen server is noticed."""
+"""Changes that would break the ensemble are refused, and its faults are noticed."""
 
 from __future__ import annotations
 
@@ -9,6 +9,10 @@ from tests.support.cluster.lab_cluster import INVENTORY, SITE, WAYS, Cluster
 from tests.support.cluster.run_results import said
 from tests.support.cluster.topologies import ZOOKEEPER, on
 from tests.support.execution.thorough import takes_long
+from tests.support.monitoring.prometheus import programs as programs
+from tests.support.monitoring.prometheus import watching
+from tests.support.verification.deviations import IN_PROCESSES, ON_DISK
+from tests.support.verification.verify_runs import check
 
 pytestmark = [takes_long, on(ZOOKEEPER)]
 PID = "$(systemctl show -p MainPID --value zookeeper)"
@@ -18,6 +22,13 @@ FILES = "cat /etc/strongbox/zookeeper/zoo.cfg /srv/strongbox/zookeeper/data/myid
 def states(cluster: Cluster) -> dict[str, str]:
     files = {host: cluster.ssh(host, FILES) for host in cluster.zookeepers}
     return {**cluster.pids(), **{f"files of {host}": text for host, text in files.items()}}
+
+
+def test_healthy_cluster_has_data_for_every_panel_and_no_alert(
+    cluster: Cluster, programs: Path
+) -> None:
+    with watching(cluster, programs) as prometheus:
+        prometheus.tells_all()
 
 
 def test_port_change_on_a_running_ensemble_is_refused(cluster: Cluster) -> None:
@@ -54,7 +65,7 @@ def test_manually_changed_myid_is_restored_without_restarting_other_servers(
 ) -> None:
     """With a wrong ID the server has no vote, so restarting it is safe."""
     others = ["zk1", "zk2"]
-    before = {host: cluster.pids()[host] for host in others}
+    before = cluster.pids(others)
     cluster.ssh(
         "zk3",
         "echo 4 >/srv/strongbox/zookeeper/data/myid; "
@@ -64,7 +75,7 @@ def test_manually_changed_myid_is_restored_without_restarting_other_servers(
     result = cluster.pyinfra("-y")
     assert result.returncode == 0, (result.stdout + result.stderr)[-3000:]
     assert cluster.ssh("zk3", "cat /srv/strongbox/zookeeper/data/myid") == "3\n"
-    assert {host: cluster.pids()[host] for host in others} == before
+    assert cluster.pids(others) == before
     cluster.assert_in_step()
 
 
@@ -81,3 +92,13 @@ def test_frozen_server_is_drift_and_is_waited_for(cluster: Cluster) -> None:
         cluster.ssh("zk2", f"kill -CONT {PID}")
     assert cluster.pyinfra("-y").returncode == 0
     cluster.assert_in_step()
+
+
+def test_each_deviation_that_kafkas_tools_make_is_reported_by_its_check(cluster: Cluster) -> None:
+    check(cluster, [it for it in ON_DISK if it.is_slow and it.needs_zookeeper])
+
+
+def test_deviations_in_running_servers_are_reported_although_their_files_are_correct(
+    cluster: Cluster,
+) -> None:
+    check(cluster, [it for it in IN_PROCESSES if it.needs_zookeeper])

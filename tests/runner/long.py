@@ -48,7 +48,9 @@ def _group_files(test_map: selection.LongTestMap) -> dict[str, list[str]]:
     groups: dict[str, list[str]] = {}
     for folder in _FOLDERS:
         for file in sorted(map(str, Path(folder).rglob("test_*.py"))):
-            groups.setdefault(test_map.find_job(file) or f"{folder}/*", []).append(file)
+            # Of the other files, only the unit tests differ in a thorough run.
+            if (job := test_map.find_job(file)) or folder == "tests/unit":
+                groups.setdefault(job or f"{folder}/*", []).append(file)
     return groups
 
 
@@ -70,7 +72,7 @@ def _list_make_jobs(test_map: selection.LongTestMap) -> list[Job]:
 def _select_parts(test_map: selection.LongTestMap, parts: list[str]) -> list[Job]:
     checks, scenarios = suite.list_check_jobs(), [*suite.list_scenario_jobs().values()]
     if not parts:
-        return [*checks, *scenarios, *_list_file_jobs(test_map)]
+        return [*checks, *scenarios, *_list_file_jobs(test_map, "--only-long")]
     chosen: list[Job] = []
     files: list[str] = []
     groups = _group_files(test_map)

@@ -14,12 +14,15 @@ from tests.support.cluster.lab_cluster import Cluster
 from tests.support.execution.thorough import takes_long
 
 # The topologies of the fixture `cluster`. A test that names none gets KRAFT.
-KRAFT, ZOOKEEPER, SIX_HOSTS = "kraft", "zookeeper", "six-hosts"
+KRAFT, ZOOKEEPER = "kraft", "zookeeper"
+# Only for long tests.
+ONE_BROKER, ZOOKEEPER_BROKERS = "one-broker", "zookeeper-brokers"
 # The last letter of each one's lab, and its hosts.
 TOPOLOGIES = {
     KRAFT: ("c", "--controllers", "1", "--brokers", "3"),
     ZOOKEEPER: ("i", "--zookeepers", "3", "--brokers", "1"),
-    SIX_HOSTS: ("j", "--zookeepers", "3", "--brokers", "3"),
+    ONE_BROKER: ("h", "--controllers", "1", "--brokers", "1"),
+    ZOOKEEPER_BROKERS: ("j", "--zookeepers", "1", "--brokers", "3"),
 }
 #: A scenario sets this variable to its topology, lab and cluster folder, as JSON. Only that
 #: topology's tests run then, on the scenario's cluster.

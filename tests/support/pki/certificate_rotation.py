@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import shlex
 
+from strongbox.roles.tls.pki import cluster_cas
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import changed
 
@@ -35,3 +37,34 @@ def _write(cluster: Cluster, host: str, path: str, content: bytes) -> None:
         f"chown --reference={path} {path}.n && chmod --reference={path} {path}.n && "
         f"mv {path}.n {path}",
     )
+
+
+def serials(cluster: Cluster) -> dict[str, str]:
+    """Return the serial number and issuer of the certificate served on each ``host:port``."""
+    found: dict[str, str] = {}
+    quorum_ports = (2182, 3888) if cluster.zookeepers else (9096,)
+    for hosts, ports in ((cluster.quorum, quorum_ports), (cluster.brokers, (9093, 9094))):
+        for port in ports:
+            shown = cluster.everywhere(
+                f"name=$(hostname -f); openssl s_client -connect $name:{port} -servername $name "
+                "</dev/null 2>/dev/null | openssl x509 -noout -serial -issuer",
+                hosts,
+            )
+            found |= {f"{host}:{port}": text for host, text in shown.items()}
+    return found
+
+
+def generations(cluster: Cluster) -> dict[CaName, int]:
+    """Return the newest generation of each CA."""
+    cas = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    return {name: found[-1].generation for name, found in cas.generations.items()}
+
+
+def assert_no_host_trusts(cluster: Cluster, old: dict[CaName, int]) -> None:
+    for trusted in cluster.everywhere(
+        "for f in /srv/strongbox/*/tls/*-trust.pem; do "
+        "openssl crl2pkcs7 -nocrl -certfile $f | openssl pkcs7 -print_certs -noout; done"
+    ).values():
+        for name, generation in old.items():
+            assert f" {name} CA g{generation}," not in trusted
+        assert trusted.count("subject") == trusted.count(" CA g") / 2 > 0

@@ -1,4 +1,4 @@
-"""Kills a rotation after each of its steps in turn, and lets the next run finish it."""
+"""Kills a rotation at one step after another, and lets the next run finish it."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.support.cluster.run_results import serves
 from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE, rotate
 
 
-def kill_after_each_step(cluster: Cluster, tmp_path: Path, *asked: str) -> None:
-    """Kill each run one change later than the last, until a run finishes first.
+def kill_and_finish(cluster: Cluster, tmp_path: Path, *asked: str, every: int = 1) -> None:
+    """Kill each run *every* changes later than the last, until a run finishes first.
 
     The number of changes varies between runs: a broker that has already loaded its new
     certificates is not waited for.
@@ -33,7 +33,7 @@ def kill_after_each_step(cluster: Cluster, tmp_path: Path, *asked: str) -> None:
         if others := [host for host in pids if pids[host] != before[host]]:
             restarted[moment] = others
         print(f"killed after change {moment}, finished by the next run", flush=True)
-        moment += 1
+        moment += every
     assert status == 0, moment
     assert 4 * len(cluster.hosts) < int(count.read_text()) < moment
     assert restarted == {}, "services reload their certificates without a restart"

@@ -56,6 +56,11 @@ class Deviation:
     def needs_zookeeper(self) -> bool:
         return self.host.startswith("zk") or "zookeeper" in self.do
 
+    @property
+    def is_slow(self) -> bool:
+        """Whether it starts one of Kafka's tools, which takes seconds."""
+        return self.undo.startswith("kafka-cli")
+
     def findings(self, brokers: Iterable[str]) -> Iterator[tuple[str, str]]:
         yield from ((check, self.host) for check in (self.finds, *self.also))
         yield from ((check, broker) for check in self.everywhere for broker in brokers)
@@ -230,7 +235,8 @@ _NODE = Deviation(
     do="kafka-cli zookeeper-shell setAcl /config/topics world:anyone:cdrwa",
     undo="kafka-cli zookeeper-shell setAcl /config/topics auth::cdrwa,world:anyone:r",
 )  # fmt: skip
-# The service is started with the deviation, and its files are then restored.
+# The service is started with the deviation, and its files are then restored. All are made at
+# once, so no two may have the same check and host.
 IN_PROCESSES = (
     _NODE,
     Deviation("heap dumps", "zk1", "service.dumps", options=("-XX:+HeapDumpOnOutOfMemoryError",)),
@@ -246,7 +252,6 @@ IN_PROCESSES = (
               directives=("UnsetEnvironment=", "Environment=JDK_JAVA_OPTIONS=-Dx=y")),
     Deviation("a password in the environment", "zk2", "service.environment",
               directives=("Environment=KEYSTORE_PASSWORD=x",)),
-    Deviation("another option", "zk3", "service.options", options=("-Dzookeeper.DigestX=y",)),
     # Each directive that filters system calls implies NoNewPrivileges.
     Deviation("no NoNewPrivileges", "zk1", "service.account",
               directives=("NoNewPrivileges=no", "SystemCallFilter=", "SystemCallArchitectures=",
@@ -270,6 +275,7 @@ IN_PROCESSES = (
                       "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384")),
     Deviation("3888 and 2888 without TLS", "zk3", "wire.plaintext",
               config=("portUnification=true",)),
+    Deviation("another option", "kafka1", "service.options", options=("-Dx=y",)),
     Deviation("9094 without certificates", "kafka1", "wire.certificate", also=("wire.authority",),
               config=("listener.name.client.ssl.client.auth=none",)),
     Deviation("9093 with TLS 1.2", "kafka1", "wire.version",

@@ -68,6 +68,22 @@ def test_changed_test_runs_with_its_long_cases_and_a_fixed_seed(project):
     assert (result.exit_code, started) == (0, ["slow"])
 
 
+def test_short_cases_are_left_out_only_if_the_scenarios_run_too(project):
+    commit(project, SLOW, 'echo "$@" | grep -e --only-long')
+    assert invoke(main)[0].exit_code == 0
+    assert invoke(main, "--part=slow")[0].exit_code == 1
+
+
+def test_only_long_selects_the_long_cases_of_a_file_on_real_hosts():
+    result = subprocess.run(
+        [sys.executable, "-m", "pytest", "--co", "--only-long", "tests/lab/test_messages.py"],
+        cwd=PROJECT, env=os.environ | {"PYTEST_ADDOPTS": ""}, capture_output=True, text=True,
+        check=True,
+    )  # fmt: skip
+    assert "test_100_000_messages" in result.stdout
+    assert "test_packet_capture" not in result.stdout
+
+
 def test_no_job_starts_after_the_time_limit(project):
     result, started = invoke(main, "--part=slow", "--minutes=0")
     assert (result.exit_code, started) == (0, [])
