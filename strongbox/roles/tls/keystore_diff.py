@@ -327,7 +327,8 @@ def certificate_issue_time(
     :param backdated: as in its profile.
     """
     start = leaf.not_valid_before_utc
-    return start + max(CLOCK_SKEW, infer_backdating(leaf.not_valid_after_utc - start, backdated))
+    validity_s = int((leaf.not_valid_after_utc - start).total_seconds())
+    return start + max(CLOCK_SKEW, infer_backdating(validity_s, backdated))
 
 
 def renewal_due_time(certificate: x509.Certificate, fraction: float) -> datetime.datetime:

@@ -248,17 +248,16 @@ def compute_leaf_expiry(
     return end.replace(microsecond=0)
 
 
-def infer_backdating(
-    validity: datetime.timedelta, backdated: datetime.timedelta
-) -> datetime.timedelta:
-    """Return how long after its notBefore the cluster issued a certificate of this *validity*.
+def infer_backdating(validity_s: int, backdated: datetime.timedelta) -> datetime.timedelta:
+    """Return how long after its notBefore the cluster issued a certificate.
 
     A lifetime is whole days, so the rest is the backdating. If the CA's expiry cut the lifetime
     short, the result may be too small.
 
+    :param validity_s: its validity in seconds. A host may report more than a timedelta can hold.
     :param backdated: as in its profile. A CA that was younger than that backdated it less.
     """
-    return min(validity % datetime.timedelta(days=1), backdated)
+    return min(datetime.timedelta(seconds=validity_s % 86400), backdated)
 
 
 def issue_leaf_certificate(

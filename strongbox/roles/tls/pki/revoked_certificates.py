@@ -6,7 +6,6 @@ needs no signature, as writing to it grants no access.
 
 from __future__ import annotations
 
-import datetime
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -39,9 +38,7 @@ def infer_issue_time(not_before: int, not_after: int, subject: str = "") -> int:
     too late.
     """
     backdated = CLOCK_SKEW if _SERVER.fullmatch(subject) else BACKDATED
-    # Without the whole days, of which a host may report more than a timedelta can hold.
-    rest = datetime.timedelta(seconds=(not_after - not_before) % 86400)
-    return not_before + infer_backdating(rest, backdated).seconds
+    return not_before + infer_backdating(not_after - not_before, backdated).seconds
 
 
 def identify_certificate(certificate: x509.Certificate) -> tuple[str, str, int]:
