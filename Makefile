@@ -97,14 +97,16 @@ picture: $(STAMP)
 docs: $(STAMP)
 	@echo '--> the manual, in site/'; $(BIN)/zensical build --strict --clean
 
-# One worker runs a whole file, so that its fixtures are created once.
+# One worker runs a whole file, so that its fixtures are created once. Workers do not name the test
+# that they run, so one that hangs prints its stack.
 check: $(STAMP) docs
 	@python3 lab/prerequisites.py check
 	@echo '--> ruff'; $(BIN)/ruff check . && $(BIN)/ruff format --check .
 	@echo '--> unit and fake-host tests; mypy and lint-imports print only errors'
 	@output=$$(mktemp); { $(BIN)/mypy && $(BIN)/lint-imports --no-logo --no-cache; } >$$output 2>&1 & \
 	types=$$!; \
-	$(BIN)/pytest -q -n auto --dist loadfile --no-loadscope-reorder tests/fake tests/unit; \
+	$(BIN)/pytest -q -n auto --dist loadfile --no-loadscope-reorder -o faulthandler_timeout=900 \
+	  tests/fake tests/unit; \
 	status=$$?; \
 	wait $$types || { status=1; cat $$output; }; rm $$output; exit $$status
 
