@@ -20,6 +20,7 @@ from lab.dist.__main__ import KAFKA_4
 from lab.state import PROJECT, USER
 from tests.support.aws.lab_instances import Instances, instances_in
 from tests.support.aws.simulated import printed_policy
+from tests.support.aws.simulated.ec2 import tags_of
 from tests.support.aws.simulated.iam import MANUAL
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import nothing_lost, said
@@ -117,7 +118,7 @@ class Operator:
         self.declare(
             "payments", ssh_key=str(lab.key), ssh_known_hosts_file=str(lab.known_hosts),
             kafka_archive=f"dist/kafka_2.13-{KAFKA_4.version}.tgz",
-            kafka_heap="384m", controller_heap="192m", evidence_allow_crashes=True,
+            kafka_heap="384m", controller_heap="192m",
             kafka_jvm_options=classes.java_options(lab, "kafka"),
             controller_jvm_options=classes.java_options(lab, "kafka-controller"),
             kafka_start_timeout_s=1800, controller_start_timeout_s=1800,
@@ -211,17 +212,14 @@ def test_replaced_instance_gets_its_ebs_volumes_reattached(operator, role):
     operator.issue_client("--renew")  # for the new broker's name
     assert operator.load("first", "--kept").startswith(f"{MESSAGES} of {MESSAGES} messages")
     nothing_lost(json.loads(operator.load(f"after-{role}")))
+
+
+def test_verification_accepts_the_journals_that_were_lost_with_the_instances(operator):
     operator.assert_verified()
-    name = {"broker": "kafka1", "controller": "controller1"}[role]
-    (loss,) = answers(operator.newest_report(), "switched off")["audit.written", name]
-    assert loss.startswith(f"volumes_host = {value!r}")
-
-
-def test_prove_exempts_only_ebs_volumes_without_luks_from_its_disk_search(operator):
-    operator.succeeds("strongbox", "prove", INVENTORY, "--confirm", "payments")
-    report = operator.newest_report()
-    exempt = " ".join(answers(report, "switched off")["proof.disks", "kafka1"])
-    for volume in cluster_volumes(operator.instances.aws):
-        is_data = {"Key": "strongbox:volume", "Value": "data1"} in volume["Tags"]
-        assert (volume["VolumeId"] in exempt) == is_data
-    assert ("proof.disks", "kafka1") not in answers(report, "holds")
+    exempt = answers(operator.newest_report(), "switched off")
+    volumes = cluster_volumes(operator.instances.aws)
+    former = {tags_of(volume)["strongbox:host"] for volume in volumes}
+    losses = [line for host in ("kafka1", "controller1") for line in exempt["audit.written", host]]
+    assert sorted(line.partition(": ")[0] for line in losses) == sorted(
+        f"volumes_host = {name!r}" for name in former
+    )

@@ -20,8 +20,7 @@ pytestmark = takes_long
 
 @pytest.fixture(scope="module")
 def small():
-    hosts = ("--driver", "nspawn", "--controllers", "1", "--brokers", "1")
-    yield from provisioned(lab_beside("s"), None, *hosts)
+    yield from provisioned(lab_beside("s"), None, "--driver", "nspawn", "--hosts", "1")
 
 
 @pytest.fixture

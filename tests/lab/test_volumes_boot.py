@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import shutil
 from collections.abc import Iterator
 from dataclasses import replace
@@ -24,6 +23,7 @@ from tests.support.disks.boot_unlock import (
     Booting,
     provisioned,
 )
+from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.releases.earlier_releases import extract_release
 
@@ -42,50 +42,22 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def booting(tmp_path_factory: pytest.TempPathFactory, release: Path) -> Iterator[Booting]:
     """Installed by `release`. The first test upgrades it."""
-    size = ("--brokers", "0", "--data-disks", "1")
+    size = ("--brokers", "0")
     yield from provisioned("b", tmp_path_factory.mktemp("aws"), *size, release=release)
 
 
-def test_host_of_the_earlier_release_is_upgraded_and_still_unlocks_at_boot(
-    booting: Booting,
-) -> None:
+def _boot_with_disk(booting: Booting, image: Path) -> None:
+    cluster = booting.cluster
+    cluster.tool("stop", HOST)
+    shutil.move(image, cluster.lab.disk(cluster.lab.host(HOST), "main").image)
+    cluster.tool("start", HOST)
+    booting.until(ACTIVE, "active")
+
+
+def test_upgraded_host_unlocks_its_volume_at_boot(booting: Booting) -> None:
     assert "its open mapping is not authenticated" in booting.status().stdout
     booting.works(SITE, BOOT)
     assert "not authenticated" not in booting.status().stdout
-    booting.boot()
-    booting.until(ACTIVE, "active")
-
-
-def test_upgrade_refuses_a_substituted_disk_that_the_earlier_release_opened(
-    booting: Booting, release: Path, tmp_path: Path
-) -> None:
-    """Also after that release has restored the header. The original disk is then put back."""
-    cluster, saved = booting.cluster, tmp_path / "original.img"
-    replace(booting, release=release).works(SITE, BOOT)  # back to how that release left the host
-    booting.ssh("rm /etc/strongbox/luks/*.check")
-    image = cluster.lab.disks(cluster.lab.host(HOST))[0].image
-    substitution.substitute(cluster, HOST, "main", original=saved)
-    booting.boot()
-    booting.until(ACTIVE, "active")
-    assert "stop the services that use it now" in booting.status().stdout
-    restore = (substitution.RESTORE, BOOT | {"volumes_restore": f"{HOST}.lab.test/main"})
-    assert "open with another volume key" in said(booting.deploy(*restore))
-    replace(booting, release=release).works(*restore)
-    assert substitution.OTHER_KEY in said(booting.deploy(SITE, BOOT))
-    assert substitution.OTHER_KEY in booting.status().stdout
-    cluster.tool("stop", HOST)
-    shutil.move(saved, image)
-    cluster.tool("start", HOST)
-    booting.until(ACTIVE, "active")
-    # The host has never seen the original's first block, and learns it from the next unlock.
-    substitution.close_as_printed(cluster, HOST, booting.status().stdout)
-    booting.works("tests/support/partial_deploys/volumes_only.py", BOOT | {"x_step": "unlock"})
-    booting.works(SITE, BOOT)
-    assert booting.ssh(ACTIVE).strip() == "active"
-
-
-def test_host_unlocks_its_volume_at_boot_through_kms(booting: Booting) -> None:
-    booting.aws("ok")
     booting.boot()
     booting.until(ACTIVE, "active")
     source = booting.ssh(f"findmnt -no SOURCE --target {MOUNT}").strip()
@@ -95,6 +67,38 @@ def test_host_unlocks_its_volume_at_boot_through_kms(booting: Booting) -> None:
         "systemctl list-units --failed --plain --no-legend | grep -i -e strong -e crypt || :"
     )
     assert failed == ""
+
+
+def test_upgrade_refuses_a_substituted_disk_that_the_earlier_release_opened(
+    booting: Booting, release: Path, tmp_path: Path
+) -> None:
+    """Also after that release has restored the header. The original disk is then put back."""
+    cluster, saved = booting.cluster, tmp_path / "original.img"
+    replace(booting, release=release).works(SITE, BOOT)  # back to how that release left the host
+    booting.ssh("rm /etc/strongbox/luks/*.check")
+    substitution.substitute(cluster, HOST, "main", original=saved)
+    booting.boot()
+    booting.until(ACTIVE, "active")
+    assert "stop the services that use it now" in booting.status().stdout
+    restore = (substitution.RESTORE, BOOT | {"volumes_restore": f"{HOST}.lab.test/main"})
+    assert "open with another volume key" in said(booting.deploy(*restore))
+    replace(booting, release=release).works(*restore)
+    assert substitution.OTHER_KEY in said(booting.deploy(SITE, BOOT))
+    assert substitution.OTHER_KEY in booting.status().stdout
+    _boot_with_disk(booting, saved)
+    # The host has never seen the original's first block, and learns it from the next unlock.
+    substitution.close_as_printed(cluster, HOST, booting.status().stdout)
+    booting.works("tests/support/partial_deploys/unlock_only.py", BOOT)
+    booting.works(SITE, BOOT)
+    assert booting.ssh(ACTIVE).strip() == "active"
+
+
+def test_substituted_disk_stays_closed(booting: Booting, tmp_path: Path) -> None:
+    """With Debian 12's systemd; test_volumes_boot_cluster.py has Debian 13's."""
+    saved = tmp_path / "original.img"
+    substitution.substitute(booting.cluster, HOST, "main", original=saved)
+    substitution.assert_closed_at_boot(booting.cluster, HOST, "main")
+    _boot_with_disk(booting, saved)
 
 
 def test_an_enlarged_disk_unlocks_at_boot_and_grows(booting: Booting) -> None:
@@ -113,25 +117,23 @@ def test_an_enlarged_disk_unlocks_at_boot_and_grows(booting: Booting) -> None:
     assert booting.ssh("systemctl --failed --plain --no-legend | grep crypt || :") == ""
 
 
-SAID = {
+CAUSES = {
     "refused": "KMS does not answer",
     "denied": "may not use kms:Decrypt on the key",
     "disabled": "the key is disabled",
 }
 
 
-@pytest.mark.parametrize("state", SAID)
-def test_volume_stays_locked_and_the_cause_is_logged_while_kms_fails(
-    booting: Booting, state: str
-) -> None:
-    booting.aws(state)
+def test_volume_stays_locked_and_each_cause_is_logged_while_kms_fails(booting: Booting) -> None:
+    booting.aws("refused")
     booting.boot()
-    said = shlex.quote(SAID[state])
-    booting.until(f"journalctl -b -t strongbox-key -o cat | grep -om1 {said} || :", SAID[state])
-    # The host is reachable meanwhile, and no service runs on the empty mount point.
-    assert booting.ssh(ACTIVE).strip() in ("inactive", "activating")
-    assert booting.ssh(f"ls -A {MOUNT}") == ""
-    assert booting.ssh(f"mountpoint -q {MOUNT} || echo no").strip() == "no"
+    for state, cause in CAUSES.items():
+        booting.aws(state)
+        until(lambda cause=cause: cause in booting.log(), f"{cause!r} in the journal", 1)
+        # The host is reachable meanwhile, and no service runs on the empty mount point.
+        assert booting.ssh(ACTIVE).strip() in ("inactive", "activating")
+        assert booting.ssh(f"ls -A {MOUNT}") == ""
+        assert booting.ssh(f"mountpoint -q {MOUNT} || echo no").strip() == "no"
     confined = booting.ssh(
         "pid=$(systemctl show -P MainPID 'strongbox-key@*.service'); "
         "grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/$pid/status"
@@ -142,7 +144,7 @@ def test_volume_stays_locked_and_the_cause_is_logged_while_kms_fails(
     booting.aws("ok")
     booting.until(ACTIVE, "active")
     # One line per cause, however often it is retried. A second cause is possible during boot.
-    assert booting.log().count(SAID[state]) <= 2
+    assert all(booting.log().count(cause) <= 2 for cause in CAUSES.values())
 
 
 def test_switch_back_to_operator_unlock_removes_the_boot_unlock_files(booting: Booting) -> None:

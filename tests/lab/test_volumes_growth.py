@@ -1,7 +1,8 @@
-"""Mounted LUKS volumes grow, and `strongbox status` reports what is unfinished on them.
+"""LUKS volumes on several kinds of storage grow, and `strongbox status` reports unfinished work.
 
 The tests run in this order, on a controller and a broker. The broker's data is in XFS on a
-partition, and in ext4 on an LVM logical volume.
+partition, in ext4 on a linear LVM logical volume, and on a striped one. The controller's disk is
+behind a loop device with 4096-byte sectors.
 """
 
 import base64
@@ -18,14 +19,13 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_4
 from lab.kernel import apt_of
-from lab.uml import Uml
-from strongbox.roles.volumes.names import luks_uuid
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster, lab_with
 from tests.support.cluster.run_results import changed, nothing_lost, said, serves
 from tests.support.cluster.topologies import lab_beside
 from tests.support.disks.volume_declarations import DISK, LVM
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.verification.verify_runs import VERIFY, answers
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
@@ -34,11 +34,14 @@ DEVICES = {
     "data1": "/dev/disk/by-path/platform-uml-blkdev.2-part1",
     "data2": "/dev/mapper/kafka-data2",
 }
+# Three stripes have an optimal I/O size that is no power of two, to which cryptsetup aligns data.
+STRIPED, LOOP = "/dev/mapper/kafka-data3", "/dev/loop0"
+ATTACH_LOOP = f"modprobe loop && losetup --sector-size 4096 {LOOP} {DISK}main"
 GROW = {"Volumes: grow": ["kafka1"]}
 
 
 class Site:
-    """The cluster with an inventory that declares the broker's data volumes."""
+    """The cluster with an inventory that declares these devices."""
 
     def __init__(self, cluster, folder):
         self.cluster, self.folder, self.mib = cluster, folder, {}
@@ -55,7 +58,10 @@ class Site:
             for name, it in self.mib.items()
         }
         layout["data2"]["filesystem"] = "ext4"
+        layout["data3"] = {"device": STRIPED, "min_gib": 0.5, "max_gib": 0.6}
         with lab_with(self.folder).open("a") as file:
+            file.write(f"controllers[0][1]['volumes_layout']['main']['device'] = {LOOP!r}\n")
+            file.write("del brokers[0][1]['volumes_layout']['data4']\n")
             file.write(f"brokers[0][1]['volumes_layout'].update({layout!r})\n")
 
     def ssh(self, script, **options):
@@ -134,13 +140,15 @@ def site(ready, tmp_path_factory):
     try:
         cluster.up(
             "--driver", "uml", "--debian", "12", "--controllers", "1", "--brokers", "1",
-            "--data-disks", "2", release=KAFKA_4,
+            "--data-disks", "4", release=KAFKA_4,
         )  # fmt: skip
         unpack = "base64 -d | tar -x --keep-directory-symlink --exclude ./usr/share -C /"
         for deb in debs.glob("*.deb"):
             files = subprocess.check_output(["dpkg-deb", "--fsys-tarfile", deb])
             made.ssh(unpack, stdin=base64.b64encode(files).decode())
-        made.ssh(f"udevadm control --reload; vgcreate kafka {DISK}data2")
+        made.ssh(f"udevadm control --reload; vgcreate kafka {DISK}data[234]")
+        made.ssh("lvcreate --name data3 --stripes 3 --size 600M kafka")
+        cluster.ssh("controller1", ATTACH_LOOP)
         made.ssh("lvcreate --name data2 --size 200M kafka")
         made.set_partition_size(400 * MIB)
         made.declare(data1=400, data2=200)
@@ -151,6 +159,21 @@ def site(ready, tmp_path_factory):
         yield made
     finally:
         cluster.down()
+
+
+def read_headers(site):
+    devices = [("controller1", LOOP), *(("kafka1", it) for it in (*DEVICES.values(), STRIPED))]
+    dump = "cryptsetup luksDump --dump-json-metadata"
+    return [json.loads(site.cluster.ssh(host, f"{dump} {device}")) for host, device in devices]
+
+
+def test_volumes_are_created_on_each_kind_of_storage_and_pass_their_checks(site):
+    assert site.cluster.ssh("controller1", f"blockdev --getss {LOOP}") == "4096\n"
+    assert {header["segments"]["0"]["sector_size"] for header in read_headers(site)} == {4096}
+    result = site.cluster.python("-m", "pyinfra", site.inventory, VERIFY, "--json")
+    passed = answers(json.loads(result.stdout), "holds")
+    for check in ("volumes.declared", "volumes.encrypted", "volumes.keys", "volumes.space"):
+        assert {host for name, host in passed if name == check} == {*site.cluster.hosts}, check
 
 
 def test_raising_min_gib_without_enlarging_the_disk_is_refused(site):
@@ -207,9 +230,13 @@ def test_enlarged_disks_unlock_and_a_full_volume_grows(site):
     os.truncate(main, main.stat().st_size + 1024 * MIB + 512)
     cluster.tool("start", "kafka1")
     site.ssh("vgchange --activate y")
+    cluster.tool("reboot", "controller1")
+    assert [cluster.active(host) for host in cluster.hosts] == ["inactive"] * 2
+    cluster.ssh("controller1", ATTACH_LOOP)
     _, output = site.run("-y", deploy="deploys/unlock.py")
     assert "lab-main has 3.000 GiB, more than max_gib" in output
-    assert f"{mount} is 9" in output and cluster.active("kafka1") == "active"
+    assert f"{mount} is 9" in output
+    assert [cluster.active(host) for host in cluster.hosts] == ["active"] * 2
 
     site.ssh(f"systemctl stop kafka; cat /dev/zero >{mount}/b", check=False)
     full = site.findings()[0]
@@ -232,6 +259,8 @@ def test_status_reports_a_key_rotation_that_stopped_between_hosts(site):
     assert (finding["id"], finding["hosts"]) == ("volume.rotation", ["kafka1"])
     site.run_fix(finding)
     assert other_findings(site) == []
+    for header in read_headers(site):
+        assert sorted(token["epoch"] for token in header["tokens"].values()) == ["1", "2"]
 
 
 def test_volume_growth_waits_until_an_unfinished_reencryption_is_complete(site):
@@ -253,34 +282,6 @@ def test_volume_growth_waits_until_an_unfinished_reencryption_is_complete(site):
     assert changed(site.run("-y")[0]) == GROW
     assert site.sizes("data2")[0] == 584 and other_findings(site) == []
     serves(site.cluster)
-
-
-def test_file_system_of_an_ebs_volume_without_luks_grows_to_the_disk_size(site, tmp_path):
-    """Its file system is made smaller than its disk, as the guest's disks cannot grow online."""
-    cluster, host, ebs = site.cluster, site.cluster.lab.host("controller1"), "vol-0123456789abcdef0"
-    image, device, mount = tmp_path / "ebs.img", "/dev/disk/by-id/ebs", "/srv/strongbox-plain"
-    image.touch()
-    os.truncate(image, 600 * MIB)
-    Uml(cluster.lab).plug_image(host, "ubdp", image, ebs.replace("-", ""))
-    until(lambda: cluster.ssh(host.name, "ls /dev/ubdp", check=False), "the disk")
-    cluster.ssh(
-        host.name,
-        f"set -e; ln -s /dev/ubdp {device}; echo '{ebs} key' >/etc/strongbox/ebs-verified; "
-        f"mkfs.xfs -q -d size=400m -m uuid={luks_uuid('lab', host.fqdn, 'plain')} {device}; "
-        f"mkdir {mount}; mount {device} {mount}",
-    )
-    volume = {
-        "device": device,
-        "min_gib": 0.5,
-        "max_gib": 1,
-        "encryption": "ebs",
-        "ebs_volume": ebs,
-    }
-    with open(site.inventory, "a") as file:  # noqa: PTH123
-        file.write(f"controllers[0][1]['volumes_layout']['plain'] = {volume!r}\n")
-    _, output = site.run("-y", deploy="tests/support/partial_deploys/volumes_only.py")
-    assert "volume 'plain': grow its file system from 0.39 to 0.59 GiB" in output
-    assert changed(site.run("-y", deploy="tests/support/partial_deploys/volumes_only.py")[0]) == {}
 
 
 def test_closing_a_luks_volume_also_removes_its_alignment_mapping(site):

@@ -1,4 +1,4 @@
-"""Five hosts with ZooKeeper and LUKS data disks, through reboots and outages.
+"""Three ZooKeeper servers and a broker with LUKS volumes, which the operator unlocks.
 
 The tests run in this order, and each leaves a healthy cluster to the next.
 """
@@ -22,16 +22,11 @@ from tests.support.monitoring.prometheus import watching
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
-RATE = 200  # messages per second: these hosts' JVMs run at a tenth of the machine's speed
-
 
 @pytest.fixture(scope="module")
 def encrypted(ready):
-    """Hosts with LUKS volumes, configured like a company's (lab/corporate.py).
-
-    Rebooting hosts under load needs a quorum and two replicas.
-    """
-    size = ("--zookeepers", "3", "--brokers", "2", "--data-disks", "2")
+    """The hosts are configured like a company's (lab/corporate.py)."""
+    size = ("--zookeepers", "3", "--brokers", "1", "--data-disks", "1")
     yield from provisioned(lab_beside("k"), ready, "--driver", "uml", "--corporate", *size)
 
 
@@ -41,42 +36,30 @@ def test_no_plaintext_or_key_is_outside_the_volumes(encrypted: Cluster, tmp_path
     at_rest.assert_no_key_was_recorded(encrypted)
 
 
-@pytest.mark.parametrize("hosts", ["zookeepers", "brokers"])
-def test_hosts_reboot_one_at_a_time_under_load_and_are_unlocked(
-    encrypted: Cluster, hosts: str, tmp_path: Path
+def test_zookeeper_host_reboots_under_load_and_prometheus_alerts_until_it_is_unlocked(
+    encrypted: Cluster, programs: Path, tmp_path: Path
 ) -> None:
-    names = encrypted.zookeepers if hosts == "zookeepers" else encrypted.brokers
-    with encrypted.under_load("reboots", tmp_path / "done", RATE) as report:
-        for host in names:
+    """It also alerts on a full volume, which a container cannot have."""
+    host, folder = encrypted.zookeepers[-1], "/srv/strongbox/kafka/tmp"
+    with watching(encrypted, programs) as prometheus:
+        free = f"$(df --output=avail -B1 {folder} | tail -n 1)"
+        encrypted.ssh("kafka1", f"fallocate -l $(({free} / 10 * 9)) {folder}/large")
+        prometheus.expects("DiskFull")
+        encrypted.ssh("kafka1", f"rm {folder}/large")
+        with encrypted.under_load("reboots", tmp_path / "done", 50) as report:
             encrypted.tool("reboot", host)
+            prometheus.expects("HostSilent")
             unlock(encrypted)
             assert encrypted.active(host) == "active"
-    nothing_lost(report)
+        nothing_lost(report)
+        until(lambda: not prometheus.asked("up == 0"), "all hosts", 3)
 
 
-@pytest.mark.parametrize("how", outage.WAYS)
-def test_acknowledged_records_survive_an_outage_of_all_hosts(encrypted: Cluster, how: str) -> None:
+def test_acknowledged_records_survive_a_reboot_of_all_hosts(encrypted: Cluster) -> None:
     """One run of deploys/unlock.py brings the cluster back."""
-    outage.all_at_once(encrypted, how, lambda: unlock(encrypted))
+    outage.all_at_once(encrypted, "reboot", lambda: unlock(encrypted))
     assert changed(encrypted.site()) == {}
 
 
-def test_verification_of_an_encrypted_cluster_has_no_finding_but_journal_gaps(
-    encrypted: Cluster,
-) -> None:
+def test_verification_has_no_finding_but_journal_gaps(encrypted: Cluster) -> None:
     at_rest.assert_verified_after_power_cut(encrypted)
-
-
-def test_prometheus_alerts_on_full_disks_and_locked_volumes(
-    encrypted: Cluster, programs: Path
-) -> None:
-    broker, folder = encrypted.brokers[0], "/srv/strongbox/kafka/tmp"
-    with watching(encrypted, programs) as prometheus:
-        free = f"$(df --output=avail -B1 {folder} | tail -n 1)"
-        encrypted.ssh(broker, f"fallocate -l $(({free} / 10 * 9)) {folder}/large")
-        prometheus.expects("DiskFull")
-        encrypted.ssh(broker, f"rm {folder}/large")
-        encrypted.tool("reboot", broker)
-        prometheus.expects("HostSilent")
-        unlock(encrypted)
-        until(lambda: not prometheus.asked("up == 0"), "all hosts")

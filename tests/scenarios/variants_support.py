@@ -26,6 +26,13 @@ VARIANTS = {
         ! openssl md5 /dev/null""",
     ),
 }
+_SAME_IN_EVERY_VARIANT = (
+    "broker_cannot_read_an_encrypted_message",
+    "disks_contain_no_plaintext",
+    "compression_works_on_noexec_volumes",
+    "renewed_bundle_from_vault_connects",
+    "report",
+)
 
 
 @dataclass
@@ -48,6 +55,8 @@ class VariedScenario(Scenario):
 
 
 def run_one_host(variant):
-    """Run every step of the scenario one_host on such a host."""
+    """Run the steps of the scenario one_host that use such a host's own programs."""
+    file = "tests/scenarios/test_one_host.py"
     command = [sys.executable, "-m", "pytest", "-v", "--tb=short", f"--variant={variant}"]
-    subprocess.run([*command, "tests/scenarios/test_one_host.py"], cwd=PROJECT, check=True)
+    command += [f"--deselect={file}::test_{step}" for step in _SAME_IN_EVERY_VARIANT]
+    subprocess.run([*command, file], cwd=PROJECT, check=True)

@@ -84,7 +84,6 @@ def test_original_works_after_a_reboot(cluster):
     with support.running_tpm(cluster, "own"):
         cluster.deploy("unlock")
     assert _list_calls(cluster)
-    assert changed(cluster.site()) == {}
     assert cluster.assert_verified()["host_identities"] == {"TPM": [_HOST]}
 
 

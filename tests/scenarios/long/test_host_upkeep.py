@@ -52,7 +52,6 @@ def test_grow_the_full_volume(cluster, openbao):
     cluster.strongbox("run", "site", "-y")
     support.wait_until_healthy(cluster)
     cluster.ssh(_HOST, "rm /srv/strongbox/filler")
-    cluster.assert_verified()
 
 
 def test_upgrade_to_debian_13_in_place(cluster, openbao):

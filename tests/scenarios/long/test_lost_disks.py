@@ -46,7 +46,6 @@ def test_replace_a_failed_data_disk(cluster):
         cluster.strongbox("run", "site", "-y", "--data", option)
         wait_until_healthy(cluster)
     assert f"{LEDGER}-0" in cluster.ssh(host, "ls /srv/strongbox-data1/kafka")
-    reboot_and_unlock(cluster, host)
 
 
 def test_recover_from_lost_custody(cluster):

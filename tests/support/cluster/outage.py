@@ -9,7 +9,6 @@ from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import nothing_lost
 from tests.support.execution.speed import until
 
-WAYS = ["reboot", "power cut"]
 _MESSAGES = 1000
 
 
@@ -19,6 +18,7 @@ def all_at_once(cluster: Cluster, how: str, unlock: Callable[[], None]) -> None:
     Kafka acknowledges records before they are on disk, so a simultaneous power cut could lose
     them. The disks are therefore synced first.
 
+    :param how: "reboot" or "power cut".
     :param unlock: called once all hosts are up.
     """
     topic = f"before-the-{how.replace(' ', '-')}"

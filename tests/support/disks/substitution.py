@@ -55,29 +55,30 @@ def close_as_printed(cluster, host, output):
     cluster.ssh(host, re.search(r"run `([^`]+)` on the host", " ".join(output.split()))[1])
 
 
-def _assert_closed(cluster, volume):
+def _assert_closed(cluster, host, volume):
     unit = shlex.quote(f"systemd-cryptsetup@strongbox\\x2d{volume}")
     state = f"systemctl is-active {unit} || :"
-    until(lambda: cluster.ssh(_BROKER, state).strip() in ("active", "failed"), "the unit's result")
-    assert f"strongbox-{volume}" not in cluster.ssh(_BROKER, "ls /dev/mapper").split()
-    assert cluster.active(_BROKER) == "inactive"
+    until(lambda: cluster.ssh(host, state).strip() in ("active", "failed"), "the unit's result")
+    assert f"strongbox-{volume}" not in cluster.ssh(host, "ls /dev/mapper").split()
+    assert cluster.active(host) == "inactive"
 
 
-def _assert_closed_at_boot(cluster, volume):
+def assert_closed_at_boot(cluster, host, volume):
     """Also if the key server crashes, is missing or does not listen, or the opener is missing."""
-    cluster.ssh(_BROKER, f"mv {files.MODULES} /root/moved")
-    cluster.tool("reboot", _BROKER)
-    _assert_closed(cluster, volume)
-    cluster.ssh(_BROKER, f"mv /root/moved {files.MODULES}")
-    cluster.tool("reboot", _BROKER)
-    _assert_closed(cluster, volume)
-    assert "is not authentic" in cluster.ssh(_BROKER, "journalctl -b -t strongbox-key")
-    other = _mount_point("data1" if volume == "main" else "main")
-    cluster.ssh(_BROKER, f"systemctl start {other}")
+    cluster.ssh(host, f"mv {files.MODULES} /root/moved")
+    cluster.tool("reboot", host)
+    _assert_closed(cluster, host, volume)
+    cluster.ssh(host, f"mv /root/moved {files.MODULES}")
+    cluster.tool("reboot", host)
+    _assert_closed(cluster, host, volume)
+    assert "is not authentic" in cluster.ssh(host, "journalctl -b -t strongbox-key")
+    for other in cluster.lab.disks(cluster.lab.host(host)):
+        if other.name != volume:
+            cluster.ssh(host, f"systemctl start {_mount_point(other.name)}")
+    start = f"systemctl reset-failed; systemctl start {cluster.service(host)}"
     for path in (files.PROGRAM, files.SOCKET, files.ALIGN_PROGRAM):
-        start = "systemctl reset-failed; systemctl start kafka"
-        cluster.ssh(_BROKER, f"mv {path} {path}.moved; {start}; mv {path}.moved {path}")
-        _assert_closed(cluster, volume)
+        cluster.ssh(host, f"mv {path} {path}.moved; {start}; mv {path}.moved {path}")
+        _assert_closed(cluster, host, volume)
 
 
 def assert_refused_and_replaced(booting, volume):
@@ -88,7 +89,7 @@ def assert_refused_and_replaced(booting, volume):
     cluster.ssh("kafka1", f"echo canary | kafka-cli console-producer --topic {topic}")
     cluster.ssh(_BROKER, f"head -c 1M {disk} >/root/pinned")
     substitute(cluster, _BROKER, volume)
-    _assert_closed_at_boot(cluster, volume)
+    assert_closed_at_boot(cluster, _BROKER, volume)
     restore = BOOT | {"volumes_restore": f"{_BROKER}.lab.test/{volume}"}
     assert "does not decrypt its data" in said(booting.deploy(RESTORE, restore))
 
