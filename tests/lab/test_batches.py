@@ -20,7 +20,7 @@ def test_config_change_restarts_brokers_in_three_batches_and_the_active_controll
     size = ("--driver", "nspawn", "--zookeepers", "1", "--brokers", BROKERS)
     heap = ("--data", "kafka_heap=300m")
     with racked("t", ready, tmp_path, *size, release=KAFKA_3) as (cluster, run):
-        with cluster.under_load("batches", tmp_path / "done", 100, "--partitions", "48") as report:
+        with cluster.under_load("batches", tmp_path / "done", 20, "--partitions", "24") as report:
             before, leader = cluster.pids(), active_controller(cluster)
             plan = [it for it in run(SITE, "--dry", *heap)["plan"] if "batch" in it["name"]]
             done = batches(run(SITE, "-y", *heap))

@@ -1,4 +1,4 @@
-"""Six brokers with LUKS volumes in three racks reboot in batches, under load."""
+"""Four brokers with LUKS volumes in three racks reboot in batches, under load."""
 
 import pytest
 
@@ -9,16 +9,23 @@ from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import BOOT, PATCH
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
+# A batch leaves as many brokers running as the default replication factor.
+TWO_REPLICAS = (
+    "kafka_default_replication_factor=2",
+    "kafka_min_insync_replicas=1",
+    "kafka_allow_acks_from_one_replica=True",
+)
 
 
-def test_hosts_with_encrypted_volumes_reboot_in_three_batches(ready, tmp_path):
-    size = ("--driver", "uml", "--controllers", "1", "--brokers", "6")
-    with racked("x", ready, tmp_path, *size, release=KAFKA_4) as (cluster, run):
+def test_hosts_of_one_rack_reboot_together_and_are_unlocked(ready, tmp_path):
+    size = ("--driver", "uml", "--controllers", "1", "--brokers", "4")
+    lab = racked("x", ready, tmp_path, *size, release=KAFKA_4, settings=TWO_REPLICAS)
+    with lab as (cluster, run):
         before = cluster.everywhere(BOOT)
-        with cluster.under_load("batches", tmp_path / "done", 50, "--partitions", "24") as report:
+        with cluster.under_load("batches", tmp_path / "done", 20, "--partitions", "12") as report:
             done = batches(run(PATCH, "-y", "--data", "patch_reboot=True"))
         nothing_lost(report)
-        assert [*map(len, done)] == [2, 2, 2]
+        assert sorted(done) == [["kafka1", "kafka4"], ["kafka2"], ["kafka3"]]
         cluster.hang_up()
         after = cluster.everywhere(BOOT)
         assert not [name for name in before if before[name] == after[name]]

@@ -8,16 +8,18 @@ from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster
 from tests.support.cluster.run_results import changed
 from tests.support.cluster.topologies import lab_beside
 
-_IN_BATCHES = ("--data", "kafka_restart_batch=100")
-
 
 @contextmanager
-def racked(kind, ready, folder, *options, release):
-    """A lab with brokers in three racks, and a function that runs deploys on it."""
+def racked(kind, ready, folder, *options, release, settings=()):
+    """A lab with brokers in three racks, and a function that runs deploys on it.
+
+    :param settings: for every run, as ``NAME=VALUE``.
+    """
+    data = [word for it in ("kafka_restart_batch=100", *settings) for word in ("--data", it)]
     inventory, cluster = in_racks(folder), Cluster(lab_beside(kind), ready=ready)
 
     def run(deploy, *more):
-        result = cluster.python("-m", "pyinfra", inventory, deploy, "--json", *_IN_BATCHES, *more)
+        result = cluster.python("-m", "pyinfra", inventory, deploy, "--json", *data, *more)
         print(result.stderr)
         assert result.returncode == 0
         return json.loads(result.stdout)
