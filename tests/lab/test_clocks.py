@@ -37,7 +37,7 @@ def host() -> Iterator[Cluster]:
     """An unprovisioned host, and two NTP servers."""
     cluster = Cluster(lab_beside("v"))
     try:
-        cluster.up("--driver", "uml", "--controllers", "1", "--brokers", "1")
+        cluster.up("--driver", "uml", "--hosts", "1")
         program = Path(time_server.__file__)
         command = [*network.inside(cluster.lab), sys.executable, str(program), GATEWAY]
         with subprocess.Popen(command) as process:
@@ -65,7 +65,7 @@ def test_verify_reports_a_clock_synchronized_with_an_undeclared_time_server(
         host.ssh(HOST, f"echo '{line.format(server)}' >{file}; systemctl restart {package}")
         until(lambda: host.ssh(HOST, f"{in_step.format(server)} && echo yes || :"), "the time")
         declared = f'hardening_time_servers=["{GATEWAY}"]'
-        report, _ = verify(host, "--limit", HOST, "--data", declared)
+        report, _ = verify(host, "--data", declared)
         return answers(report, outcome)[CLAIM, HOST]
 
     assert GATEWAY in told(GATEWAY, "holds")[0]

@@ -6,13 +6,14 @@ STRONGBOX_LAB_DRIVER=uml gives the hosts volumes, so that the broker also return
 import json
 import os
 import re
+from contextlib import contextmanager
 
 import pytest
 
 from lab.state import NSPAWN
-from tests.support.cluster.lab_cluster import SITE, lab_with
-from tests.support.cluster.run_results import nothing_lost, said
-from tests.support.cluster.topologies import lab_beside, provisioned
+from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
+from tests.support.cluster.run_results import nothing_lost, said, serves
+from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import VERIFY, answers
@@ -26,12 +27,6 @@ ACCESS, ROTATE = "deploys/access.py", "deploys/rotate_certs.py"
 RENEW_ALL = ("--data", "rotate=leaf", "--data", "rotate_again_after_minutes=0")
 PUBLIC_KEYS = """for file in $(grep -rl 'PRIVATE KEY' /srv/strongbox/*/tls); do
     openssl pkey -in $file -pubout | sha256sum; done"""
-
-
-@pytest.fixture(scope="module", params=["controllers", "zookeepers"])
-def small(request, ready):
-    hosts = ("--driver", DRIVER, f"--{request.param}", "1", "--brokers", "3")
-    yield from provisioned(lab_beside("d"), ready, *hosts)
 
 
 class Folder:
@@ -102,20 +97,61 @@ class Folder:
         return line
 
 
+@contextmanager
+def installed(kind, ready, path, *hosts):
+    """Start a lab, install its cluster, and yield the `Folder`."""
+    cluster = Cluster(lab_beside(kind), ready=ready)
+    try:
+        cluster.up("--driver", DRIVER, *hosts)
+        folder = Folder(cluster, path)
+        folder.run(SITE)
+        issue = ("-m", "strongbox", "clients", "issue", "-i", folder.inventory)
+        for who in (("admin", "--operator"), ("demo",)):
+            issued = cluster.python(*issue, *who, "--out", str(cluster.lab.clients))
+            assert issued.returncode == 0, issued.stderr
+        yield folder
+    finally:
+        cluster.down()
+
+
 @pytest.fixture(scope="module")
-def folder(small, tmp_path_factory):
-    made = Folder(small, tmp_path_factory.mktemp("folder"))
-    made.run(SITE)
-    return made
+def folder(ready, tmp_path_factory):
+    hosts = ("--controllers", "1", "--brokers", "3")
+    with installed("d", ready, tmp_path_factory.mktemp("folder"), *hosts) as made:
+        yield made
 
 
-def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(small, folder, tmp_path):
+def kill_first_broker(cluster, topic):
+    cluster.tool("cut", DEAD)
+    describe = ("topics", "--describe", "--topic", topic, "--under-replicated-partitions")
+    until(lambda: cluster.kafka(*describe, host=ALIVE), "the broker's removal from the ISRs")
+
+
+def test_zookeeper_cluster_gets_acls_and_passwords_without_a_broker_but_no_topic(ready, tmp_path):
+    """This test is the first, so that only one lab runs at a time."""
+    with installed("e", ready, tmp_path, "--zookeepers", "1", "--brokers", "2") as folder:
+        small = folder.cluster
+        serves(small, "outage")
+        kill_first_broker(small, "outage")
+        folder.declare(access_acls={"billing": {"consumes": ["outage"]}})
+        folder.run(ACCESS, *SKIP)
+        assert "User:billing" in small.kafka("acls", "--list", "--topic", "outage", host=ALIVE)
+        folder.declare(access_topics={"new": {"partitions": 1, "replicas": 2}})
+        assert "until it is back" in said(folder.attempt(ACCESS, *SKIP))
+        folder.password.write_text(password := canary())
+        folder.run(SITE, *SKIP)
+        assert folder.accepts(ALIVE, password)
+        small.tool("start", DEAD)
+        folder.run("deploys/unlock.py")
+        assert folder.accepts(DEAD, password)
+
+
+def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folder, tmp_path):
+    small = folder.cluster
     old_keys = {*"".join(small.everywhere(PUBLIC_KEYS).values()).split()} - {"-"}
     old_password, new_password = folder.password.read_text(), canary()
-    with small.under_load("outage", tmp_path / "done", 50) as report:
-        small.tool("cut", DEAD)
-        describe = ("topics", "--describe", "--topic", "outage", "--under-replicated-partitions")
-        until(lambda: small.kafka(*describe, host=ALIVE), "the broker's removal from the ISRs")
+    with small.under_load("outage", tmp_path / "done", 20) as report:
+        kill_first_broker(small, "outage")
         survivors = [host for host in small.hosts if host != DEAD]
         pids = small.pids(survivors)
 
@@ -126,11 +162,7 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(small
         assert "User:billing" in small.kafka("acls", "--list", "--topic", "outage", host=ALIVE)
 
         folder.declare(access_topics={"new": {"partitions": 1, "replicas": 3}})
-        if small.zookeepers:
-            assert "until it is back" in said(folder.attempt(ACCESS, *SKIP))
-            folder.declare(access_topics={})
-        else:
-            folder.run(ACCESS, *SKIP)
+        folder.run(ACCESS, *SKIP)
 
         folder.password.write_text(new_password)
         folder.run(SITE, *SKIP)
@@ -165,7 +197,8 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(small
     assert folder.accepts(DEAD, new_password) and not folder.accepts(DEAD, old_password)
 
 
-def test_dynamic_broker_configs_are_drift_until_the_printed_commands_have_run(small, folder):
+def test_dynamic_broker_configs_are_drift_until_the_printed_commands_have_run(folder):
+    small = folder.cluster
     alter = ("configs", "--alter", "--entity-type", "brokers")
     # The others are not declared, or have the declared value.
     defaults = "log.cleaner.dedupe.buffer.size=9000000,message.max.bytes=2000000"

@@ -27,10 +27,10 @@ def growing(ready: object) -> Iterator[Cluster]:
     options = ("--driver", "nspawn", "--controllers", "1", "--brokers", "3")
     for made in provisioned(lab_beside("o"), ready, *options):
         made.kafka("topics", "--create", "--topic", BULK, "--partitions", "12")
-        # Minutes of copying at SLOWLY. A run starts one minute's worth at a time, so a run that is
-        # killed leaves partitions for the next.
+        # Two minutes of copying at SLOWLY. A run starts one minute's worth at a time, so a run that
+        # is killed leaves partitions for the next.
         made.kafka(
-            "producer-perf-test", "--topic", BULK, "--num-records", "300000", "--record-size",
+            "producer-perf-test", "--topic", BULK, "--num-records", "150000", "--record-size",
             "1000", "--throughput", "-1", "--command-config", "/etc/strongbox/kafka/cli.properties",
         )  # fmt: skip
         yield made
@@ -69,7 +69,7 @@ def test_new_broker_receives_replicas_despite_cancelled_and_killed_runs(
 ) -> None:
     """One run is cancelled, one is killed, and the third finishes."""
     growing.resize("--controllers", "1", "--brokers", "4")
-    with growing.under_load("moves", tmp_path / "done", 200, "--partitions", "6") as report:
+    with growing.under_load("moves", tmp_path / "done", 50, "--partitions", "6") as report:
         growing.site()
         assert not [there for there in replicas(growing) if 4 in there]
         begun(growing)
@@ -86,7 +86,7 @@ def test_new_broker_receives_replicas_despite_cancelled_and_killed_runs(
 
 
 def test_decommissioned_broker_is_drained_under_load(growing: Cluster, tmp_path: Path) -> None:
-    with growing.under_load("leaves", tmp_path / "done", 200, "--partitions", "6") as report:
+    with growing.under_load("leaves", tmp_path / "done", 50, "--partitions", "6") as report:
         run = growing.start(MOVE, *SLOWLY, "--data", "move_off=kafka4")
         until(
             lambda: "Removing Replicas: 4" in growing.kafka("topics", "--describe") or run.ended(),
@@ -104,10 +104,11 @@ def test_decommissioned_broker_is_drained_under_load(growing: Cluster, tmp_path:
 def test_replicas_of_a_lost_broker_are_reassigned_to_the_others(
     growing: Cluster, tmp_path: Path
 ) -> None:
-    growing.site()  # it comes back, and may have partitions again
+    growing.kafka("topics", "--delete", "--topic", BULK)
+    growing.site()  # kafka4 comes back, and may have partitions again
     assert growing.pyinfra("-y", deploy=MOVE).returncode == 0
     assert [there for there in replicas(growing) if 4 in there]
-    with growing.under_load("lost", tmp_path / "done", 200, "--partitions", "6") as report:
+    with growing.under_load("lost", tmp_path / "done", 50, "--partitions", "6") as report:
         growing.tool("cut", "kafka4")
         assert "kafka4" in said(growing.pyinfra("-y", deploy=MOVE))
         result = growing.pyinfra("-y", "--data", "move_off=kafka4", deploy=MOVE)

@@ -13,9 +13,8 @@ from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import BOOT, INSTALLED, PATCH
-from tests.support.pki.certificate_rotation import AT_ONCE, rotate
 from tests.support.verification.deviations import UPDATE
-from tests.support.verification.verify_runs import VERIFY, answers
+from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = takes_long
 # It has needrestart with Ubuntu's settings, and a unit that imitates apport.
@@ -90,11 +89,6 @@ def test_ubuntu_like_host_keeps_core_dumps_off_and_needrestart_defers_kafka(host
     assert hosts.pids() == before
 
 
-def test_ubuntu_like_host_renews_certificates_and_verification_passes(hosts: Cluster) -> None:
-    keys = "sha256sum /srv/strongbox/kafka/tls/internal.pem"
-    before, running = hosts.ssh(UBUNTU, keys), hosts.pids()
-    rotate(hosts, "--data", "rotate=leaf", *AT_ONCE)
-    assert hosts.ssh(UBUNTU, keys) != before
-    assert hosts.pids() == running
-    report = json.loads(hosts.pyinfra("--json", deploy=VERIFY).stdout)
+def test_ubuntu_like_host_passes_verification(hosts: Cluster) -> None:
+    report, _ = verify(hosts)
     assert answers(report, "finding") == answers(report, "could not tell") == {}

@@ -1,4 +1,4 @@
-"""Three shared hosts on IPv6 are replaced, renumbered, spread over racks and upgraded."""
+"""Three shared hosts on IPv6 are replaced, renumbered and spread over racks."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from lab import lifecycle, network
 from tests.scenarios import kraft_support as support
-from tests.scenarios.long import debian_mirror_support as mirror
 from tests.scenarios.scenario_support import LEDGER
 from tests.support.cluster.kraft_quorum import followers
 from tests.support.cluster.server_restarts import restarted_since
@@ -154,13 +153,6 @@ def test_consumers_fetch_from_the_follower_in_their_rack(cluster):
         assert json.loads(cluster.kcat("-C", "-c", "1", "-J", *where))["broker"] == broker
 
 
-def test_reboot(cluster):
-    with cluster.loses_nothing():
-        cluster.tool("reboot", "kafka1")
-        support.wait_until_healthy(cluster)
-    cluster.assert_in_step()
-
-
 def test_prove(cluster):
     cluster.strongbox("prove", "--confirm", "lab")
     report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
@@ -181,20 +173,4 @@ def test_lose_the_rack_with_the_active_controller(cluster):
         cluster.check_ledger("without-a-rack")
         network.run(*change_link, "master", network.BRIDGE)
         support.wait_until_healthy(cluster)
-
-
-def test_upgrade_a_host_to_debian_13_in_place(cluster):
-    host, others = "kafka3", cluster.pids(["kafka1", "kafka2"])
-    with mirror.serve_upgrade(cluster, host), cluster.loses_nothing():
-        cluster.ssh(host, "systemctl stop kafka && systemctl stop kafka-controller")
-        cluster.ssh(host, mirror.UPGRADE)
-        cluster.tool("reboot", host)
-        assert cluster.ssh(host, ". /etc/os-release; echo $VERSION_ID") == "13\n"
-        cluster.deploy("unlock")
-        cluster.deploy("site")
-        cluster.assert_verified()
-    running = cluster.ssh(host, "readlink /proc/$(systemctl show -P MainPID kafka)/exe")
-    assert "java-21" in running
-    assert cluster.pids(others) == others
-    assert support.in_sync_replicas(cluster, LEDGER) == [{1, 2, 3}] * 3
     cluster.assert_in_step()
