@@ -1,7 +1,8 @@
-"""A run names the cause when a service does not start, on hosts with real systemd and LUKS."""
+"""A run names the cause when a service does not start, on a host with real systemd and LUKS."""
 
 from __future__ import annotations
 
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -11,13 +12,14 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_3
 from lab.software import make_redactors
-from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import said
+from tests.support.cluster.lab_cluster import INVENTORY, Cluster, Result
+from tests.support.cluster.run_results import said, serves
 from tests.support.cluster.topologies import lab_beside, provisioned
+from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 
 pytestmark = takes_long
-HOSTS = ("--driver", "uml", "--zookeepers", "1", "--brokers", "1")
+HOST, HOSTS = "kafka1", ("--driver", "uml", "--brokers", "1", "--shared-zookeepers", "1")
 CLASSES = make_redactors(KAFKA_3)[1].directory
 LOGS = "/srv/strongbox/zookeeper/logs"
 SECRET = "CANARY-kettle"
@@ -30,12 +32,12 @@ def small(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
 
 @contextmanager
 def broken(cluster: Cluster, do: str, undo: str, unit: str = "zookeeper") -> Iterator[None]:
-    """Stop a unit on zk1, and break its next start."""
-    cluster.ssh("zk1", f"systemctl stop {unit}; {do}")
+    """Stop a unit, and break its next start."""
+    cluster.ssh(HOST, f"systemctl stop {unit}; {do}")
     try:
         yield
     finally:
-        cluster.ssh("zk1", f"systemctl stop {unit}; {undo}")
+        cluster.ssh(HOST, f"systemctl stop {unit}; {undo}")
 
 
 def overridden(cluster: Cluster, *directives: str, unit: str = "zookeeper"):
@@ -80,7 +82,7 @@ def test_failed_redaction_check_is_reported_with_its_reason(small: Cluster) -> N
 @pytest.mark.parametrize("options", [(), ("-vvv",)])
 def test_jvm_that_exits_is_reported_with_its_redacted_output(small: Cluster, options) -> None:
     """Java quotes the option that it does not know, and the unit prints a secret too."""
-    small.ssh("zk1", f"echo 'password={SECRET}' >/run/secret")
+    small.ssh(HOST, f"echo 'password={SECRET}' >/run/secret")
     script = f'exec {CLASSES}/launch {LOGS} java "-XX:$$(cat /run/secret)"'
     with overridden(
         small, "ExecStartPre=/bin/cat /run/secret", "ExecStart=", f"ExecStart=/bin/sh -c '{script}'"
@@ -107,8 +109,8 @@ def test_a_crash_loop_after_the_start_shows_the_service_log(small: Cluster) -> N
     damage = f"cp -a {data} /root; for file in {data}/snapshot.*; do echo junk >$file; done"
     with broken(small, damage, f"cp -a /root/version-2/. {data}; rm -r /root/version-2"):
         output, last = failure(small, "--data", "zookeeper_start_timeout_s=90")
-    early, _, final = output.partition("zk1 failed: ")
-    assert "zk1: still waiting, as systemd restarts it:" in early
+    early, _, final = output.partition("kafka1 failed: ")
+    assert "kafka1: still waiting, as systemd restarts it:" in early
     assert "zookeeper failed: Java (ExecStart=" in early and "zookeeper failed: Java (" in last
     assert f"{LOGS}/zookeeper.log:" in final and "No snapshot found" in final
     assert "zookeeper did not come back within 90 s" in final
@@ -133,22 +135,39 @@ def test_the_start_timeout_reaches_systemd_without_a_restart(small: Cluster) -> 
     small.site()
     before = small.pids()
     small.site("--data", "zookeeper_start_timeout_s=1860")
-    assert small.ssh("zk1", "systemctl show -P TimeoutStartUSec zookeeper") == "31min\n"
+    assert small.ssh(HOST, "systemctl show -P TimeoutStartUSec zookeeper") == "31min\n"
     small.site()
     assert small.pids() == before
     small.assert_in_step()
 
 
+def test_status_reports_a_full_disk_first_and_its_fix_works(small: Cluster) -> None:
+    def status() -> Result:
+        return small.python("-m", "strongbox", "status", INVENTORY)
+
+    filler, free = "/srv/strongbox/filler", "$(df -B1 --output=avail /srv/strongbox | tail -1)"
+    small.ssh(HOST, "systemctl stop kafka && systemctl stop zookeeper")
+    small.ssh(HOST, f"fallocate -l $(({free} - 1000000)) {filler}")
+    full = status()
+    small.ssh(HOST, f"rm {filler}")
+    assert full.returncode == 2, full.stdout + full.stderr
+    problem, fix, *_ = full.stdout.splitlines()
+    assert problem == f"critical: {HOST}: /srv/strongbox is full", full.stdout
+    result = small.python("-m", *shlex.split(fix[fix.rindex("strongbox run ") :]), "-y")
+    assert result.returncode == 0, (result.stdout + result.stderr)[-3000:]
+    until(lambda: status().returncode == 0, "a healthy cluster", 3)
+    serves(small)
+
+
 def test_the_lab_saves_its_hosts_logs_after_a_failure(small: Cluster) -> None:
     saved = small.lab.root / f"{small.lab.name}.logs"
     shutil.rmtree(saved, ignore_errors=True)
-    small.ssh("zk1", f"echo 'token={SECRET}' >/run/secret")
+    small.ssh(HOST, f"echo 'token={SECRET}' >/run/secret")
     with overridden(small, "ExecStartPre=/bin/cat /run/secret /missing"):
         output = said(small.python("-m", "lab", "run", *HOSTS))
     (folder,) = saved.iterdir()
-    logs = {path.name: path.read_text() for path in folder.iterdir()}
+    log = (folder / f"{HOST}.log").read_text()
     shutil.rmtree(saved)
     assert f"the hosts' logs are saved in {folder}" in output
-    assert "token=********" in logs["zk1.log"] and f"==> {LOGS}/zookeeper.log" in logs["zk1.log"]
-    assert "/kafka/logs/server.log <==" in logs["kafka1.log"]
-    assert f"token={SECRET}" not in logs["zk1.log"]
+    assert f"==> {LOGS}/zookeeper.log" in log and "/kafka/logs/server.log <==" in log
+    assert "token=********" in log and f"token={SECRET}" not in log

@@ -94,7 +94,7 @@ _BEHIND = {"missed_revocations": ["lacks 1 certificate revocation"]}
 _PENDING = {"pending_change": "kafka runs with other settings"}
 _UNLOCK, _SITE = ("strongbox run unlock",), ("strongbox run site",)
 _ROTATE, _SET_CLOCK = ("strongbox run rotate-certs",), ("sudo timedatectl",)
-_GUESTS = "tests/lab/test_status.py::test_"
+_STARTS = "tests/lab/test_start_failures.py::test_"
 _GROWTH = "tests/lab/test_volumes_growth.py::test_"
 _RECORDED = "tests/fake/test_status_faults.py::test_"
 
@@ -210,7 +210,7 @@ FAULTS = {
     "locked volume": Fault(
         "volume.locked", "critical", "locked: volume main", _UNLOCK,
         observe({"kafka3": _STOPPED | {"locked_volumes": ["main"]}}),
-        also_in=f"{_GUESTS}powered_off_host_is_reported_as_unreachable_and_after_boot_as_locked",
+        also_in="tests/scenarios/test_one_host.py::test_unlock_after_a_power_cut",
     ),
     "restored disks": Fault(
         "volume.locked", "critical", "locked: volume main",
@@ -226,7 +226,7 @@ FAULTS = {
     "full disk": Fault(
         "disk.full", "critical", "/srv is full", _UNLOCK,
         observe({"kafka2": _STOPPED | {"disk_percent": {"/srv": 100}}}),
-        also_in=f"{_GUESTS}full_disk_is_reported_first_and_the_fix_works",
+        also_in=f"{_STARTS}status_reports_a_full_disk_first_and_its_fix_works",
     ),
     "nearly full disk": Fault(
         "disk.low", "warning", "/srv is 90% full", _SITE,

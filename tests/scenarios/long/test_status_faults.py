@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.scenarios.status_faults_support import FAULTS, cause_and_repair
+from tests.scenarios.status_causes_support import expire_certificate
+from tests.scenarios.status_faults_support import FAULTS, cause_and_repair, repair
 from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.thorough import takes_long
 
@@ -20,7 +21,17 @@ _NAMES = [name for name in FAULTS if FAULTS[name].cause and name not in _ELSEWHE
 def test_install(cluster):
     cluster.up(*hosts_of(KRAFT))
     cluster.install()
-    assert cluster.strongbox("status").startswith("lab: healthy\n")
+    status = cluster.strongbox("status")
+    assert status.startswith("lab: healthy\n")
+    assert "KRaft: 1 of 1 in sync" in status and "0 offline" in status
+
+
+def test_broker_that_has_restarted_with_an_expired_certificate_is_repaired(cluster):
+    expire_certificate(cluster)
+    cluster.ssh("kafka1", "systemctl restart kafka || :")
+    status = cluster.python("-m", "strongbox", "status").stdout
+    assert status.startswith("critical: kafka1: a certificate has expired"), status
+    repair(cluster, "expired certificate")
 
 
 @pytest.mark.parametrize("name", _NAMES, ids=lambda it: it.replace(" ", "_"))
