@@ -45,6 +45,8 @@ def assert_recovers_from_expiry(cluster: Cluster, with_cas: bool) -> None:
         anchor.write_text(anchor.read_text().replace(*digests))
         issuers[name] = current, ring.get_private_key(current)
     loaded = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
+    # First, as a controlled shutdown would wait minutes for a quorum that rejects the broker.
+    cluster.everywhere("systemctl stop kafka", cluster.brokers)
     month = datetime.timedelta(days=30)
     for host in cluster.hosts:
         name, address = f"{host}.lab.test", cluster.address(host)

@@ -35,10 +35,10 @@ def kill_and_finish(cluster: Cluster, tmp_path: Path, *asked: str, every: int = 
         print(f"killed after change {moment}, finished by the next run", flush=True)
         moment += every
     assert status == 0, moment
-    assert 4 * len(cluster.hosts) < int(count.read_text()) < moment
     assert restarted == {}, "services reload their certificates without a restart"
     assert rotate(cluster) == {}
     cluster.assert_in_step()
     with handshakes.going_on(cluster) as hands:
         serves(cluster, "rotation")
     assert hands.refused == [] and hands.good > 0
+    assert 4 * len(cluster.hosts) < int(count.read_text()) < moment
