@@ -1,16 +1,15 @@
-"""Plain Debian hosts are provisioned as the README says: with the installed package, and a folder
-from `strongbox new`. The other tests' hosts have Kafka preinstalled."""
+"""Debian hosts are provisioned as the README says: with the package from a Git URL or a wheel, and
+a folder from `strongbox new`. Other tests use the clone, and hosts with Kafka preinstalled."""
 
 from __future__ import annotations
 
 import os
 import re
-from pathlib import Path
 
 import pytest
 
 from lab import network
-from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
+from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from lab.state import PROJECT, USER
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.topologies import lab_beside
@@ -18,89 +17,108 @@ from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 from tests.support.releases.installed_package import LATER, environment, install, releases
 
+pytestmark = takes_long
 APPLY = [("Press Enter to apply", "")]
 INVENTORY = "inventories/payments.py"
-NUMBERED = {
-    "controllers": "controller_id",
-    "zookeepers": "zookeeper_id",
-    "brokers": "kafka_broker_id",
-}
-SERVICES = {"controllers": "controller", "zookeepers": "zookeeper", "brokers": "kafka"}
 # The ZooKeeper jars that the JVM has open.
 ZOOKEEPER_JARS = (
     "readlink /proc/$(pgrep -x java)/fd/* | sed -n 's|.*/libs/\\(zookeeper-.*\\)|\\1|p' | sort -u"
 )
-_TWO_BROKERS = {
-    "kafka_default_replication_factor": 2,
-    "kafka_min_insync_replicas": 1,
-    "kafka_allow_acks_from_one_copy": True,
-}
 
 
-@takes_long
-@pytest.mark.parametrize(("others", "release"), [("controllers", KAFKA_4), ("zookeepers", KAFKA_3)])
-def test_fresh_debian_hosts_become_a_working_cluster_that_an_upgrade_leaves_unchanged(
-    tmp_path: Path, others: str, release: Release
-) -> None:
-    cluster = Cluster(lab_beside("n"))
-    try:
-        cluster.up("--driver", "nspawn", f"--{others}", "1", "--brokers", "2", release=release,
-                   STRONGBOX_LAB_BARE="1")  # fmt: skip
-        assert set(cluster.everywhere("ls -A /opt").values()) == {""}
-        installed, folder = environment(tmp_path), tmp_path / "payments"
-        now, later = releases(tmp_path)
-        installed.pip(now)
+@pytest.fixture
+def cluster():
+    """A lab that is not up yet."""
+    made = Cluster(lab_beside("n"))
+    yield made
+    made.down()
 
-        def run(*words: str) -> str:
-            result = installed.run(
-                folder if folder.exists() else tmp_path, "-m", *words,
-                before=network.inside_with_names(cluster.lab),
-                STRONGBOX_CA_PASSPHRASE="six words that nobody else knows",
-            )  # fmt: skip
-            assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
-            return result.stdout
 
-        run("strongbox", "new", "payments")
-        (folder / INVENTORY).write_text(inventory(cluster, release))
-        run("strongbox", "ca", "init", "-i", INVENTORY)
-        run("pyinfra", "-y", INVENTORY, "deploys/site.py")
-        installed_there = cluster.everywhere("ls /opt/strongbox")
-        assert all({"dist", "classes"} <= {*found.split()} for found in installed_there.values())
-        if others == "zookeepers":
-            # Apache's archive has 3.8.4, which needs a restart to load a certificate.
-            assert set(cluster.everywhere(ZOOKEEPER_JARS).values()) == {
-                "zookeeper-3.8.6.jar\nzookeeper-jute-3.8.6.jar\n"
-            }
-            before = cluster.pids()
-            run("pyinfra", "-y", INVENTORY, "deploys/rotate_certs.py",
-                "--data", "rotate=leaf", "--data", "rotate_again_after_minutes=0")  # fmt: skip
-            assert cluster.pids() == before
-        cluster.kafka("topics", "--create", "--topic", "paid")
-        cluster.ssh("kafka1", "echo one message | kafka-cli console-producer --topic paid")
+def render_inventory(cluster):
+    """Return an inventory of a ZooKeeper host and a broker, independent of the lab's code."""
+    archive = str(cluster.lab.archives / KAFKA_3.archive)
+    quick = ["-XX:TieredStopAtLevel=1"]  # halves the CPU time
+    by_group = {
+        "zookeepers": {
+            "zookeeper_id": 1, "zookeeper_archive": archive, "zookeeper_jvm_options": quick,
+        },
+        "brokers": {
+            "kafka_broker_id": 1, "kafka_archive": archive, "kafka_jvm_options": quick,
+            "kafka_default_replication_factor": 1, "kafka_min_insync_replicas": 1,
+        },
+    }  # fmt: skip
+    lines = []
+    for host in cluster.lab.hosts():
+        settings = by_group[host.role] | {
+            "ssh_hostname": host.address,
+            "ssh_user": USER,
+            "ssh_key": str(cluster.lab.key),
+            "ssh_known_hosts_file": str(cluster.lab.known_hosts),
+            "common_hostname": host.fqdn,
+            "common_addresses": [host.address],
+            "volumes_unencrypted": True,
+            "hardening_kernel_unprotected": True,
+        }
+        lines.append(f"{host.role} = {[(host.name, settings)]!r}\n")
+    return "".join(lines)
 
-        pinned = folder / "requirements.txt"
-        assert pinned.read_text() == f"{now}\n"
-        pinned.write_text(later)
-        installed.pip("-r", pinned)
-        assert run("strongbox", "--version").split()[-1] == LATER
-        run("strongbox", "new", ".")
-        assert run("strongbox", "drift", INVENTORY, "deploys/site.py").startswith("in sync")
-        # Its exit code is 0 only if every check passes.
-        run("pyinfra", "-y", INVENTORY, "deploys/verify.py")
-        read = ("--topic", "paid", "--from-beginning", "--max-messages", "1")
-        assert "one message" in cluster.kafka("console-consumer", *read)
-    finally:
-        cluster.down()
+
+def test_package_from_a_git_url_installs_a_cluster_that_an_upgrade_leaves_unchanged(
+    cluster, tmp_path
+):
+    cluster.up("--driver", "nspawn", "--zookeepers", "1", "--brokers", "1", STRONGBOX_LAB_BARE="1")
+    assert set(cluster.everywhere("ls -A /opt").values()) == {""}
+    installed, folder = environment(tmp_path), tmp_path / "payments"
+    now, later = releases(tmp_path)
+    installed.pip(now)
+
+    def run(*words):
+        result = installed.run(
+            folder if folder.exists() else tmp_path, "-m", *words,
+            before=network.inside_with_names(cluster.lab),
+            STRONGBOX_CA_PASSPHRASE="six words that nobody else knows",
+        )  # fmt: skip
+        assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
+        return result.stdout
+
+    run("strongbox", "new", "payments")
+    (folder / INVENTORY).write_text(render_inventory(cluster))
+    run("strongbox", "ca", "init", "-i", INVENTORY)
+    run("pyinfra", "-y", INVENTORY, "deploys/site.py")
+    installed_there = cluster.everywhere("ls /opt/strongbox")
+    assert all({"dist", "classes"} <= {*found.split()} for found in installed_there.values())
+    # Apache's archive has 3.8.4, which needs a restart to load a certificate.
+    assert set(cluster.everywhere(ZOOKEEPER_JARS).values()) == {
+        "zookeeper-3.8.6.jar\nzookeeper-jute-3.8.6.jar\n"
+    }
+    before = cluster.pids()
+    run("pyinfra", "-y", INVENTORY, "deploys/rotate_certs.py",
+        "--data", "rotate=leaf", "--data", "rotate_again_after_minutes=0")  # fmt: skip
+    assert cluster.pids() == before
+    cluster.kafka("topics", "--create", "--topic", "paid")
+    cluster.ssh("kafka1", "echo one message | kafka-cli console-producer --topic paid")
+
+    pinned = folder / "requirements.txt"
+    assert pinned.read_text() == f"{now}\n"
+    pinned.write_text(later)
+    installed.pip("-r", pinned)
+    assert run("strongbox", "--version").split()[-1] == LATER
+    run("strongbox", "new", ".")
+    assert run("strongbox", "drift", INVENTORY, "deploys/site.py").startswith("in sync")
+    # Its exit code is 0 only if every check passes.
+    run("pyinfra", "-y", INVENTORY, "deploys/verify.py")
+    read = ("--topic", "paid", "--from-beginning", "--max-messages", "1")
+    assert "one message" in cluster.kafka("console-consumer", *read)
 
 
 class Newcomer:
-    """Types the README's commands on a terminal, with the installed package and an empty home."""
+    """Types the README's commands on a terminal, with the installed wheel and an empty home."""
 
-    def __init__(self, root):
+    def __init__(self, cluster, root):
         readme = (PROJECT / "README.md").read_text()
         (block,) = re.findall(r"```sh\n(strongbox new .*?)```", readme, re.DOTALL)
         self.new, self.site, self.access, self.issue, self.send, self.receive = block.splitlines()
-        self.installed, self.cluster = install(root), Cluster(lab_beside("n"))
+        self.installed, self.cluster = install(root), cluster
         self.home, self.folder = root / "home", root / "payments"
         self.folder.mkdir()
         (self.home / ".ssh").mkdir(parents=True)
@@ -143,48 +161,37 @@ class Newcomer:
 
 
 @pytest.fixture
-def newcomer(tmp_path):
-    made = Newcomer(tmp_path)
-    yield made
-    made.cluster.down()
+def newcomer(cluster, tmp_path):
+    return Newcomer(cluster, tmp_path)
 
 
-@takes_long
-def test_a_client_sends_a_message_after_the_commands_of_the_readme(newcomer):
-    newcomer.cluster.up("--driver", "nspawn", "--hosts", "3", STRONGBOX_LAB_BARE="1")
-    assert set(newcomer.cluster.everywhere("ls -A /opt").values()) == {""}
-    newcomer.declare("kafka1 kafka2 kafka3", "kafka1,kafka2,kafka3")
-    assert len(newcomer.type("strongbox run site --dry --diff 2>&1 | cat").splitlines()) < 800
-    newcomer.reach_first_message()
-    assert newcomer.type("strongbox drift --json -q 2>/dev/null") == "[]\n"
-
-
-@takes_long
-def test_readme_puts_kafka_on_the_private_one_of_two_networks(newcomer):
-    cluster = newcomer.cluster
-    cluster.up("--driver", "nspawn", "--controllers", "1", "--brokers", "1", "--two-networks")
-    controller, broker = hosts = cluster.lab.hosts()
-    route = cluster.ssh("kafka1", f"ip route get {controller.public_address} 2>&1 || true")
+def test_wheel_and_readme_install_a_cluster_on_the_private_one_of_two_networks(cluster, newcomer):
+    cluster.up("--driver", "nspawn", "--hosts", "3", "--two-networks", STRONGBOX_LAB_BARE="1")
+    assert set(cluster.everywhere("ls -A /opt").values()) == {""}
+    first, second, _ = hosts = cluster.lab.hosts()
+    route = cluster.ssh("kafka1", f"ip route get {second.public_address} 2>&1 || true")
     assert "unreachable" in route
     aliases = "".join(f"Host {it.name}\n HostName {it.public_address}\n" for it in hosts)
-    assert "warning" not in newcomer.declare("controller1 kafka1", "controller1", aliases)
+    shown = newcomer.declare("kafka1 kafka2 kafka3", "kafka1,kafka2,kafka3", aliases)
+    assert "warning" not in shown
     declared = (newcomer.folder / INVENTORY).read_text()
     assert all(f'"common_addresses": ["{it.address}"]' in declared for it in hosts)
-    assert broker.public_address in (newcomer.folder / "ssh_config.example").read_text()
+    assert first.public_address in (newcomer.folder / "ssh_config.example").read_text()
+    assert len(newcomer.type("strongbox run site --dry --diff 2>&1 | cat").splitlines()) < 800
 
-    cluster.ssh("kafka1", "sed -i.whole /controller1/d /etc/hosts")
-    assert f"cannot resolve {controller.fqdn}" in newcomer.type(newcomer.site, APPLY, code=1)
+    cluster.ssh("kafka1", "sed -i.whole /kafka2/d /etc/hosts")
+    assert f"cannot resolve {second.fqdn}" in newcomer.type(newcomer.site, APPLY, code=1)
     assert set(cluster.everywhere("ls -A /srv").values()) == {""}
     cluster.ssh("kafka1", "mv /etc/hosts.whole /etc/hosts")
 
     newcomer.reach_first_message()
-    connections = cluster.ssh("controller1", "ss -Htnp state established | grep java")
-    assert broker.address in connections and controller.public_address not in connections
+    connections = cluster.ssh("kafka2", "ss -Htnp state established | grep java")
+    assert first.address in connections and second.public_address not in connections
+    assert newcomer.type("strongbox drift --json -q 2>/dev/null") == "[]\n"
+    newcomer.type("strongbox run verify -y")
 
 
-@takes_long
-def test_readme_works_on_a_host_with_only_ipv6(newcomer):
-    cluster = newcomer.cluster
+def test_readme_works_on_a_host_with_only_ipv6(cluster, newcomer):
     cluster.up("--driver", "nspawn", "--hosts", "1", "--ipv6")
     alias = f"Host kafka1\n HostName {cluster.address('kafka1')}\n"
     assert "warning" not in newcomer.declare("kafka1", "", alias)
@@ -192,9 +199,8 @@ def test_readme_works_on_a_host_with_only_ipv6(newcomer):
     newcomer.reach_first_message()
 
 
-@takes_long
-def test_formatted_disk_with_a_shared_link_is_usable_after_the_printed_advice(newcomer):
-    cluster, lab = newcomer.cluster, newcomer.cluster.lab
+def test_formatted_disk_with_a_shared_link_is_usable_after_the_printed_advice(cluster, newcomer):
+    lab = cluster.lab
     cluster.up("--driver", "uml", "--hosts", "1", "--data-disks", "1")
     # It sorts before the disks' own links.
     rule = 'KERNEL=="ubd[bc]", SYMLINK+="disk/by-id/both"'
@@ -219,28 +225,3 @@ def test_formatted_disk_with_a_shared_link_is_usable_after_the_printed_advice(ne
     only_main = 'del brokers[0][1]["volumes_layout"]["data1"]\n'
     file.write_text(file.read_text().replace("lab-main", "both") + only_main)
     assert "is a name of several disks" in newcomer.type("strongbox run site -y", code=1)
-
-
-def inventory(cluster: Cluster, release: Release) -> str:
-    """Return an inventory of the lab's hosts that is independent of the lab's code."""
-    archive = str(cluster.lab.archives / release.archive)
-    groups: dict[str, list[tuple[str, dict[str, object]]]] = {}
-    for host in cluster.info["hosts"]:
-        role, number = host["role"], int(host["name"][-1])
-        settings = {
-            "ssh_hostname": host["address"],
-            "ssh_user": USER,
-            "ssh_key": str(cluster.lab.key),
-            "ssh_known_hosts_file": str(cluster.lab.known_hosts),
-            "common_hostname": host["fqdn"],
-            "common_addresses": [host["address"]],
-            NUMBERED[role]: number + 1000 * (role == "controllers"),
-            f"{'zookeeper' if role == 'zookeepers' else 'kafka'}_archive": archive,
-            f"{SERVICES[role]}_jvm_options": ["-XX:TieredStopAtLevel=1"],  # halves the CPU time
-            "volumes_unencrypted": True,
-            "hardening_kernel_unprotected": True,
-        }
-        if role == "brokers":
-            settings |= _TWO_BROKERS
-        groups.setdefault(role, []).append((host["name"], settings))
-    return "".join(f"{name} = {hosts!r}\n" for name, hosts in groups.items())
