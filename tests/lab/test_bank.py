@@ -14,9 +14,10 @@ from collections.abc import Iterator
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
+from strongbox.roles.access import revocation_list
 from tests.support.cluster.bank import APPLICATIONS, DEAD_LETTERS, OIDC_PORT, Bank, declared
 from tests.support.cluster.lab_cluster import SITE, Cluster
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import changed, said
 from tests.support.cluster.topologies import lab_beside
 from tests.support.databases.database_connectors import TOPIC
 from tests.support.execution.speed import until
@@ -25,7 +26,8 @@ from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE
 from tests.support.verification.verify_runs import answers
 
 pytestmark = takes_long
-HOSTS = ("--driver", "nspawn", "--controllers", "1", "--brokers", "1")
+HOSTS = ("--driver", "nspawn", "--brokers", "1", "--shared-controllers", "1")
+WORKERS = ("connect1", "connect2")
 BAD_RECORD = "not JSON"
 _SWITCHED_OFF = {
     # Containers have no kernel and no disks of their own.
@@ -41,6 +43,9 @@ _SWITCHED_OFF = {
     "service.libraries",
 }  # fmt: skip
 _PIDS = "systemctl show -P MainPID kafka kafka-controller kafka-connect"
+_WORKER_CONFIG = "/etc/strongbox/kafka-connect/worker.properties"
+# Monotonic timestamps are comparable, as containers share the machine's clock.
+_TIMES = "systemctl show -P ExecMainStartTimestampMonotonic -P InactiveEnterTimestampMonotonic"
 
 
 @pytest.fixture(scope="module")
@@ -95,13 +100,13 @@ def assert_rsyslog_has_every_event(bank: Bank) -> None:
     until(lambda: events <= {*bank.siem.events.read_text().splitlines()}, "rsyslog", every_s=2)
 
 
-def assert_no_drift_and_no_finding(bank: Bank) -> None:
-    drift = bank.cluster.python("-m", "strongbox", "drift", str(bank.inventory), SITE)
-    assert drift.returncode == 0, (drift.stdout + drift.stderr)[-3000:]
-    report = bank.verify()
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
-    assert answers(report, "switched off") == {}
-    assert {check["id"] for check in report["switched_off"]} == _SWITCHED_OFF
+def rest_status(bank: Bank, client: str, worker: str = "connect1") -> str:
+    return bank.http_status(f"https://{worker}.lab.test:8083/connectors", client)
+
+
+def run_site(bank: Bank, *options: str) -> dict[str, list[str]]:
+    """Return the hosts that each operation changed."""
+    return changed(json.loads(bank.run("site", "--json", *options).stdout))
 
 
 def dead_letters(bank: Bank) -> list[str]:
@@ -168,14 +173,13 @@ def test_external_root_ca_is_replaced_under_load_without_restart(bank: Bank) -> 
     assert dead_letters(bank) == before, "the sink did not resume at its committed offsets"
 
 
-def test_no_acknowledged_record_is_lost_and_verification_passes(bank: Bank) -> None:
+def test_no_acknowledged_record_or_audit_event_is_lost(bank: Bank) -> None:
     for name in APPLICATIONS:
         count = str(bank.acknowledged[name])
         read = bank.application(name).load("--kept", "--topic", name, "--messages", count)
         kept = bank.cluster.run(*read)
         assert kept.returncode == 0, kept.stdout + kept.stderr
     assert {*dead_letters(bank)} == {BAD_RECORD}
-    assert_no_drift_and_no_finding(bank)
     checkpoints = str(bank.inventory.with_name("checkpoints.txt"))
     bank.strongbox("audit", "check", "--save", checkpoints)
     assert_rsyslog_has_every_event(bank)
@@ -184,10 +188,49 @@ def test_no_acknowledged_record_is_lost_and_verification_passes(bank: Bank) -> N
     assert checked.returncode == 0, checked.stdout + checked.stderr
 
 
+def test_open_rest_port_is_reported_and_workers_restart_one_at_a_time(bank: Bank) -> None:
+    """The last test verifies that the run has closed the port."""
+    cluster = bank.cluster
+    open_port = f"sed -i /rest.extension/d {_WORKER_CONFIG}; systemctl restart kafka-connect"
+    cluster.ssh("connect2", open_port)
+    until(lambda: rest_status(bank, "admin", "connect2") == "200", "the worker", every_s=2)
+    found = answers(bank.verify(), "finding")
+    assert "connect2.lab.test:8083 accepts requests from kafka1" in str(found)
+    assert ("connect.rest", "connect1") not in found
+
+    bank.settings["connect_heap"] = "400m"
+    bank.declare()
+    done = run_site(bank)
+    turns = [f"Kafka Connect: restart {turn} of 2" for turn in (1, 2)]
+    assert sorted(host for turn in turns for host in done[turn]) == list(WORKERS)
+    times = cluster.everywhere(f"{_TIMES} kafka-connect", WORKERS)
+    first, second = sorted([*map(int, text.split())] for text in times.values())
+    assert max(first) < min(second), "the second ended before the first had started"
+
+
+def test_operator_has_rest_access_once_declared_and_until_revoked(bank: Bank) -> None:
+    """The run that declares the operator also starts a stopped worker."""
+    cluster, with_ann = bank.cluster, ("--data", "connect_operators=ann@operators")
+    bank.strongbox("client", "ann", "--operator", "--out", str(cluster.lab.clients))
+    assert rest_status(bank, "ann") == "403"
+    cluster.ssh("connect1", "systemctl stop kafka-connect")
+    assert run_site(bank, *with_ann)["Kafka Connect: start stopped nodes"] == ["connect1"]
+    assert rest_status(bank, "ann") == "200"
+    bank.strongbox("revoke", "ann", "--operator")
+    assert [rest_status(bank, "ann", worker) for worker in WORKERS] == ["403", "403"]
+    assert "ann@operators" in bank.strongbox("audit", "--refused").stdout
+    # As for a worker that is rebuilt from a folder whose list lacks the revocation.
+    revocation_list.update(bank.ca_dir, remove=["ann@operators"])
+    cluster.ssh("connect2", "rm /etc/strongbox/kafka-connect/revoked-ann@operators")
+    assert rest_status(bank, "ann", "connect2") == "200"
+    run_site(bank, *with_ann)
+    assert rest_status(bank, "ann", "connect2") == "403"
+
+
 def test_connectors_keep_running_when_a_worker_is_removed(bank: Bank) -> None:
     """By the steps of docs/connect.md, except for erasing its disks: a container has none."""
     cluster = bank.cluster
-    assert "connect2" in bank.connectors("--json").stdout, "it runs no connector or task"
+    until(lambda: "connect2" in bank.connectors("--json").stdout, "work for connect2", every_s=3)
     with bank.orders_come():
         cluster.ssh("connect2", "systemctl disable --now kafka-connect")
         cluster.ssh("connect2", "systemctl start host-audit")
@@ -198,4 +241,12 @@ def test_connectors_keep_running_when_a_worker_is_removed(bank: Bank) -> None:
         bank.run("site")
     assert_each_order_arrived_once(bank)
     assert "connect2" not in bank.connectors("--json").stdout
-    assert_no_drift_and_no_finding(bank)
+
+
+def test_cluster_has_no_drift_and_no_finding(bank: Bank) -> None:
+    drift = bank.cluster.python("-m", "strongbox", "drift", str(bank.inventory), SITE)
+    assert drift.returncode == 0, (drift.stdout + drift.stderr)[-3000:]
+    report = bank.verify()
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert answers(report, "switched off") == {}
+    assert {check["id"] for check in report["switched_off"]} == _SWITCHED_OFF

@@ -5,7 +5,6 @@ The hosts have their own kernel and LUKS volumes.
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
 import subprocess
@@ -21,13 +20,19 @@ from lab.state import GATEWAY
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, lab_with
 from tests.support.cluster.topologies import lab_beside
 from tests.support.databases import postgres
-from tests.support.databases.database_connectors import _DEBEZIUM, _SHOP, PASSWORD, TOPIC, Copies
-from tests.support.databases.postgres import PORT
+from tests.support.databases.database_connectors import (
+    DEBEZIUM,
+    PASSWORD,
+    SHOP,
+    TOPIC,
+    Copies,
+    create_tables,
+    declare_connectors,
+)
 from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import BOOT, INSTALLED
 from tests.support.leaks.secret_search import _LEFT, assert_none
-from tests.support.pki.certificate_rotation import AT_ONCE
 from tests.support.verification.deviations import UPDATE
 from tests.support.verification.verify_runs import answers
 from tests.unit.tls_support import canary
@@ -35,7 +40,6 @@ from tests.unit.tls_support import canary
 pytestmark = takes_long
 WORKERS = ("connect1", "connect2")
 OLD_WORKER = f"http://{GATEWAY}:8083"
-_PID = "systemctl show -P MainPID kafka-connect"
 
 
 @pytest.fixture(scope="module")
@@ -44,8 +48,7 @@ def cluster(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
     host, STRONGBOX_LAB_DRIVER=nspawn is quicker."""
     made = Cluster(lab_beside("w"), ready=ready)
     try:
-        hosts = ("--zookeepers", "1", "--brokers", "1", "--workers", "2")
-        made.up(*hosts)
+        made.up("--brokers", "1", "--shared-zookeepers", "1", "--workers", "2")
         for who in (("admin", "--operator"), ("demo",)):
             words = ("-m", "strongbox", "client", "-i", INVENTORY, "--out", str(made.lab.clients))
             if not (made.lab.clients / who[0]).exists():
@@ -58,75 +61,21 @@ def cluster(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
 @pytest.fixture(scope="module")
 def copies(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Copies]:
     folder = tmp_path_factory.mktemp("database")
-    secret = folder / "password"
-    secret.touch(0o600)
-    secret.write_text(f"{PASSWORD}\n")
-    archives = {
-        "debezium": postgres.fetched(postgres.SOURCE, folder),
-        "jdbc": postgres.fetched(postgres.SINK, folder),
-    }
-    recipient = cluster.lab.recipient
-    settings = dict(
-        messages_topics={
+    settings = declare_connectors(folder, postgres.SOURCE) | {
+        "messages_topics": {
             TOPIC: {"keys": ["age:lab"], "writers": ["shop-db"], "readers": ["shop-copy"]}
         },
-        messages_age_recipients={"lab": [recipient]},
-        connect_plugins={
-            name: {
-                "archive": str(path),
-                "archive_sha512": hashlib.sha512(path.read_bytes()).hexdigest(),
-            }
-            for name, path in archives.items()
-        },
-        connectors={
-            "shop-db": {
-                "plugin": "debezium",
-                "class": _DEBEZIUM,
-                "produces": ["shop.*"],
-                "secrets": {"database.password": {"file": str(secret)}},
-                "encrypted": True,
-                "settings": {
-                    **_SHOP,
-                    "publication.name": "shop",
-                    "topic.prefix": "shop",
-                    "table.include.list": "public.orders",
-                    "exactly.once.support": "required",
-                    "value.converter.schemas.enable": True,
-                },
-            },
-            "shop-copy": {
-                "plugin": "jdbc",
-                "class": "io.debezium.connector.jdbc.JdbcSinkConnector",
-                "consumes": [TOPIC],
-                "secrets": {
-                    "connection.password": {"file": str(secret)},
-                    "value.converter.strongbox.age.identity.file": {
-                        "file": str(cluster.lab.identity),
-                        "as_file": True,
-                    },
-                },
-                "encrypted": True,
-                "settings": {
-                    "connection.url": f"jdbc:postgresql://{GATEWAY}:{PORT}/copy",
-                    "connection.username": "shop",
-                    "insert.mode": "upsert",
-                    "primary.key.mode": "record_key",
-                    "delete.enabled": True,
-                    "collection.name.format": "${source.table}",
-                    "value.converter.schemas.enable": True,
-                },
-            },
-        },
-    )
+        "messages_age_recipients": {"lab": [cluster.lab.recipient]},
+    }
+    for connector in settings["connectors"].values():
+        connector["encrypted"] = True
+        connector["settings"]["value.converter.schemas.enable"] = True
+    sink = settings["connectors"]["shop-copy"]
+    sink["settings"]["delete.enabled"] = True
+    identity = {"file": str(cluster.lab.identity), "as_file": True}
+    sink["secrets"]["value.converter.strongbox.age.identity.file"] = identity
     with postgres.started(cluster) as database:
-        role = f"create role shop with replication login password '{PASSWORD}'"
-        database.sql("postgres", role)
-        for name in ("shop", "copy"):
-            database.sql("postgres", f"create database {name} owner shop")
-            table = "create table orders (id serial primary key, amount int, card text)"
-            database.sql(name, table, "alter table orders owner to shop")
-        database.sql("shop", "create publication shop for table orders")
-        database.sql("shop", "create table closed (id int)", "alter table closed owner to shop")
+        create_tables(database)
         made = Copies(cluster, lab_with(folder, **settings), database, settings)
         for deploy in ("site", "access", "connectors"):
             made.run(deploy)
@@ -140,15 +89,14 @@ def test_database_change_is_replicated_and_brokers_store_no_plaintext(copies: Co
     copies.database.sql("shop", "update orders set amount = 13", "delete from orders where id > 1")
     copies.arrive()
     assert copies.orders("copy") == [[1, 13, card]]
-    for broker in copies.cluster.brokers:
-        assert not copies.cluster.ssh(broker, f"grep -rl {card} /srv/strongbox/kafka || :")
+    assert not copies.cluster.ssh("kafka1", f"grep -rl {card} /srv || :")
     assert "nothing changed" in copies.run("connectors").stderr
 
 
 def test_connector_password_is_stored_only_in_its_secret_file(copies: Copies) -> None:
     """It is neither in Connect's internal topics nor in a log."""
     cluster = copies.cluster
-    find = "grep -rlFf - --exclude-dir=secrets /srv/strongbox /etc/strongbox || :"
+    find = "grep -rlFf - --exclude-dir=secrets /srv /etc/strongbox || :"
     assert {*cluster.everywhere(find, stdin=PASSWORD).values()} == {""}
     kept = "grep -rlFf - /srv/strongbox/kafka-connect/secrets"
     assert cluster.ssh("connect1", kept, stdin=PASSWORD)
@@ -156,10 +104,7 @@ def test_connector_password_is_stored_only_in_its_secret_file(copies: Copies) ->
         assert_none(text, {PASSWORD}, f"journal or temporary files of {host}")
 
 
-def test_records_arrive_exactly_once_through_worker_reboots_kills_and_rotation(
-    copies: Copies,
-) -> None:
-    """Both workers are patched and rebooted, one is killed, and two CAs are rotated."""
+def test_records_arrive_exactly_once_while_workers_are_patched_and_killed(copies: Copies) -> None:
     cluster = copies.cluster
     cluster.everywhere(UPDATE, WORKERS)
     boots = cluster.everywhere(BOOT, WORKERS)
@@ -172,11 +117,7 @@ def test_records_arrive_exactly_once_through_worker_reboots_kills_and_rotation(
         assert not {*cluster.everywhere(BOOT, WORKERS).values()} & {*boots.values()}
         killed, port = _find_source_worker(copies)
         cluster.ssh(killed, "systemctl kill --signal=KILL kafka-connect")
-        until(lambda: _http_status(cluster, f"https://{port}/health") == "200", killed, every_s=5)
-        running = cluster.everywhere(_PID, WORKERS)
-        both_cas = ("--data", "rotate=ca", "--data", "rotate_ca=clients,cluster")
-        copies.replaced(*both_cas, *AT_ONCE)
-        assert cluster.everywhere(_PID, WORKERS) == running
+        until(lambda: copies.http_status(f"https://{port}/health") == "200", killed, every_s=5)
     copies.arrive()
     orders = [order for order, _, _ in copies.orders("shop") if order >= first]
     print(f"{len(orders)} orders")
@@ -191,15 +132,6 @@ def _find_source_worker(copies: Copies) -> tuple[str, str]:
     return port.partition(".")[0], port
 
 
-def _http_status(cluster: Cluster, url: str) -> str:
-    """Return the HTTP status that an operator gets."""
-    admin = cluster.lab.clients / "admin"
-    return cluster.within(
-        "curl", "-s", "-m", "30", "-o", "/dev/null", "-w", "%{http_code}",
-        "--cacert", str(admin / "truststore.pem"), "--cert", str(admin / "keystore.pem"), url,
-    ).stdout  # fmt: skip
-
-
 def test_rebooted_worker_does_not_start_until_its_volume_is_unlocked(copies: Copies) -> None:
     cluster = copies.cluster
     kind = "lsblk -no TYPE $(findmnt -no SOURCE -T /srv/strongbox/kafka-connect/secrets)"
@@ -210,7 +142,7 @@ def test_rebooted_worker_does_not_start_until_its_volume_is_unlocked(copies: Cop
     copies.database.sql("shop", "insert into orders (amount) values (1)")
     copies.arrive()  # through the other worker
     copies.run("unlock")
-    assert _http_status(cluster, "https://connect1.lab.test:8083/health") == "200"
+    assert copies.http_status("https://connect1.lab.test:8083/health") == "200"
     assert "nothing changed" in copies.run("site").stderr
 
 
@@ -224,11 +156,8 @@ def test_verify_reports_a_failed_task_and_a_modified_plugin(copies: Copies) -> N
     assert listed.returncode == 2
     jar = cluster.ssh("connect2", "ls /opt/strongbox/plugins/*/jdbc/*.jar").split()[0]
     cluster.ssh("connect2", f"echo >>{jar}")
-    verified = cluster.python(
-        "-m", "pyinfra", str(copies.inventory), "deploys/verify.py", "-y", "--json"
-    )
+    found = answers(copies.verify(), "finding")
     cluster.ssh("connect2", f"truncate -s -1 {jar}")
-    found = answers(json.loads(verified.stdout), "finding")
     print(found)
     assert {*found} == {("connect.declared", "connect1"), ("files.software", "connect2")}
     assert "shop-copy: task 0 failed" in found["connect.declared", "connect1"][0]
@@ -279,7 +208,7 @@ def _old_worker(copies: Copies, folder: Path) -> Iterator[None]:
 
         def serves() -> bool:
             assert process.poll() is None
-            return _http_status(copies.cluster, f"{OLD_WORKER}/health") == "200"
+            return copies.http_status(f"{OLD_WORKER}/health") == "200"
 
         try:
             until(serves, "the old worker", every_s=2)
@@ -298,12 +227,12 @@ def test_connector_resumes_from_imported_offsets_and_is_deleted_with_its_secrets
         "shop", "create table items (id serial primary key)", "alter table items owner to shop",
         "create publication stock for table items", ten,
     )  # fmt: skip
-    settings = _SHOP | {
+    settings = SHOP | {
         "publication.name": "stock", "slot.name": "stock", "topic.prefix": "stock",
         "table.include.list": "public.items",
     }  # fmt: skip
     there = settings | {
-        "connector.class": _DEBEZIUM, "database.password": PASSWORD,
+        "connector.class": DEBEZIUM, "database.password": PASSWORD,
         "topic.creation.default.partitions": 1, "topic.creation.default.replication.factor": 1,
     }  # fmt: skip
     (tmp_path / "there.json").touch(0o600)
@@ -326,9 +255,9 @@ def test_connector_resumes_from_imported_offsets_and_is_deleted_with_its_secrets
         print(shell(f"curl {at}/status"))
         shell(f"curl {at}/offsets >offsets/stock-db.json")
     sql("shop", ten)
-    shop = copies.settings["connectors"]["shop-db"]
+    declared = copies.settings["connectors"]
     here = {"produces": ["stock.*"], "encrypted": False, "settings": settings}
-    copies.declare(**{"stock-db": shop | here})
+    copies.declare(connectors=declared | {"stock-db": declared["shop-db"] | here})
     copies.run("site")
     copies.run("access")
     moved = copies.run("connectors", "--data", f"connectors_offsets={tmp_path}/offsets")

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -19,7 +17,12 @@ from lab.state import GATEWAY
 from tests.support.cluster.lab_cluster import Cluster, Result, lab_with
 from tests.support.cluster.run_results import nothing_lost
 from tests.support.databases import postgres
-from tests.support.databases.database_connectors import _DEBEZIUM, _SHOP, PASSWORD, TOPIC, Copies
+from tests.support.databases.database_connectors import (
+    Copies,
+    create_tables,
+    declare_connectors,
+    write_secret,
+)
 from tests.support.key_services import vault
 from tests.support.monitoring import rsyslog
 from tests.support.oidc.identity_provider import Provider
@@ -102,12 +105,6 @@ class Bank(Copies):
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def verify(self) -> dict[str, Any]:
-        words = ("-m", "pyinfra", str(self.inventory), "deploys/verify.py", "-y", "--json")
-        done = self.cluster.python(*words)
-        assert done.stdout, done.stderr[-3000:]
-        return dict(json.loads(done.stdout))
-
 
 @contextmanager
 def declared(cluster: Cluster, folder: Path) -> Iterator[Bank]:
@@ -123,7 +120,7 @@ def declared(cluster: Cluster, folder: Path) -> Iterator[Bank]:
         siem = rsyslog.Rsyslog(cluster, folder / "siem")
         ends.callback(siem.stop)
         database = ends.enter_context(postgres.started(cluster))
-        _create_tables(database)
+        create_tables(database)
         settings = {
             "tls_client_issuer": "external",
             "tls_external_signer": in_lab.submit(_signer, bao, folder).result(),
@@ -149,12 +146,6 @@ def declared(cluster: Cluster, folder: Path) -> Iterator[Bank]:
         yield Bank(cluster, inventory, database, settings, in_lab, bao, provider, siem)
 
 
-def _secret_file(path: Path, secret: str) -> str:
-    path.touch(0o600)
-    path.write_text(f"{secret}\n")
-    return str(path)
-
-
 def _signer(bao: vault.OpenBao, folder: Path) -> dict[str, str]:
     role = "auth/approle/role/strongbox"
     bao.call(role, token_policies=["kafka"])
@@ -164,63 +155,17 @@ def _signer(bao: vault.OpenBao, folder: Path) -> dict[str, str]:
         "address": bao.address,
         "ca_file": str(bao.ca),
         "role_id": bao.call(f"{role}/role-id", "GET")["data"]["role_id"],
-        "secret_id_file": _secret_file(folder / "secret-id", secret),
+        "secret_id_file": write_secret(folder / "secret-id", secret),
     }
-
-
-def _create_tables(database: postgres.Postgres) -> None:
-    database.sql("postgres", f"create role shop with replication login password '{PASSWORD}'")
-    for name in ("shop", "copy"):
-        database.sql("postgres", f"create database {name} owner shop")
-        table = "create table orders (id serial primary key, amount int, card text)"
-        database.sql(name, table, "alter table orders owner to shop")
-    database.sql("shop", "create publication shop for table orders", "create table closed (id int)")
 
 
 def _connect(folder: Path) -> dict[str, Any]:
-    """Debezium copies a table to a topic, and a sink copies that topic to a second database."""
-    password = {"file": _secret_file(folder / "password", PASSWORD)}
-    archives = {
-        "debezium": postgres.fetched(postgres.CURRENT_SOURCE, folder),
-        "jdbc": postgres.fetched(postgres.SINK, folder),
+    settings = declare_connectors(folder, postgres.CURRENT_SOURCE)
+    source, sink = settings["connectors"].values()
+    source["settings"]["heartbeat.interval.ms"] = 10_000
+    sink["settings"] |= {
+        "errors.tolerance": "all",
+        "errors.deadletterqueue.topic.name": DEAD_LETTERS,
+        "errors.deadletterqueue.topic.replication.factor": 1,
     }
-    source = {
-        "plugin": "debezium",
-        "class": _DEBEZIUM,
-        "produces": ["shop.*"],
-        "secrets": {"database.password": password},
-        "settings": {
-            **_SHOP,
-            "publication.name": "shop",
-            "topic.prefix": "shop",
-            "table.include.list": "public.orders",
-            "exactly.once.support": "required",
-            "heartbeat.interval.ms": 10_000,
-        },
-    }
-    sink = {
-        "plugin": "jdbc",
-        "class": "io.debezium.connector.jdbc.JdbcSinkConnector",
-        "consumes": [TOPIC],
-        "secrets": {"connection.password": password},
-        "settings": {
-            "connection.url": f"jdbc:postgresql://{GATEWAY}:{postgres.PORT}/copy",
-            "connection.username": "shop",
-            "insert.mode": "upsert",
-            "primary.key.mode": "record_key",
-            "collection.name.format": "${source.table}",
-            "errors.tolerance": "all",
-            "errors.deadletterqueue.topic.name": DEAD_LETTERS,
-            "errors.deadletterqueue.topic.replication.factor": 1,
-        },
-    }
-    return {
-        "connect_plugins": {
-            name: {
-                "archive": str(path),
-                "archive_sha512": hashlib.sha512(path.read_bytes()).hexdigest(),
-            }
-            for name, path in archives.items()
-        },
-        "connectors": {"shop-db": source, "shop-copy": sink},
-    }
+    return settings

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,10 +13,8 @@ from typing import Any
 
 from lab.state import GATEWAY
 from tests.support.cluster.lab_cluster import Cluster, Result, lab_with
-from tests.support.cluster.run_results import said
-from tests.support.databases.postgres import PORT, Postgres
+from tests.support.databases.postgres import PORT, SINK, Postgres, fetched
 from tests.support.execution.speed import until
-from tests.support.pki.certificate_rotation import ROTATE, renew_identities
 from tests.unit.tls_support import canary
 
 TOPIC = "shop.public.orders"
@@ -26,8 +25,8 @@ _ORDERING = """do $$ begin for turn in 1..3600 loop
     exit when exists (select from closed);
     insert into orders (amount) select generate_series(1, 5); commit; perform pg_sleep(1);
 end loop; end $$"""
-_DEBEZIUM = "io.debezium.connector.postgresql.PostgresConnector"
-_SHOP = {
+DEBEZIUM = "io.debezium.connector.postgresql.PostgresConnector"
+SHOP = {
     "database.hostname": GATEWAY,
     "database.port": PORT,
     "database.user": "shop",
@@ -35,6 +34,67 @@ _SHOP = {
     "plugin.name": "pgoutput",
     "publication.autocreate.mode": "disabled",
 }
+
+
+def create_tables(database: Postgres) -> None:
+    database.sql("postgres", f"create role shop with replication login password '{PASSWORD}'")
+    for name in ("shop", "copy"):
+        database.sql("postgres", f"create database {name} owner shop")
+        table = "create table orders (id serial primary key, amount int, card text)"
+        database.sql(name, table, "alter table orders owner to shop")
+    database.sql("shop", "create publication shop for table orders", "create table closed (id int)")
+
+
+def write_secret(path: Path, secret: str) -> str:
+    path.touch(0o600)
+    path.write_text(f"{secret}\n")
+    return str(path)
+
+
+def declare_connectors(folder: Path, debezium: str) -> dict[str, Any]:
+    """Return the settings of a source that copies a table to a topic, and of a sink that copies
+    that topic to a second database.
+
+    :param debezium: the Maven artifact of the source's plugin.
+    """
+    password = {"file": write_secret(folder / "password", PASSWORD)}
+    archives = {"debezium": fetched(debezium, folder), "jdbc": fetched(SINK, folder)}
+    source = {
+        "plugin": "debezium",
+        "class": DEBEZIUM,
+        "produces": ["shop.*"],
+        "secrets": {"database.password": password},
+        "settings": {
+            **SHOP,
+            "publication.name": "shop",
+            "topic.prefix": "shop",
+            "table.include.list": "public.orders",
+            "exactly.once.support": "required",
+        },
+    }
+    sink = {
+        "plugin": "jdbc",
+        "class": "io.debezium.connector.jdbc.JdbcSinkConnector",
+        "consumes": [TOPIC],
+        "secrets": {"connection.password": password},
+        "settings": {
+            "connection.url": f"jdbc:postgresql://{GATEWAY}:{PORT}/copy",
+            "connection.username": "shop",
+            "insert.mode": "upsert",
+            "primary.key.mode": "record_key",
+            "collection.name.format": "${source.table}",
+        },
+    }
+    return {
+        "connect_plugins": {
+            name: {
+                "archive": str(path),
+                "archive_sha512": hashlib.sha512(path.read_bytes()).hexdigest(),
+            }
+            for name, path in archives.items()
+        },
+        "connectors": {"shop-db": source, "shop-copy": sink},
+    }
 
 
 @dataclass(frozen=True)
@@ -49,10 +109,9 @@ class Copies:
     database: Postgres
     settings: dict[str, Any]
 
-    def declare(self, **more: object) -> None:
-        """Declare these connectors in addition to the two."""
-        connectors = self.settings["connectors"] | more
-        lab_with(self.inventory.parent, **self.settings | {"connectors": connectors})
+    def declare(self, **changes: object) -> None:
+        """Write the inventory with these changes to `settings`."""
+        lab_with(self.inventory.parent, **self.settings | changes)
 
     def connectors(self, *words: str) -> Result:
         return self.cluster.python(
@@ -86,12 +145,20 @@ class Copies:
         orders = [json.loads(line)["payload"]["id"] for line in found.stdout.splitlines()]
         return [order for order in orders if order >= first]
 
-    def replaced(self, *options: str) -> None:
-        """Rotate CAs, and renew the client certificates when the rotation waits for that."""
-        rotate = ("-m", "pyinfra", str(self.inventory), ROTATE, "-y")
-        assert "strongbox clients renew" in said(self.cluster.python(*rotate, *options))
-        renew_identities(self.cluster)
-        self.run("rotate_certs")
+    def verify(self) -> dict[str, Any]:
+        words = ("-m", "pyinfra", str(self.inventory), "deploys/verify.py", "-y", "--json")
+        done = self.cluster.python(*words)
+        assert done.stdout, done.stderr[-3000:]
+        return dict(json.loads(done.stdout))
+
+    def http_status(self, url: str, client: str = "admin") -> str:
+        """Return the HTTP status that a client with that bundle gets; 000 without a connection."""
+        clients = self.cluster.lab.clients
+        return self.cluster.within(
+            "curl", "-s", "-m", "30", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}",
+            "--cacert", str(clients / "admin/truststore.pem"),
+            "--cert", str(clients / client / "keystore.pem"), url,
+        ).stdout  # fmt: skip
 
     @contextmanager
     def orders_come(self) -> Iterator[None]:
