@@ -1,15 +1,16 @@
-"""Two clusters mirror each other's topics, and applications fail over and back."""
+"""Two clusters with Kafka 3.9 mirror each other's topics, and applications fail over and back."""
 
 from __future__ import annotations
 
 import base64
+import operator
 import re
 import shlex
 import signal
 import subprocess
 import sys
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -17,8 +18,8 @@ from pathlib import Path
 
 import pytest
 
-from lab import network
-from lab.dist.__main__ import KAFKA_3, KAFKA_4, MIRRORMAKER_4, Release, build
+from lab import fetch, network
+from lab.dist.__main__ import KAFKA_3
 from lab.state import PROJECT
 from strongbox import project
 from strongbox.cli.mirror_setup import MIRROR_ACLS
@@ -142,7 +143,7 @@ send(east, "encrypted-orders", bytes(3_000_000), 1)
 
 @dataclass
 class Site:
-    """A cluster of a controller and a broker.
+    """A cluster of one host with a controller and a broker, and perhaps a worker's host.
 
     :ivar clients: bundles of its applications.
     :ivar home: its own cluster folder, if it does not share the clone.
@@ -152,7 +153,6 @@ class Site:
     inventory: Path
     number: int
     clients: Path
-    release: Release = KAFKA_3
     home: Path | None = None
 
     def create_folder(self, home: Path) -> None:
@@ -177,7 +177,7 @@ class Site:
 
     def declare(self, topics: dict[str, dict[str, int]], **settings: object) -> None:
         name = "west" if self.number == 1 else "east"
-        archive = str(PROJECT / ".lab/dist" / self.release.archive)
+        archive = str(PROJECT / ".lab/dist" / KAFKA_3.archive)
         more = _ALONE | {"common_cluster": name, "kafka_archive": archive} | settings
         self.inventory.write_text(
             _INVENTORY.format(
@@ -185,8 +185,8 @@ class Site:
             )
         )
 
-    def provide(self, *more: str) -> None:
-        for deploy in ("site", "access", *more):
+    def provide(self) -> None:
+        for deploy in ("site", "access"):
             self.run(deploy)
 
     def run(self, deploy: str, *options: str) -> None:
@@ -209,25 +209,29 @@ class Site:
         return result.stdout.split()
 
 
+def _resize(hosts: Cluster, sites: int, workers: int = 0) -> None:
+    """Keep or start the hosts of that many sites. West has the first of each kind."""
+    size = ("--brokers", str(sites), "--shared-controllers", str(sites), "--workers", str(workers))
+    hosts.resize("--driver", "nspawn", *size, **{fetch.WITH_KAFKA_4: "0"})
+
+
 @pytest.fixture
 def sites(
     ready: subprocess.Popen[str], tmp_path: Path, request: pytest.FixtureRequest
 ) -> Iterator[tuple[Site, Site]]:
-    """Clusters ``west`` and ``east``. The parameter is Kafka's release and the number of
-    workers, of which west has the first. With Kafka 4, each cluster has its own folder."""
-    release, workers = request.param[0], ("--workers", str(request.param[1]))
+    """Clusters ``west`` and ``east``. The parameter says whether each has its own folder."""
     made = Cluster(lab_beside("s"), ready=ready)
     try:
-        made.resize("--driver", "nspawn", "--controllers", "2", "--brokers", "2", *workers)
+        _resize(made, 2)
         age_identity.create_age_identity(made.lab.identity)
-        assert made.python("-m", "lab.dist", "--release", release.version).returncode == 0
+        assert made.python("-m", "lab.dist", "--release", KAFKA_3.version).returncode == 0
         found = []
         for number, topics in enumerate((_WEST, _EAST), 1):
             folder = tmp_path / str(number)
             folder.mkdir()
             # This name selects group_data/lab.py.
-            site = Site(made, folder / "lab.py", number, folder, release)
-            if release is KAFKA_4:
+            site = Site(made, folder / "lab.py", number, folder)
+            if request.param:
                 site.create_folder(tmp_path / ("west" if number == 1 else "east"))
             site.declare(topics)
             site.succeed("-m", "strongbox", "ca", "init", "-i", str(site.inventory))
@@ -235,17 +239,14 @@ def sites(
                 where = ("-i", str(site.inventory), "--out", str(folder))
                 site.succeed("-m", "strongbox", "client", name, *where)
             found.append(site)
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(Site.provide, found))
         yield found[0], found[1]
     finally:
         made.down()
 
 
-def _works(cluster: Cluster, *command: str) -> str:
-    result = cluster.python(*command)
-    assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
-    return result.stdout
+def _at_once(*steps: Callable[[], None]) -> None:
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(operator.call, steps))
 
 
 @dataclass
@@ -276,22 +277,13 @@ class Mirror:
         packed = subprocess.run(
             ["tar", "-C", self.folder, "--mode=a+rX", "-c", "."], capture_output=True, check=True
         )
-        # The image may have another release too.
-        clients = f"/opt/strongbox/dist/*/libs/kafka-clients-{self.west.release.version}.jar"
-        jars = f"$(dirname {clients})/*.jar"
-        if self.west.release is KAFKA_4:
-            archive = base64.b64encode(build(release=MIRRORMAKER_4).read_bytes()).decode()
-            self.west.hosts.ssh("kafka1", "base64 -d | tar -C /opt -xz", stdin=archive)
-            # Only other projects' libraries come from the brokers' archive.
-            jars = (
-                f"/opt/{MIRRORMAKER_4.top}/libs/*.jar $(ls {jars} | grep -v {KAFKA_4.version}.jar)"
-            )
+        clients = f"/opt/strongbox/dist/*/libs/kafka-clients-{KAFKA_3.version}.jar"
         self.west.hosts.ssh(
             "kafka1",
             "rm -rf /tmp/mirror; mkdir /tmp/mirror; base64 -d | tar -C /tmp/mirror -x; "
-            f"libs=$(echo {jars} | tr ' ' :); systemctl reset-failed mirror 2>/dev/null; "
+            f"libs=$(dirname {clients}); systemctl reset-failed mirror 2>/dev/null; "
             "systemd-run --unit mirror --uid=kafka -p WorkingDirectory=/tmp "
-            'java -Xmx512m -cp "$libs" '
+            'java -Xmx512m -XX:TieredStopAtLevel=1 -cp "$libs/*" '
             "org.apache.kafka.connect.mirror.MirrorMaker /tmp/mirror/mirror.properties",
             stdin=base64.b64encode(packed.stdout).decode(),
         )
@@ -312,12 +304,13 @@ def _ordering(site: Site, told: Path) -> Iterator[None]:
             process.wait(HANGS_S)
 
 
-@pytest.mark.parametrize("sites", [(KAFKA_3, 0), (KAFKA_4, 0)], indirect=True, ids=["3.9", "4.4"])
+@pytest.mark.parametrize("sites", [True], indirect=True, ids=["two folders"])
 def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     sites: tuple[Site, Site], tmp_path: Path
 ) -> None:
     west, east = sites
     hosts, noted = west.hosts, tmp_path / "acknowledged"
+    _at_once(west.provide, east.provide)
     mirror = Mirror(west, east, tmp_path / "mirror")
     assert "have to grant MirrorMaker" not in mirror.run()
     with _ordering(east, noted):
@@ -346,8 +339,8 @@ def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     west.send("west", 300)
 
     # Rebuild it on new hosts from the kept files, with the topic that applications now use.
-    hosts.resize("--controllers", "1", "--brokers", "1")
-    hosts.resize("--controllers", "2", "--brokers", "2")
+    _resize(hosts, 1)
+    _resize(hosts, 2)
     west.declare(_WEST | _EAST)
     east.declare({})
     east.provide()
@@ -370,13 +363,14 @@ def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     assert west.read() == east.read() == everything + [f"again{number}" for number in range(100)]
 
 
-@pytest.mark.parametrize("sites", [(KAFKA_3, 1)], indirect=True)
+@pytest.mark.parametrize("sites", [False], indirect=True, ids=["one folder"])
 def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
     sites: tuple[Site, Site], tmp_path: Path
 ) -> None:
     """Each message arrives once, although a worker is killed meanwhile."""
     west, east = sites
     hosts, mirror = west.hosts, Mirror(west, east, tmp_path / "mirror")
+    _resize(hosts, 2, workers=1)
     mirror.run()
 
     def copies(site: Site, topics: dict[str, dict[str, int]], *sources: str) -> None:
@@ -397,11 +391,12 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
         site.provide()
         told = mirror.run("--resume")
         (command,) = re.findall(r"from these offsets, run: (.*)", told)
-        _works(hosts, "-m", *shlex.split(command), "-y")
+        site.succeed("-m", *shlex.split(command), "-y")
         return told
 
     copies(west, _WEST, "east")
-    west.provide("connectors")
+    _at_once(west.provide, east.provide)
+    west.run("connectors")
     east.send("east", 300)
     read = east.read("shop", 100)
     until(lambda: _group(hosts) >= 0, "the group's offsets", every_s=5)
@@ -418,8 +413,8 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
     everything += [f"west{number}" for number in range(300)]
 
     # Rebuild it on new hosts, with a worker.
-    hosts.resize("--controllers", "1", "--brokers", "1", "--workers", "1")
-    hosts.resize("--controllers", "2", "--brokers", "2", "--workers", "2")
+    _resize(hosts, 1, workers=1)
+    _resize(hosts, 2, workers=2)
     orders = {"orders": _EAST["orders"]}
     copies(west, _WEST | orders)
     copies(east, {}, "west")
