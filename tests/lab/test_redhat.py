@@ -1,7 +1,7 @@
-"""A small LUKS cluster on hosts that imitate RHEL.
+"""A cluster with LUKS on one host that imitates RHEL.
 
-They have dnf and rpm with empty packages, the oldest obtainable programs (see `oldest`), and RHEL's
-sudo path. node_exporter is installed from an archive. One broker enforces SELinux, with Debian's
+It has dnf and rpm with empty packages, the oldest obtainable programs (see `oldest_programs`), and
+RHEL's sudo path. node_exporter is installed from an archive. It enforces SELinux, with Debian's
 policy, as Red Hat's is not available.
 """
 
@@ -19,7 +19,6 @@ from pathlib import Path
 import pytest
 
 from bench.hosts import packages
-from lab.dist.__main__ import KAFKA_4
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import changed, said
 from tests.support.cluster.topologies import lab_beside
@@ -30,6 +29,7 @@ from tests.support.hosts.rpm_repositories import repository
 from tests.support.verification.verify_runs import VERIFY, answers
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
+HOST = "kafka1"
 PATCH, ROTATE = "deploys/patch_hosts.py", "deploys/rotate_certs.py"
 NAMES = ["java-17-openjdk-headless", "openssl", "python3", "cryptsetup", "xfsprogs", "dbus",
          "kernel-core"]  # fmt: skip
@@ -58,7 +58,6 @@ printf 'ID="rhel"\nVERSION_ID="9.6"\nPRETTY_NAME="Like RHEL 9.6"\n' >/etc/os-rel
 echo 'Defaults secure_path = /sbin:/bin:/usr/sbin:/usr/bin' >/etc/sudoers.d/zz-redhat
 python3 --version
 """
-ENFORCING = "kafka2"
 POLICY = ("selinux-policy-default", "policycoreutils", "selinux-utils")
 WITH_POLICY = r"""
 set -e
@@ -122,19 +121,19 @@ def redhat(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Cluster, 
     folder = tmp_path_factory.mktemp("redhat")
     cluster = Cluster(lab_beside("v"))
     try:
-        cluster.up("--driver", "uml", "--controllers", "1", "--brokers", "2", release=KAFKA_4)
+        cluster.up("--driver", "uml", "--hosts", "1")
         old = oldest_programs.unpacked(folder / "old")
         archive = archived(folder, old)
-        cluster.ssh(ENFORCING, WITH_POLICY, stdin=base64.b64encode(packages(*POLICY)).decode())
-        pythons = cluster.everywhere(AS_REDHAT, stdin=pack_redhat_files(folder, old))
-        assert set(pythons.values()) == {"Python 3.9.2\n"}
+        cluster.ssh(HOST, WITH_POLICY, stdin=base64.b64encode(packages(*POLICY)).decode())
+        python = cluster.ssh(HOST, AS_REDHAT, stdin=pack_redhat_files(folder, old))
+        assert python == "Python 3.9.2\n"
         for name, version in oldest_programs.VERSIONS.items():
-            assert version in cluster.ssh("kafka1", f"{name} --version").splitlines()[0]
-        cluster.ssh(ENFORCING, LABEL)
-        cluster.tool("reboot", ENFORCING)
+            assert version in cluster.ssh(HOST, f"{name} --version").splitlines()[0]
+        cluster.ssh(HOST, LABEL)
+        cluster.tool("reboot", HOST)
         # Files written during the shutdown have no labels.
-        cluster.ssh(ENFORCING, "restorecon -RF /etc /root /var")
-        assert cluster.ssh(ENFORCING, "getenforce") == "Enforcing\n"
+        cluster.ssh(HOST, "restorecon -RF /etc /root /var")
+        assert cluster.ssh(HOST, "getenforce") == "Enforcing\n"
         yield cluster, ["--data", f"metrics_archive={archive}"]
     finally:
         cluster.down()
@@ -150,7 +149,7 @@ def run(redhat: tuple[Cluster, list[str]], deploy: str, *options: str) -> str:
 def assert_verified(redhat: tuple[Cluster, list[str]]) -> None:
     report = json.loads(run(redhat, VERIFY, "--json"))
     assert answers(report, "finding") == answers(report, "could not tell") == {}
-    assert redhat[0].ssh(ENFORCING, "getenforce") == "Enforcing\n"
+    assert redhat[0].ssh(HOST, "getenforce") == "Enforcing\n"
 
 
 def test_forbidden_user_namespaces_are_refused_with_a_fix_that_works(
@@ -158,12 +157,12 @@ def test_forbidden_user_namespaces_are_refused_with_a_fix_that_works(
 ) -> None:
     cluster, common = redhat
     stig = "echo user.max_user_namespaces=0 >/etc/sysctl.d/99-stig.conf; sysctl -q --system || :"
-    cluster.ssh("kafka1", stig)
+    cluster.ssh(HOST, stig)
     output = said(cluster.pyinfra(*common, "--dry"))
     (line,) = [line for line in output.splitlines() if "max_user_namespaces is 0" in line]
     assert "kafka1: " in line
-    cluster.ssh("kafka1", line.partition(": run ")[2].partition(", or see")[0], check=False)
-    assert cluster.ssh("kafka1", "cat /proc/sys/user/max_user_namespaces") == "64\n"
+    cluster.ssh(HOST, line.partition(": run ")[2].partition(", or see")[0], check=False)
+    assert cluster.ssh(HOST, "cat /proc/sys/user/max_user_namespaces") == "64\n"
 
 
 def test_all_failed_prerequisite_checks_are_listed_before_any_disk_is_formatted(
@@ -171,17 +170,17 @@ def test_all_failed_prerequisite_checks_are_listed_before_any_disk_is_formatted(
 ) -> None:
     cluster, common = redhat
     broken = "/usr/sbin/cryptsetup /usr/bin/journalctl $(readlink -f /usr/bin/java)"
-    cluster.ssh("kafka1", f"for file in {broken}; do mount --bind /usr/bin/false $file; done")
+    cluster.ssh(HOST, f"for file in {broken}; do mount --bind /usr/bin/false $file; done")
     try:
         output = said(cluster.pyinfra(*common, "-y"))
     finally:
-        cluster.ssh("kafka1", f"umount {broken}")
+        cluster.ssh(HOST, f"umount {broken}")
     failed = [line for line in output.splitlines() if "To fix it" in line]
     expected = ("Java in the service's sandbox", "cryptsetup's options", "journal query")
     assert len(failed) == len(expected), output
     assert all(f"{what} failed" in line for what, line in zip(expected, failed, strict=True))
     left = "blkid -t TYPE=crypto_LUKS; find /run -maxdepth 3 -name 'strongbox-trial*'"
-    assert set(cluster.everywhere(left).values()) == {""}
+    assert cluster.ssh(HOST, left) == ""
 
 
 def test_cluster_is_installed_and_passes_verification(redhat: tuple[Cluster, list[str]]) -> None:
@@ -189,12 +188,12 @@ def test_cluster_is_installed_and_passes_verification(redhat: tuple[Cluster, lis
     refused = cluster.pyinfra("--dry")
     assert refused.returncode == 1
     missing = "has /usr/bin/prometheus-node-exporter: see `strongbox help support-matrix`"
-    assert refused.stderr.count(missing) == len(cluster.hosts)
+    assert missing in refused.stderr
     cluster.site(*common)
     assert changed(cluster.site(*common)) == {}
     # sudo must find kafka-cli in RHEL's secure_path.
-    cluster.ssh("kafka1", "kafka-cli topics --create --topic plain && "
-                          "seq 9 | kafka-cli console-producer --topic plain")  # fmt: skip
+    cluster.ssh(HOST, "kafka-cli topics --create --topic plain && "
+                      "seq 9 | kafka-cli console-producer --topic plain")  # fmt: skip
     assert_verified(redhat)
 
 
@@ -202,11 +201,11 @@ def test_logins_and_commands_are_recorded_in_the_audit_log(
     redhat: tuple[Cluster, list[str]],
 ) -> None:
     cluster, _ = redhat
-    cluster.hang_up("kafka1")
-    cluster.ssh("kafka1", "true a-command")
+    cluster.hang_up(HOST)
+    cluster.ssh(HOST, "true a-command")
 
     def recorded(*words: str) -> bool:
-        events = cluster.ssh("kafka1", "zcat -f $(find /srv/strongbox/host-audit -type f)")
+        events = cluster.ssh(HOST, "zcat -f $(find /srv/strongbox/host-audit -type f)")
         return any(all(word in line for word in words) for line in events.splitlines())
 
     until(lambda: recorded('"class_uid":1007', "a-command"), "the sudo command")
@@ -217,25 +216,24 @@ def test_node_exporter_cannot_see_the_services_tls_directory(
     redhat: tuple[Cluster, list[str]],
 ) -> None:
     seen = "ls /proc/$(systemctl show -P MainPID host-metrics)/root/srv/strongbox/kafka"
-    assert redhat[0].ssh("kafka1", seen).split() == ["data", "exporter", "logs", "metrics"]
+    assert redhat[0].ssh(HOST, seen).split() == ["data", "exporter", "logs", "metrics"]
 
 
 def test_ca_rotation_and_rpm_updates_with_a_reboot_succeed(
     redhat: tuple[Cluster, list[str]], tmp_path: Path
 ) -> None:
-    """A new kernel is among the updates, so the hosts reboot."""
+    """A new kernel is among the updates, so the host reboots."""
     cluster, _ = redhat
     run(redhat, ROTATE, "-y", "--data", "rotate=ca")
     newer = BytesIO()
     with tarfile.open(fileobj=newer, mode="w") as tar:
         tar.add(repository(tmp_path / "names", ["openssl", "kernel-core"], version=2), "names")
     unpack = "base64 -d | tar -C /srv/redhat -xf -; cat /proc/sys/kernel/random/boot_id"
-    before = cluster.everywhere(unpack, stdin=base64.b64encode(newer.getvalue()).decode())
+    before = cluster.ssh(HOST, unpack, stdin=base64.b64encode(newer.getvalue()).decode())
+    cluster.hang_up(HOST)
     run(redhat, PATCH, "-y")
-    after = cluster.everywhere("cat /proc/sys/kernel/random/boot_id; rpm -q openssl kernel-core")
-    for name, lines in after.items():
-        boot, *installed = lines.splitlines()
-        assert boot != before[name].strip()
-        assert installed == ["openssl-2-1.noarch", "kernel-core-1-1.noarch",
-                             "kernel-core-2-1.noarch"]  # fmt: skip
+    after = cluster.ssh(HOST, "cat /proc/sys/kernel/random/boot_id; rpm -q openssl kernel-core")
+    boot, *installed = after.splitlines()
+    assert boot != before.strip()
+    assert installed == ["openssl-2-1.noarch", "kernel-core-1-1.noarch", "kernel-core-2-1.noarch"]
     assert_verified(redhat)

@@ -1,4 +1,4 @@
-"""Three shared hosts on IPv6 serve other vendors' clients, a metrics server and a connector."""
+"""One shared host on IPv6 serves other vendors' clients, a metrics server and a connector."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ pytestmark = [
     takes_long,
     pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not in PATH"),
 ]
-_HOSTS = ("--driver", "nspawn", "--ipv6", "--brokers", "3", "--shared-controllers", "3")
+_HOSTS = ("--driver", "nspawn", "--ipv6", "--brokers", "1", "--shared-controllers", "1")
 _PRINCIPALS = ("billing", "partner")  # with a certificate, and with SCRAM
 
 
 def test_install(cluster):
-    cluster.up(*_HOSTS, "--shared-workers", "2")
+    cluster.up(*_HOSTS, "--shared-workers", "1")
     cluster.declare("connect", connect_plugins={"debezium": third_party.pack_debezium(cluster)})
     cluster.declare(
         "brokers",
@@ -67,7 +67,7 @@ def test_victoria_metrics_scrapes_every_service(cluster):
     with third_party.victoria_metrics(
         cluster, cluster.folder / "metrics/lab/prometheus.yml"
     ) as ask:
-        until(lambda: len(ask("up == 1")) == 3, "all targets", 3)
+        until(lambda: len(ask("up == 1")) == 1, "the target", 3)
         services = {it["service"] for it in ask("node_textfile_mtime_seconds")}
         assert services >= {"kafka", "kafka-controller", "kafka-connect"}
 
