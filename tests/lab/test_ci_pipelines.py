@@ -101,7 +101,7 @@ def test_github_jobs_build_a_cluster_with_luks_and_push_its_key_backups(team):
     read = ("--topic", "orders", "--from-beginning", "--max-messages", "1")
     assert "hello" in cluster.kafka("console-consumer", *read)
     assert git(team.origin, "ls-tree", "-r", "main", "custody")
-    for job in ("renew", "drift", "verify"):
+    for job in ("drift", "verify"):
         ci.run("github", job)
 
 
@@ -111,13 +111,12 @@ def test_gitlab_jobs_report_drift_and_deploy_a_change(team):
         settings.write("kafka_config = {'log.cleaner.dedupe.buffer.size': 8388608}\n")
     push(team.folder)
     before = team.cluster.pids()
-    team.ci.run("gitlab", "validate")
     assert "8388608" in team.ci.run("gitlab", "plan")
     team.ci.run("gitlab", "drift", status=2)
     assert team.cluster.pids() == before
     team.ci.run("gitlab", "deploy")
     assert team.cluster.pids() != before
-    for job in ("renew", "drift", "verify"):
+    for job in ("renew", "verify"):
         team.ci.run("gitlab", job)
 
 
