@@ -59,6 +59,11 @@ __all__ = ["released"]
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 BOTH = frozenset(Purpose)
 STRANGERS = b"s" * 64
+# For tests of forged or replayed wrapped keys, whose format depends on the custody. age is passed
+# as None, so that it shares its template with the tests that have no parameter.
+with_each_custody = pytest.mark.parametrize(
+    "custody", [pytest.param(None, id="age"), pytest.param("kms", marks=takes_long)], indirect=True
+)
 
 
 @dataclass
@@ -134,9 +139,9 @@ class Host(LocalVolume):
         shutil.rmtree(etc_of(self.device))
 
 
-@pytest.fixture(scope="module", params=["age", pytest.param("kms", marks=takes_long)])
+@pytest.fixture(scope="module")
 def custody(request, tmp_path_factory):
-    if request.param == "age":
+    if getattr(request, "param", None) is None:
         yield custody_support.local(tmp_path_factory.mktemp("identity"))
         return
     with FakeAws() as aws, pytest.MonkeyPatch.context() as patch:
@@ -366,6 +371,7 @@ def assert_refused(host, said):
     assert host.stored() == before
 
 
+@with_each_custody
 @pytest.mark.parametrize("attack", ATTACKS, ids=lambda attack: attack.__name__)
 def test_modified_luks_header_or_key_backup_is_refused_and_reported(host, template, attack):
     key = host.key(Purpose.VOLUME)
@@ -392,6 +398,7 @@ def test_null_cipher_or_new_volume_label_is_refused_even_with_confirmation(host,
     assert_refused(host.confirmed, ATTACKS[attack])
 
 
+@with_each_custody
 def test_recovery_key_backup_with_another_key_is_refused_but_a_rewrapped_one_is_accepted(host):
     (record,) = host.records.list_recovery_keys(host.keys.make_encryption_context(""))
     key = host.key(Purpose.RECOVERY)
@@ -456,6 +463,7 @@ def test_forged_keyslots_size_in_a_luks_token_does_not_truncate_the_header_backu
     assert opens(host.device, host.key(Purpose.RECOVERY))
 
 
+@with_each_custody
 @pytest.mark.parametrize("change", [{"uuid": str(uuid.UUID(int=0))}, {"epoch": 999_999_999}])
 def test_header_backup_with_an_edited_uuid_or_epoch_is_refused(host, change):
     (backup,) = host.records.list_header_backups(host.keys.make_encryption_context(""))
@@ -479,6 +487,7 @@ def test_confirming_a_foreign_header_keeps_the_old_backups_as_unused_files(host,
     assert kept == {path.read_bytes() for path in host.folder.glob(".unused-*")}
 
 
+@with_each_custody
 def test_a_planted_header_backup_is_not_restored(host, template):
     image = template.old_header.ljust(LUKS_DATA_OFFSET, b"\0")
     host.records.save_header_backup(
@@ -908,6 +917,7 @@ def test_unpinned_header_is_pinned_once_without_needing_a_key(host, template, ho
     assert_refused(host, ATTACKS[strangers_token])
 
 
+@with_each_custody
 @pytest.mark.parametrize(
     "attack",
     [
@@ -960,6 +970,7 @@ def test_recovery_key_backup_swapped_before_the_header_was_pinned_never_gets_a_k
     )
 
 
+@with_each_custody
 def test_retired_recovery_key_is_refused_as_the_key_of_a_newly_pinned_header(host, template):
     host.as_released()
     host.site()
@@ -993,6 +1004,7 @@ def test_recovery_key_of_a_header_from_an_earlier_release_can_be_rewrapped_after
 
 
 @takes_long
+@with_each_custody
 @pytest.mark.parametrize(
     ("how", "epoch"), [(Host.as_released, 2), (Host.moved, 2), (Host.moved, 3)]
 )

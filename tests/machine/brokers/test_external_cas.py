@@ -228,7 +228,7 @@ def who_is(ours: Ours, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any
 
 
 @takes_long
-@examples(100)
+@examples(100, most=1000)  # for each of two releases
 @given(_PARTS, _PARTS)
 def test_principal_mapping_matches_only_the_listed_subject_and_issuer(
     who_is: Any, parts: Any, others: Any
