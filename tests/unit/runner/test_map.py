@@ -98,7 +98,7 @@ def test_every_source_file_is_in_a_rule():
 @pytest.mark.parametrize(
     ("changed", "test"),
     [
-        ("strongbox/roles/connect/templates/worker.properties.j2", "tests/lab/test_connect.py"),
+        ("strongbox/roles/connect/templates/worker.properties.j2", "tests/lab/test_bank.py"),
         ("strongbox/java/connect/RestGate.java", "tests/machine/test_connect.py"),
         ("strongbox/roles/controller/host/controller_probes.py", "tests/lab/test_kraft.py"),
         ("strongbox/roles/volumes/boot/unlock_key_server.py", "tests/lab/test_volumes_boot.py"),
