@@ -4,21 +4,18 @@ The tests run in this order, and each leaves a healthy cluster to the next.
 """
 
 import json
-import re
-from dataclasses import replace
 
 import pytest
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_3_PREVIOUS, KAFKA_4
 from tests.machine.software import jars
-from tests.scenarios.long.release_support import restart_under_load
+from tests.scenarios.long.release_support import prepare_rollback, restart_under_load
 from tests.scenarios.scenario_support import ACCESS, Scenario
 from tests.scenarios.zookeeper_support import read_kafka_versions, read_strongbox_version
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.thorough import takes_long
 from tests.support.releases import changed_kafka_archive as patched
-from tests.support.releases.earlier_releases import extract_release
 from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = takes_long
@@ -37,14 +34,6 @@ def restart_and_check_ledger(cluster, *command):
 
 def list_software(cluster):
     return cluster.everywhere("ls /opt/strongbox/dist /opt/strongbox/classes")
-
-
-def remove_unknown_settings(cluster, tree):
-    """Remove from the folder's defaults what the release in *tree* does not know."""
-    known, file = (tree / "docs/settings.md").read_text(), cluster.folder / "group_data/all.py"
-    for name in re.findall(r"(?m)^(?!ssh_)(\w+) = ", file.read_text()):
-        if f"`{name}`" not in known:
-            file.write_text(re.sub(rf"(?m)^{name} = .*", "", file.read_text()))
 
 
 @pytest.fixture(scope="module")
@@ -135,8 +124,7 @@ def test_kafka_4_is_rolled_back_before_the_upgrade_is_finalised(running):
 
 def test_strongbox_is_rolled_back_and_upgraded_again(running, tmp_path):
     """The scenarios roll back to this release only with ZooKeeper."""
-    remove_unknown_settings(running, extract_release("f72c95e8", tmp_path))
-    earlier = replace(running, ready=None, variables={"PYTHONPATH": str(tmp_path)})
+    earlier = prepare_rollback(running, "f72c95e8", tmp_path)
     current = read_strongbox_version(running)
     earlier.strongbox("new", ".")
     earlier.strongbox("run", "site", "--dry", "--diff")

@@ -1,5 +1,6 @@
 """Moves a running cluster between releases."""
 
+import re
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -27,6 +28,19 @@ def release(cluster):
     """The cluster with the commands of the release that `up_with_release` has extracted."""
     variables = {"PYTHONPATH": str(cluster.lab.folder / "release")}
     return replace(cluster, ready=None, variables=variables)
+
+
+def prepare_rollback(cluster, commit, tree):
+    """Remove the folder's defaults that a release does not know, as step 1 of "Roll back" says.
+
+    :return: the same cluster, with that release's commands.
+    """
+    known = (extract_release(commit, tree) / "docs/settings.md").read_text()
+    file = cluster.folder / "group_data/all.py"
+    for name in re.findall(r"(?m)^(?!ssh_)(\w+) = ", file.read_text()):
+        if f"`{name}`" not in known:
+            file.write_text(re.sub(rf"(?m)^{name} = .*", "", file.read_text()))
+    return replace(cluster, ready=None, variables={"PYTHONPATH": str(tree)})
 
 
 @contextmanager

@@ -7,7 +7,6 @@ It unlocks at boot through Vault. `storage_support` describes its disks.
 
 import json
 import shutil
-from dataclasses import replace
 
 import pytest
 
@@ -17,7 +16,7 @@ from tests.scenarios import revocation_support as revocation
 from tests.scenarios.long import storage_support as storage
 from tests.scenarios.long.connector_support import declare_connector
 from tests.scenarios.long.own_ca_support import OwnCas
-from tests.scenarios.long.release_support import release, switching_release
+from tests.scenarios.long.release_support import prepare_rollback, release, switching_release
 from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
 from tests.scenarios.scenario_support import LEDGER
 from tests.scenarios.vault_support import in_lab, issue_host_credential, openbao
@@ -29,7 +28,6 @@ from tests.scenarios.zookeeper_support import (
 from tests.support.cluster.lab_cluster import INVENTORY
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
-from tests.support.releases.earlier_releases import extract_release
 
 __all__ = ["in_lab", "openbao", "release"]
 pytestmark = [pytest.mark.own_kernel, takes_long]
@@ -92,8 +90,7 @@ def test_upgrade_strongbox_under_load(cluster, openbao):
 
 
 def test_roll_back_strongbox_under_load(cluster, openbao, tmp_path):
-    variables = {"PYTHONPATH": str(extract_release(_EARLIER_RELEASE, tmp_path))}
-    _switch_release_under_load(replace(cluster, ready=None, variables=variables))
+    _switch_release_under_load(prepare_rollback(cluster, _EARLIER_RELEASE, tmp_path))
     assert f"+g{_EARLIER_RELEASE[:7]}" in read_strongbox_version(cluster)
     _reboot_and_check_clients(cluster)
 
