@@ -10,9 +10,11 @@ from strongbox.services.host.own_broker import BrokerReport, BrokerState, list_r
 from tests.machine.access_support import HEAP, NAME
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until
+from tests.support.execution.thorough import takes_long
 from tests.support.hosts.simulated_calls import local_host
 
 
+@takes_long
 def test_confirmation_covers_unlisted_brokers_and_needs_the_controller(tmp_path, monkeypatch):
     with LocalCluster(tmp_path, KAFKA_3) as cluster:
         started = []

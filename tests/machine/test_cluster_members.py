@@ -8,9 +8,11 @@ from strongbox.wiring.cluster_members import _compare_brokers, _compare_quorum
 from tests.machine.access_support import HEAP, NAME
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until
+from tests.support.execution.thorough import takes_long
 from tests.support.hosts.simulated_calls import local_host
 
 
+@takes_long
 def test_undeclared_broker_is_found_while_it_runs_or_holds_replicas(tmp_path):
     with LocalCluster(tmp_path, KAFKA_3) as cluster:
         cluster.start_controller()

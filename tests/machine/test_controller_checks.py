@@ -15,6 +15,7 @@ from strongbox.roles.redaction.settings import RedactionSettings
 from tests.machine.access_support import NAME
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, until
+from tests.support.execution.thorough import takes_long
 from tests.unit.roles.evidence.checks_support import declared, host_state, seen
 
 CHECKS = (
@@ -24,7 +25,9 @@ CHECKS = (
 )
 
 
-@pytest.mark.parametrize("release", [KAFKA_3, KAFKA_4], ids=["3", "4"])
+@pytest.mark.parametrize(
+    "release", [pytest.param(KAFKA_3, marks=takes_long), KAFKA_4], ids=["3", "4"]
+)
 def test_changes_to_a_running_controller_are_findings_until_they_are_undone(tmp_path, release):
     with LocalCluster(tmp_path, release) as cluster:
         cluster.start_controller()

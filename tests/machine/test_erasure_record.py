@@ -13,6 +13,7 @@ from tests.machine.disks import etc_of
 from tests.machine.local_keys import opens
 from tests.machine.volumes_key_support import VOLUME
 from tests.machine.volumes_key_support import controller as controller
+from tests.support.execution.thorough import takes_long
 
 __all__ = ["ready"]
 ERASE = "deploys/erase_volumes.py"
@@ -80,7 +81,11 @@ def evidence(controller):
 
 @pytest.mark.parametrize(
     "killed_in",
-    ["KeyExecutor.run_call", "KeyBackupStore.delete_volume_backups", "ErasureLog.finish"],
+    [
+        "KeyExecutor.run_call",
+        pytest.param("KeyBackupStore.delete_volume_backups", marks=takes_long),
+        pytest.param("ErasureLog.finish", marks=takes_long),
+    ],
 )
 def test_same_command_completes_the_record_of_a_killed_erasure(controller, folder, killed_in):
     key, serial = controller.volume.key(Purpose.VOLUME), controller.header().serial
@@ -147,6 +152,7 @@ def test_changed_or_unsigned_record_is_reported(controller, folder):
         assert "invalid erasure record" in output and reason in output
 
 
+@takes_long
 def test_erasing_a_replaced_disk_twice_keeps_the_key_backups_of_its_successor(controller, folder):
     (pin,) = etc_of(controller.volume.device).glob(f"*/{controller.volume.keys.uuid}.json")
     pin.write_text(json.dumps(json.loads(pin.read_text()) | {"volume_key": "the successor's"}))
@@ -163,6 +169,7 @@ def test_erasing_a_replaced_disk_twice_keeps_the_key_backups_of_its_successor(co
     assert any(aside.name in copy["detail"] for copy in record["remaining_key_copies"])
 
 
+@takes_long
 def test_killed_erasure_leaves_no_backup_that_was_set_aside(controller, folder):
     backups = folder / "records" / VOLUME
     aside = backups / ".unused-00000000-header-1.sealed"
@@ -178,6 +185,7 @@ def test_killed_erasure_leaves_no_backup_that_was_set_aside(controller, folder):
     assert aside.name in record["deleted_key_backups"]
 
 
+@takes_long
 def test_record_is_stored_by_the_next_run_if_its_signing_was_interrupted(controller, folder):
     (folder / "killed.py").write_text(_KILLED_WHILE_SIGNING)
     controller.pyinfra(folder / "killed.py", *by_uuid(controller), status=137)
@@ -203,6 +211,7 @@ def test_planted_unfinished_record_is_not_signed_in_place_of_the_real_one(contro
     assert opens(controller.volume.device, key) and list_records(folder) == [planted]
 
 
+@takes_long
 def test_edited_unfinished_record_does_not_change_what_is_declared(controller, folder):
     forge_unfinished_record(controller, folder, "ErasureLog.finish")
     refusal = controller.pyinfra(ERASE, "--data", "volumes_erase_confirm=another", status=1)

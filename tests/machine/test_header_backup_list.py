@@ -112,7 +112,8 @@ def roll_back_key_backups(volume, tmp_path):
     return header, pin
 
 
-@pytest.mark.parametrize("is_rotated", [False, pytest.param(True, marks=takes_long)])
+@takes_long
+@pytest.mark.parametrize("is_rotated", [False, True])
 def test_keys_keep_their_dates_on_a_new_root_disk(volume, is_rotated):
     def list_dates():
         header = volume.life().fetch_header_and_keys()[0]
@@ -174,7 +175,8 @@ def test_keys_of_a_confirmed_backup_are_retired(volume, tmp_path, monkeypatch, i
     assert listed(volume).read() == {newest(volume).epoch: newest(volume).sha256}
 
 
-@pytest.mark.parametrize("root_disk", ["new", pytest.param("old", marks=takes_long)])
+@takes_long
+@pytest.mark.parametrize("root_disk", ["new", "old"])
 def test_key_backups_that_were_rolled_back_to_the_snapshots_time_revive_no_key(
     volume, tmp_path, root_disk
 ):

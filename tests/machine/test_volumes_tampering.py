@@ -738,6 +738,7 @@ def test_interrupted_confirmation_still_retires_the_keys_and_reuses_no_epoch(
     assert min(int(token["epoch"]) for token in metadata(host.device)["tokens"].values()) > used
 
 
+@takes_long
 def test_snapshot_with_its_root_disk_gets_new_keys_if_the_backups_were_erased(host, template):
     """Its pin accepts its header, and no backup shows that the keys were rotated since."""
     old_header(host, template)
@@ -751,6 +752,7 @@ def test_snapshot_with_its_root_disk_gets_new_keys_if_the_backups_were_erased(ho
     assert not any(opens(host.device, key) for key in template.old_keys.values())
 
 
+@takes_long
 def test_earlier_confirmation_does_not_count_for_a_second_restore(host, template):
     old_header(host, template)
     host.confirmed.site()
