@@ -1,4 +1,4 @@
-"""Two clusters with Kafka 3.9 mirror each other's topics, and applications fail over and back."""
+"""Two clusters mirror each other's topics, and applications fail over and back."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from lab import fetch, network
-from lab.dist.__main__ import KAFKA_3
+from lab.dist.__main__ import KAFKA_3, KAFKA_4, MIRRORMAKER_4, Release, build
 from lab.state import PROJECT
 from strongbox import project
 from strongbox.cli.mirror_setup import MIRROR_ACLS
@@ -153,6 +153,7 @@ class Site:
     inventory: Path
     number: int
     clients: Path
+    release: Release
     home: Path | None = None
 
     def create_folder(self, home: Path) -> None:
@@ -177,7 +178,7 @@ class Site:
 
     def declare(self, topics: dict[str, dict[str, int]], **settings: object) -> None:
         name = "west" if self.number == 1 else "east"
-        archive = str(PROJECT / ".lab/dist" / KAFKA_3.archive)
+        archive = str(PROJECT / ".lab/dist" / self.release.archive)
         more = _ALONE | {"common_cluster": name, "kafka_archive": archive} | settings
         self.inventory.write_text(
             _INVENTORY.format(
@@ -209,29 +210,31 @@ class Site:
         return result.stdout.split()
 
 
-def _resize(hosts: Cluster, sites: int, workers: int = 0) -> None:
+def _resize(hosts: Cluster, release: Release, sites: int, workers: int = 0) -> None:
     """Keep or start the hosts of that many sites. West has the first of each kind."""
     size = ("--brokers", str(sites), "--shared-controllers", str(sites), "--workers", str(workers))
-    hosts.resize("--driver", "nspawn", *size, **{fetch.WITH_KAFKA_4: "0"})
+    hosts.resize("--driver", "nspawn", *size, **{fetch.WITH_KAFKA_4: str(int(release is KAFKA_4))})
 
 
 @pytest.fixture
 def sites(
     ready: subprocess.Popen[str], tmp_path: Path, request: pytest.FixtureRequest
 ) -> Iterator[tuple[Site, Site]]:
-    """Clusters ``west`` and ``east``. The parameter says whether each has its own folder."""
+    """Clusters ``west`` and ``east``. The parameter is their release. With Kafka 4, each has its
+    own folder."""
+    release = request.param
     made = Cluster(lab_beside("s"), ready=ready)
     try:
-        _resize(made, 2)
+        _resize(made, release, 2)
         age_identity.create_age_identity(made.lab.identity)
-        assert made.python("-m", "lab.dist", "--release", KAFKA_3.version).returncode == 0
+        assert made.python("-m", "lab.dist", "--release", release.version).returncode == 0
         found = []
         for number, topics in enumerate((_WEST, _EAST), 1):
             folder = tmp_path / str(number)
             folder.mkdir()
             # This name selects group_data/lab.py.
-            site = Site(made, folder / "lab.py", number, folder)
-            if request.param:
+            site = Site(made, folder / "lab.py", number, folder, release)
+            if release is KAFKA_4:
                 site.create_folder(tmp_path / ("west" if number == 1 else "east"))
             site.declare(topics)
             site.succeed("-m", "strongbox", "ca", "init", "-i", str(site.inventory))
@@ -277,13 +280,18 @@ class Mirror:
         packed = subprocess.run(
             ["tar", "-C", self.folder, "--mode=a+rX", "-c", "."], capture_output=True, check=True
         )
-        clients = f"/opt/strongbox/dist/*/libs/kafka-clients-{KAFKA_3.version}.jar"
+        archive = base64.b64encode(build(release=MIRRORMAKER_4).read_bytes()).decode()
+        self.west.hosts.ssh("kafka1", "base64 -d | tar -C /opt -xz", stdin=archive)
+        # Only other projects' libraries come from the brokers' archive.
+        clients = f"/opt/strongbox/dist/*/libs/kafka-clients-{KAFKA_4.version}.jar"
+        others = f"$(ls $(dirname {clients})/*.jar | grep -v {KAFKA_4.version}.jar)"
+        jars = f"/opt/{MIRRORMAKER_4.top}/libs/*.jar {others}"
         self.west.hosts.ssh(
             "kafka1",
             "rm -rf /tmp/mirror; mkdir /tmp/mirror; base64 -d | tar -C /tmp/mirror -x; "
-            f"libs=$(dirname {clients}); systemctl reset-failed mirror 2>/dev/null; "
+            f"libs=$(echo {jars} | tr ' ' :); systemctl reset-failed mirror 2>/dev/null; "
             "systemd-run --unit mirror --uid=kafka -p WorkingDirectory=/tmp "
-            'java -Xmx512m -XX:TieredStopAtLevel=1 -cp "$libs/*" '
+            'java -Xmx512m -XX:TieredStopAtLevel=1 -cp "$libs" '
             "org.apache.kafka.connect.mirror.MirrorMaker /tmp/mirror/mirror.properties",
             stdin=base64.b64encode(packed.stdout).decode(),
         )
@@ -304,7 +312,7 @@ def _ordering(site: Site, told: Path) -> Iterator[None]:
             process.wait(HANGS_S)
 
 
-@pytest.mark.parametrize("sites", [True], indirect=True, ids=["two folders"])
+@pytest.mark.parametrize("sites", [KAFKA_4], indirect=True, ids=["4.4 in two folders"])
 def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     sites: tuple[Site, Site], tmp_path: Path
 ) -> None:
@@ -339,8 +347,8 @@ def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     west.send("west", 300)
 
     # Rebuild it on new hosts from the kept files, with the topic that applications now use.
-    _resize(hosts, 1)
-    _resize(hosts, 2)
+    _resize(hosts, KAFKA_4, 1)
+    _resize(hosts, KAFKA_4, 2)
     west.declare(_WEST | _EAST)
     east.declare({})
     east.provide()
@@ -363,14 +371,14 @@ def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     assert west.read() == east.read() == everything + [f"again{number}" for number in range(100)]
 
 
-@pytest.mark.parametrize("sites", [False], indirect=True, ids=["one folder"])
+@pytest.mark.parametrize("sites", [KAFKA_3], indirect=True, ids=["3.9 in one folder"])
 def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
     sites: tuple[Site, Site], tmp_path: Path
 ) -> None:
     """Each message arrives once, although a worker is killed meanwhile."""
     west, east = sites
     hosts, mirror = west.hosts, Mirror(west, east, tmp_path / "mirror")
-    _resize(hosts, 2, workers=1)
+    _resize(hosts, KAFKA_3, 2, workers=1)
     mirror.run()
 
     def copies(site: Site, topics: dict[str, dict[str, int]], *sources: str) -> None:
@@ -413,8 +421,8 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
     everything += [f"west{number}" for number in range(300)]
 
     # Rebuild it on new hosts, with a worker.
-    _resize(hosts, 1, workers=1)
-    _resize(hosts, 2, workers=2)
+    _resize(hosts, KAFKA_3, 1, workers=1)
+    _resize(hosts, KAFKA_3, 2, workers=2)
     orders = {"orders": _EAST["orders"]}
     copies(west, _WEST | orders)
     copies(east, {}, "west")
