@@ -55,9 +55,10 @@ def test_zookeeper_host_reboots_under_load_and_prometheus_alerts_until_it_is_unl
         until(lambda: not prometheus.asked("up == 0"), "all hosts", 3)
 
 
-def test_acknowledged_records_survive_a_reboot_of_all_hosts(encrypted: Cluster) -> None:
+@pytest.mark.parametrize("how", ["reboot", "power cut"])
+def test_acknowledged_records_survive_an_outage_of_all_hosts(encrypted: Cluster, how: str) -> None:
     """One run of deploys/unlock.py brings the cluster back."""
-    outage.all_at_once(encrypted, "reboot", lambda: unlock(encrypted))
+    outage.all_at_once(encrypted, how, lambda: unlock(encrypted))
     assert changed(encrypted.site()) == {}
 
 

@@ -28,10 +28,12 @@ from tests.machine.released_data_support import FORMAT_5
 from tests.machine.volumes_key_support import VOLUME
 from tests.machine.volumes_key_support import controller as controller
 from tests.support.execution.thorough import takes_long
+from tests.support.key_services.vault import ROOT
 from tests.support.verification.cbom import validated
 from tests.unit.compliance.crypto_assets_support import AES_128, AES_256, server
 from tests.unit.compliance.key_age_support import THEN, judged, rotation
 from tests.unit.conftest import platform as platform
+from tests.unit.custody_support import bao as bao
 from tests.unit.custody_support import kmip_settings
 from tests.unit.roles.evidence.port_scan_support import identities as identities
 from tests.unit.roles.evidence.port_scan_support import listener
@@ -206,6 +208,38 @@ def test_overdue_kmip_key_is_replaced_by_the_printed_commands(controller, platfo
     for command in commands:
         run_printed(controller, command)
     declare(controller, custody_kmip_old_keys=None)
+    assert_only_the_declared_custody_is_needed(controller)
+
+
+def test_keys_move_from_vault_to_age_by_the_steps_of_the_manual(controller, bao):
+    def move():
+        run_printed(controller, "strongbox custody rewrap -i INVENTORY")
+        controller.pyinfra("deploys/rotate_volume_keys.py")
+
+    recipients = settings_of(controller)["custody_recipients"]
+    identity = settings_of(controller)["custody_identity_file"]
+    vault = {
+        "custody_vault_address": bao.address,
+        "custody_vault_key": "transit/kafka",
+        "custody_vault_ca_file": str(bao.ca),
+        "custody_vault_token_command": f"echo {ROOT}",
+    }
+    controller.pyinfra(controller.complete)
+    declare(controller, custody_kind="vault", **vault)
+    move()
+    declare(controller, custody_recipients=None, custody_identity_file=None)
+    assert_only_the_declared_custody_is_needed(controller)
+
+    declare(
+        controller,
+        custody_kind=None,
+        custody_recipients=recipients,
+        custody_identity_file=identity,
+        custody_vault_old_keys=["transit/kafka"],
+        evidence_key_dates=dict.fromkeys(recipients, str(today_utc())),
+    )
+    move()
+    declare(controller, custody_vault_old_keys=None, **dict.fromkeys(vault))
     assert_only_the_declared_custody_is_needed(controller)
 
 

@@ -28,7 +28,6 @@ VARIANTS = {
 }
 _SAME_IN_EVERY_VARIANT = (
     "broker_cannot_read_an_encrypted_message",
-    "disks_contain_no_plaintext",
     "compression_works_on_noexec_volumes",
     "renewed_bundle_from_vault_connects",
     "report",
