@@ -8,71 +8,35 @@ from __future__ import annotations
 import datetime
 import json
 import sys
-import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
 from cryptography import x509
 
-from lab import network
-from lab.state import GATEWAY
-from strongbox.protocol import kafka_api
-from strongbox.protocol.connection import make_tls_client_context, open_transport
-from strongbox.protocol.kafka_api import ProtocolError
-from strongbox.roles.clients.standalone.oauth import authenticate_with_token
+from tests.support.clients.added_listeners import (
+    Declared,
+    assert_no_password_in_files,
+    assert_oidc_principals_lose_access,
+    bundle,
+    install_without_leaks,
+    run,
+)
 from tests.support.clients.lab_clients import exchange, forget
 from tests.support.cluster.fencing import fenced
-from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
+from tests.support.cluster.lab_cluster import SITE, Cluster
 from tests.support.cluster.run_results import nothing_lost, said
-from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
-from tests.support.leaks.secret_search import _LEFT, assert_none, sshd_pids, traced
-from tests.support.oidc.identity_provider import Provider
 from tests.support.pki import signing_ca
-from tests.support.pki.signing_ca import DAY, Signer, pem
+from tests.support.pki.signing_ca import DAY, Signer
 from tests.support.verification.verify_runs import VERIFY, answers
-from tests.unit.tls_support import canary
 
 pytestmark = takes_long
 
-ACCESS = "deploys/access.py"
 PAYROLL = "CN=payroll,O=Bank AG"
 START = datetime.datetime.now(datetime.UTC) - DAY
 ROOT, SUCCESSOR = (signing_ca.root(name, START) for name in ("Bank root", "Bank root 2"))
-_SEARCHED = f"""{_LEFT}
-cd /srv/strongbox/kafka
-find logs tmp /etc/strongbox /etc/systemd /run/strongbox-kafka -type f -exec cat {{}} + || :
-"""
-
-
-@dataclass
-class Declared:
-    """An inventory with more listeners, and the files that it names."""
-
-    folder: Path
-    settings: dict[str, Any]
-
-    @property
-    def inventory(self) -> Path:
-        return self.folder / "lab.py"
-
-    def write(self, **settings: Any) -> None:
-        self.settings |= settings
-        lab_with(self.folder, **self.settings)
-
-    def password(self, name: str) -> str:
-        """Write a new password to a file, and return its path."""
-        path = self.folder / name
-        path.touch(0o600)
-        path.write_text(canary())
-        return str(path)
-
-    def trust(self, *authorities: Signer) -> None:
-        (self.folder / "company.pem").write_bytes(pem(*(item.root for item in authorities)))
 
 
 @pytest.fixture(scope="module")
@@ -91,27 +55,11 @@ def declared(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Decl
     return made
 
 
-def bundle(
-    cluster: Cluster, declared: Declared, out: str, name: str, listener: str, *options: str
-) -> Path:
-    words = ("client", "-i", str(declared.inventory), "--out", str(declared.folder / out), name)
-    made = cluster.python("-m", "strongbox", *words, "--listener", listener, *options)
-    assert made.returncode == 0, made.stderr
-    assert "canary" not in made.stdout + made.stderr
-    return declared.folder / out / name
-
-
 def certified(folder: Path, by: Signer) -> Path:
     """Add a key and a certificate from the external CA to an application's bundle."""
     subject = x509.Name.from_rfc4514_string(PAYROLL)
     (folder / "own.pem").write_bytes(by.identity(subject, START))
     return folder
-
-
-def run(cluster: Cluster, inventory: Path, *options: str, deploy: str = SITE) -> str:
-    result = cluster.python("-m", "pyinfra", str(inventory), deploy, "-y", *options)
-    assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
-    return result.stdout + result.stderr
 
 
 _LIST = """
@@ -150,19 +98,11 @@ def refuses_everybody_else(cluster: Cluster, properties: Path) -> None:
 
 
 def test_clients_use_added_scram_and_mtls_listeners_and_no_password_leaks(
-    cluster: Cluster, declared: Declared, tmp_path: Path
+    cluster: Cluster, declared: Declared
 ) -> None:
-    secret, inventory = {(declared.folder / "billing").read_text()}, str(declared.inventory)
-    trace = tmp_path / "execve"
-    with traced(sshd_pids(cluster, cluster.hosts), trace):
-        output = "".join(
-            run(cluster, declared.inventory, "-vvv", "--debug", "--diff", *limit)
-            for limit in (("--limit", "kafka1"), ())  # at first the others lack the SCRAM listener
-        )
-    assert_none(output, secret, "pyinfra's output")
-    assert "set the password of billing" in output
-    assert "strongbox" in trace.read_text(), "the trace saw nothing"
-    assert_none(trace.read_text(), secret, "argv or environment on a host")
+    inventory = str(declared.inventory)
+    # At first the others lack the SCRAM listener.
+    install_without_leaks(cluster, declared, ("--limit", "kafka1"), ())
 
     drift = cluster.python("-m", "strongbox", "drift", inventory, SITE)
     assert drift.returncode == 0, (drift.stdout + drift.stderr)[-3000:]
@@ -184,9 +124,7 @@ def test_clients_use_added_scram_and_mtls_listeners_and_no_password_leaks(
     assert answers(report, "finding") == answers(report, "could not tell") == {}
     assert "port 9095" in answers(report, "holds")["wire.password", "kafka1"][0]
     assert "port 9097" in answers(report, "holds")["wire.authority", "kafka1"][0]
-    for host, text in cluster.everywhere(_SEARCHED, cluster.brokers).items():
-        assert "sasl.enabled.mechanisms" in text, "its files were not read"
-        assert_none(text, secret, f"a log or file of {host}")
+    assert_no_password_in_files(cluster, declared)
 
 
 def test_scram_passwords_and_an_external_client_ca_are_rotated_under_load_without_restart(
@@ -262,57 +200,4 @@ def scram_changes_fail_until_a_cut_off_broker_has_them(
 def test_oidc_principal_loses_access_when_it_is_revoked_or_removed(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    """Others keep their access. On Kafka 4, a removal takes effect only at the next login."""
-    declared = Declared(tmp_path, {})
-    names = ("leaver", "mover", "stayer")  # used only here, as a revocation is permanent
-    with ThreadPoolExecutor(1) as there, ExitStack() as ends:
-        there.submit(network.enter, cluster.lab).result()
-        provider = there.submit(Provider, tmp_path, GATEWAY).result()
-        there.submit(provider.start).result()
-        ends.callback(provider.stop)
-        proof = {"application_proof": {"sub": "service-{azp}"}}
-        staff = {"port": 9098, "auth": "oidc", "provider": provider.declared() | proof}
-
-        def let_in(*applications: str) -> None:
-            listed = {"applications": {name: f"{name}-id" for name in applications}}
-            declared.write(
-                kafka_listeners={"STAFF": staff | listed},
-                kafka_users={},
-                access_topics={"tokens": {}},
-                access_rights={name: {"consumes": ["tokens"]} for name in names},
-            )
-            run(cluster, declared.inventory)
-
-        def connected(name: str) -> Any:
-            """Return a function that sends requests over one authenticated connection."""
-            opened = open_transport(
-                cluster.address("kafka1"), 9098, make_tls_client_context(), HANGS_S
-            )
-            ask = there.submit(ends.enter_context, opened).result()
-            authenticate_with_token(ask, provider.token(f"{name}-id", exp=int(time.time()) + 3000))
-            return ask
-
-        def may(ask: Any) -> bool:
-            try:
-                return (
-                    "tokens"
-                    in kafka_api.parse_metadata(
-                        ask(kafka_api.metadata_request(["tokens"]))
-                    ).operations
-                )
-            except ProtocolError:
-                return False
-
-        let_in(*names)
-        run(cluster, declared.inventory, deploy=ACCESS)
-        leaver, mover, stayer = map(connected, names)
-        until(lambda: may(leaver) and may(mover) and may(stayer), "the ACLs")
-        revoke = ("revoke", "-i", str(declared.inventory), "leaver")
-        revoked = cluster.python("-m", "strongbox", *revoke)
-        assert revoked.returncode == 0, revoked.stderr
-        assert not may(leaver)
-        assert may(mover) and may(stayer)
-        let_in("leaver", "stayer")
-        with pytest.raises(OSError):  # the broker closes the connection at its first request
-            may(connected("mover"))
-        assert may(stayer) and may(connected("stayer"))
+    assert_oidc_principals_lose_access(cluster, tmp_path)

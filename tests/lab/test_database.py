@@ -18,6 +18,7 @@ from lab import network
 from lab.dist.__main__ import KAFKA_3
 from lab.state import GATEWAY
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, lab_with
+from tests.support.cluster.run_results import said
 from tests.support.cluster.topologies import lab_beside
 from tests.support.databases import postgres
 from tests.support.databases.database_connectors import (
@@ -33,6 +34,7 @@ from tests.support.execution.speed import JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import BOOT, INSTALLED
 from tests.support.leaks.secret_search import _LEFT, assert_none
+from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE, renew_identities
 from tests.support.verification.deviations import UPDATE
 from tests.support.verification.verify_runs import answers
 from tests.unit.tls_support import canary
@@ -104,7 +106,9 @@ def test_connector_password_is_stored_only_in_its_secret_file(copies: Copies) ->
         assert_none(text, {PASSWORD}, f"journal or temporary files of {host}")
 
 
-def test_records_arrive_exactly_once_while_workers_are_patched_and_killed(copies: Copies) -> None:
+def test_records_arrive_exactly_once_through_patches_a_kill_and_a_ca_rotation(
+    copies: Copies,
+) -> None:
     cluster = copies.cluster
     cluster.everywhere(UPDATE, WORKERS)
     boots = cluster.everywhere(BOOT, WORKERS)
@@ -118,11 +122,24 @@ def test_records_arrive_exactly_once_while_workers_are_patched_and_killed(copies
         killed, port = _find_source_worker(copies)
         cluster.ssh(killed, "systemctl kill --signal=KILL kafka-connect")
         until(lambda: copies.http_status(f"https://{port}/health") == "200", killed, every_s=5)
+        _rotate_cas_without_restart(copies)
     copies.arrive()
     orders = [order for order, _, _ in copies.orders("shop") if order >= first]
     print(f"{len(orders)} orders")
     assert len(orders) > 100
     assert sorted(copies.sent(first)) == orders
+
+
+def _rotate_cas_without_restart(copies: Copies) -> None:
+    """The workers reload their REST port through Jetty, whose version differs in Kafka 4."""
+    cluster, pid = copies.cluster, "systemctl show -P MainPID kafka-connect"
+    running = cluster.everywhere(pid, WORKERS)
+    both_cas = ("--data", "rotate=ca", "--data", "rotate_ca=clients,cluster", *AT_ONCE)
+    waiting = cluster.python("-m", "pyinfra", str(copies.inventory), ROTATE, "-y", *both_cas)
+    assert "strongbox clients renew" in said(waiting)
+    renew_identities(cluster)
+    copies.run("rotate_certs")
+    assert cluster.everywhere(pid, WORKERS) == running
 
 
 def _find_source_worker(copies: Copies) -> tuple[str, str]:

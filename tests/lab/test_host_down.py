@@ -80,6 +80,24 @@ class Folder:
         assert "Cluster ID" in output or "Authentication failed" in output, output[-2000:]
         return "Cluster ID" in output
 
+    def public_keys(self):
+        return {*"".join(self.cluster.everywhere(PUBLIC_KEYS).values()).split()} - {"-"}
+
+    def catch_up(self):
+        """Follow the printed steps for a broker that was skipped when all keys were replaced."""
+        assert "replace the keystores that are out of date" in self.run("deploys/unlock.py")
+        assert "renewal was requested" in self.strongbox("drift", 2, SITE)
+        assert "still has its old ones" in self.strongbox("status", 2)
+        assert "to do next" not in self.run(SITE)
+        assert "to do next" not in self.run("deploys/unlock.py")
+
+    def assert_up_to_date(self, old_keys):
+        for deploy in (SITE, ACCESS, ROTATE):
+            self.strongbox("drift", 0, deploy)
+        new_keys = self.public_keys()
+        assert len(new_keys) == len(old_keys) > 0 and not new_keys & old_keys
+        self.strongbox("certs", 0)  # the ports present those keys
+
     def only_finding(self):
         """Verify, check that the hosts that are up have results, and return the one finding."""
         result = self.attempt(VERIFY, "--json")
@@ -127,10 +145,14 @@ def kill_first_broker(cluster, topic):
     until(lambda: cluster.kafka(*describe, host=ALIVE), "the broker's removal from the ISRs")
 
 
-def test_zookeeper_cluster_gets_acls_and_passwords_without_a_broker_but_no_topic(ready, tmp_path):
+def test_zookeeper_cluster_gets_acls_passwords_and_keys_without_a_broker_but_no_topic(
+    ready, tmp_path
+):
     """This test is the first, so that only one lab runs at a time."""
     with installed("e", ready, tmp_path, "--zookeepers", "1", "--brokers", "2") as folder:
         small = folder.cluster
+        old_keys = folder.public_keys()
+        old_password, new_password = folder.password.read_text(), canary()
         serves(small, "outage")
         kill_first_broker(small, "outage")
         folder.declare(access_acls={"billing": {"consumes": ["outage"]}})
@@ -138,17 +160,20 @@ def test_zookeeper_cluster_gets_acls_and_passwords_without_a_broker_but_no_topic
         assert "User:billing" in small.kafka("acls", "--list", "--topic", "outage", host=ALIVE)
         folder.declare(access_topics={"new": {"partitions": 1, "replicas": 2}})
         assert "until it is back" in said(folder.attempt(ACCESS, *SKIP))
-        folder.password.write_text(password := canary())
+        folder.declare(access_topics={})
+        folder.password.write_text(new_password)
         folder.run(SITE, *SKIP)
-        assert folder.accepts(ALIVE, password)
+        assert folder.accepts(ALIVE, new_password) and not folder.accepts(ALIVE, old_password)
+        folder.run(ROTATE, *SKIP, *RENEW_ALL)
         small.tool("start", DEAD)
-        folder.run("deploys/unlock.py")
-        assert folder.accepts(DEAD, password)
+        folder.catch_up()
+        folder.assert_up_to_date(old_keys)
+        assert folder.accepts(DEAD, new_password) and not folder.accepts(DEAD, old_password)
 
 
 def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folder, tmp_path):
     small = folder.cluster
-    old_keys = {*"".join(small.everywhere(PUBLIC_KEYS).values()).split()} - {"-"}
+    old_keys = folder.public_keys()
     old_password, new_password = folder.password.read_text(), canary()
     with small.under_load("outage", tmp_path / "done", 20) as report:
         kill_first_broker(small, "outage")
@@ -182,17 +207,9 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folde
             assert " ".join(SKIP) in said(folder.attempt(SITE))
             folder.run(ACCESS)  # through another broker, and the locked one is seen to be stopped
             assert "nothing changed" in folder.run(SITE, *SKIP)
-        assert "replace the keystores that are out of date" in folder.run("deploys/unlock.py")
-        assert "renewal was requested" in folder.strongbox("drift", 2, SITE)
-        assert "still has its old ones" in folder.strongbox("status", 2)
-        assert "to do next" not in folder.run(SITE)
-        assert "to do next" not in folder.run("deploys/unlock.py")
+        folder.catch_up()
     nothing_lost(report)
-    for deploy in (SITE, ACCESS, ROTATE):
-        folder.strongbox("drift", 0, deploy)
-    new_keys = {*"".join(small.everywhere(PUBLIC_KEYS).values()).split()} - {"-"}
-    assert len(new_keys) == len(old_keys) > 0 and not new_keys & old_keys
-    folder.strongbox("certs", 0)  # the ports present those keys
+    folder.assert_up_to_date(old_keys)
     folder.strongbox("status", 0)
     assert folder.accepts(DEAD, new_password) and not folder.accepts(DEAD, old_password)
 

@@ -62,6 +62,6 @@ def test_rollback_to_zookeeper_keeps_topics_created_during_the_migration(migrati
 
 
 def test_migration_begins_again_after_the_rollback(migrating):
-    for phase in (MigrationPhase.CONTROLLERS, MigrationPhase.HYBRID):
+    for phase in (MigrationPhase.CONTROLLERS, MigrationPhase.HYBRID, MigrationPhase.KRAFT):
         move_phase(migrating, phase)
     assert "made-meanwhile" in migrating.kafka("topics", "--list").split()

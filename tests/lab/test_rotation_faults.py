@@ -1,8 +1,10 @@
-"""Rotations that are killed or have no effect, and CAs that have expired."""
+"""Rotations that are killed or have no effect, and certificates and CAs that have expired."""
 
 from __future__ import annotations
 
 from pathlib import Path
+
+import pytest
 
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import said
@@ -43,5 +45,6 @@ def test_dynamic_config_that_points_to_another_keystore_is_reported(cluster: Clu
     cluster.assert_in_step()
 
 
-def test_cluster_with_expired_cas_is_recovered(cluster: Cluster) -> None:
-    assert_recovers_from_expiry(cluster, with_cas=True)
+@pytest.mark.parametrize("with_cas", [False, True], ids=["certificates", "CAs"])
+def test_expired_cluster_is_recovered(cluster: Cluster, with_cas: bool) -> None:
+    assert_recovers_from_expiry(cluster, with_cas)

@@ -1,18 +1,45 @@
-"""What differs for several brokers if ZooKeeper has their metadata."""
+"""What differs for several brokers if ZooKeeper has their metadata.
+
+The tests run in this order, as the last ones leave other settings.
+"""
 
 from __future__ import annotations
 
 from pathlib import Path
 
+from lab.state import PROJECT
+from tests.support.clients.added_listeners import (
+    Declared,
+    assert_no_password_in_files,
+    assert_oidc_principals_lose_access,
+    bundle,
+    install_without_leaks,
+)
+from tests.support.clients.lab_clients import exchange
+from tests.support.clients.oversized_records import assert_rejects_oversized_record
 from tests.support.cluster.fencing import assert_revocations_wait_for_first_broker
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.cluster.run_results import changed, nothing_lost, said
 from tests.support.cluster.server_restarts import active_controller, restarted
 from tests.support.cluster.topologies import ZOOKEEPER_BROKERS, on
 from tests.support.execution.thorough import takes_long
+from tests.support.pki.expired_cluster import assert_recovers_from_expiry
 
 pytestmark = [takes_long, on(ZOOKEEPER_BROKERS)]
 DATA = "/srv/strongbox/kafka/data"
+
+
+def test_oversized_record_is_rejected(cluster: Cluster) -> None:
+    assert_rejects_oversized_record(cluster)
+
+
+def test_records_are_deleted_as_printed(cluster: Cluster) -> None:
+    section = (PROJECT / "docs/operations.md").read_text().split("### Delete records\n")[1]
+    script = section.split("```")[1].removeprefix("sh")
+    cluster.kafka("topics", "--create", "--topic", "orders", "--partitions", "1")
+    cluster.ssh("kafka1", f"set -e; seq 1200 | kafka-cli console-producer --topic orders{script}")
+    first = cluster.kafka("get-offsets", "--topic", "orders", "--time", "earliest")
+    assert first.strip() == "orders:0:1000"
 
 
 def test_changed_broker_id_is_refused(cluster: Cluster) -> None:
@@ -65,12 +92,34 @@ def test_broker_that_lost_its_data_in_a_power_cut_starts_last_and_no_record_is_l
     cluster.kafka("topics", "--delete", "--topic", "kept")
 
 
+def test_brokers_with_expired_certificates_are_recovered(cluster: Cluster) -> None:
+    assert_recovers_from_expiry(cluster, with_cas=False)
+
+
 def test_rolling_restart_ends_with_the_active_controller_and_loses_no_message(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    """The last test, as it leaves another heap."""
     controller = active_controller(cluster)
     with cluster.under_load("rolling", tmp_path / "done", 300) as report:
         order = restarted(changed(cluster.site("--data", "kafka_heap=390m")))
     nothing_lost(report)
     assert (sorted(order), order[-1]) == (cluster.brokers, controller)
+
+
+def test_client_uses_an_added_scram_listener_and_no_password_leaks(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    declared = Declared(
+        tmp_path, {"kafka_listeners": {"PARTNERS": {"port": 9095, "auth": "scram"}}}
+    )
+    declared.write(kafka_users={"billing": {"sha512_file": declared.password("billing")}})
+    install_without_leaks(cluster, declared)
+    folder = bundle(cluster, declared, "clients", "billing", "PARTNERS")
+    exchange(cluster, "of-billing", "through an added listener", folder)
+    assert_no_password_in_files(cluster, declared)
+
+
+def test_oidc_principal_loses_access_on_its_open_connection(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    assert_oidc_principals_lose_access(cluster, tmp_path)

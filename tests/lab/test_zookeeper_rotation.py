@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.support.clients import handshakes
 from tests.support.cluster.lab_cluster import Cluster
@@ -86,5 +88,6 @@ def test_killed_rotation_of_zookeepers_ca_is_finished_by_the_next_run(
     kill_and_finish(cluster, tmp_path, "rotate=ca", "rotate_authority=zookeeper", every=3)
 
 
-def test_cluster_with_expired_certificates_is_recovered(cluster: Cluster) -> None:
-    assert_recovers_from_expiry(cluster, with_cas=False)
+@pytest.mark.parametrize("with_cas", [False, True], ids=["certificates", "CAs"])
+def test_expired_cluster_is_recovered(cluster: Cluster, with_cas: bool) -> None:
+    assert_recovers_from_expiry(cluster, with_cas)

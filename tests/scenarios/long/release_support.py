@@ -8,7 +8,9 @@ import pytest
 
 from tests.scenarios.zookeeper_support import observe_clients, read_strongbox_version
 from tests.support.cluster.lab_cluster import INVENTORY
+from tests.support.cluster.outage import fully_replicated
 from tests.support.cluster.server_restarts import restarted_since
+from tests.support.execution.speed import until
 from tests.support.releases.earlier_releases import drop_driver_import, extract_release
 from tests.support.verification.verify_runs import answers, verify
 
@@ -16,10 +18,11 @@ from tests.support.verification.verify_runs import answers, verify
 _NOT_PASSING = {"c739e52": {"host.ports", "wire.authority"}, "a2fed40": {"host.ports"}}
 # The first releases' labs had at least two brokers.
 _ONE_BROKER = """
-brokers[0][1].update(
-    kafka_default_replication_factor=1, kafka_min_insync_replicas=1,
-    kafka_allow_acks_from_one_copy=True, kafka_allow_unsafe_restart=True,
-)
+if len(brokers) == 1:
+    brokers[0][1].update(
+        kafka_default_replication_factor=1, kafka_min_insync_replicas=1,
+        kafka_allow_acks_from_one_copy=True, kafka_allow_unsafe_restart=True,
+    )
 """
 
 
@@ -92,6 +95,7 @@ def roll_back_and_upgrade(cluster, commit, tree):
     cluster.tool("reboot", "kafka1")
     release.deploy("unlock")
     cluster.check_ledger(commit)
+    until(lambda: fully_replicated(cluster), "full ISRs")
     report, _ = verify(release)
     failed = answers(report, "finding") | answers(report, "could not tell")
     assert {check for check, _ in failed} == _NOT_PASSING.get(commit, set()), failed

@@ -1,7 +1,7 @@
 """A ZooKeeper cluster with LUKS is upgraded from 87263551, the last release without pinned headers.
 
 It goes back to the first release, which has no KRaft, and forward. Then its first header is put
-back after a key rotation.
+back after a key rotation. It has two brokers, so that those of different releases replicate.
 """
 
 import base64
@@ -33,7 +33,7 @@ def _read_header(cluster):
 
 
 def _install_with_release(cluster, commit, tree):
-    cluster.resize("--driver", "uml", "--brokers", "1", "--zookeepers", "1")
+    cluster.resize("--driver", "uml", "--brokers", "2", "--zookeepers", "1")
     fetch.kafka(cluster.lab.archives, print)
     age_identity.create_age_identity(cluster.lab.identity)
     release = clone_release(cluster, commit, tree)
