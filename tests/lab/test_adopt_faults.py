@@ -45,6 +45,24 @@ def test_takeover_resumes_after_killed_runs_and_a_lost_old_broker(taken):
         assert taken.replicas() == {101, 102, 103}  # no old broker has a replica left
 
 
+def freeze_while_receiving(cluster):
+    """Freeze kafka2 and kafka3 if both are still copying a partition, and return whether so."""
+
+    def both_receive():
+        table = cluster.ssh("kafka1", "kafka-cli topics --describe --topic bulk", check=False)
+        moves = re.findall(r"Isr: ([\d,]+).*Adding Replicas: ([\d,]+)", table)
+        behind = {it for isr, adding in moves for it in {*adding.split(",")} - {*isr.split(",")}}
+        return behind >= {"102", "103"}
+
+    if not both_receive():
+        return False
+    cluster.everywhere("systemctl kill -s STOP kafka", ["kafka2", "kafka3"])
+    if both_receive():  # a move may have ended meanwhile
+        return True
+    cluster.everywhere("systemctl kill -s CONT kafka", ["kafka2", "kafka3"])
+    return False
+
+
 @pytest.mark.parametrize("taken", ["controllers"], indirect=True)
 def test_new_brokers_that_stall_during_reassignment_are_named_in_the_error(taken):
     """One broker's disk fills up, and another broker is frozen."""
@@ -53,9 +71,8 @@ def test_new_brokers_that_stall_during_reassignment_are_named_in_the_error(taken
     with taken.loses_nothing():
         taken.phase()
         run = taken.start(*SLOWLY)
-        until(lambda: "% copied" in run.said() or run.ended(), "a move")
-        ours.ssh("kafka2", f"cat /dev/zero >{data}/full || :")
-        ours.ssh("kafka3", "systemctl kill -s STOP kafka")
+        until(lambda: run.ended() or freeze_while_receiving(ours), "moves to both brokers")
+        ours.ssh("kafka2", f"cat /dev/zero >{data}/full; systemctl kill -s CONT kafka")
         assert "kafka2, kafka3 stopped while it was receiving partitions" in run.finish()
         ours.ssh("kafka2", f"rm {data}/full")
         ours.ssh("kafka3", "systemctl kill -s CONT kafka")
