@@ -6,7 +6,6 @@ A function that yields keeps its fault up until the repair is over, and then che
 import datetime
 import signal
 
-from strongbox.roles.tls.host import revocation_file
 from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, keystores
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from strongbox.roles.tls.pki.revoked_certificates import FILE
@@ -57,11 +56,6 @@ def freeze_broker(cluster):
 
 def add_broker(cluster):
     cluster.resize(*hosts_of(KRAFT), "--brokers", "4")
-
-
-def forget_ssh_keys(cluster):
-    (cluster.lab.folder / "no_hosts").touch()
-    cluster.declare(ssh_known_hosts_file=str(cluster.lab.folder / "no_hosts"))
 
 
 def trust_ssh_keys(cluster):
@@ -170,11 +164,6 @@ def revoke_without_a_host(cluster):
     held = revocation.hold(cluster, "kafka3", _CLIENT_PORT, keystore)
     yield
     assert held.close_and_list_served() == set()
-
-
-def delete_revocations(cluster):
-    assert "\nend" in cluster.ssh("kafka1", f"cat {revocation_file.FILE}"), "revoke one first"
-    cluster.ssh("kafka1", f"rm {revocation_file.FILE}")
 
 
 def _locate_revocations(cluster):

@@ -1,8 +1,9 @@
 """The table of faults that `strongbox status` names, and how a test follows its printed advice.
 
 Every row has what `status` observes, for `tests/unit/cli/test_status_faults.py`. A row with a
-``cause`` is also repaired on a real cluster, by `long/test_status_faults.py`. The scenario
-``kraft`` repairs some. ``also_in`` names a test that covers a fault which containers cannot have.
+``cause`` is also repaired on a real cluster, by `long/test_status_faults.py` or by the scenario
+``kraft``. That scenario also causes some faults in its own steps. ``also_in`` names a test that
+covers a fault which containers cannot have.
 """
 
 from __future__ import annotations
@@ -107,7 +108,7 @@ FAULTS = {
     "unknown SSH keys": Fault(
         "host.unknown", "unknown", "the SSH login failed", (),
         observe({"kafka1": {"service": "", "unknown": "the SSH login failed", "login_fix": "add"}}),
-        causes.forget_ssh_keys, causes.trust_ssh_keys,
+        by_hand=causes.trust_ssh_keys,
     ),
     "host that returns after a revocation": Fault(
         "revocation.in_use", "critical", "demo still gets in with the revoked", _UNLOCK,
@@ -115,7 +116,7 @@ FAULTS = {
     ),
     "lost list of revocations": Fault(
         "revocation.missed", "critical", "may accept revoked certificates", _UNLOCK,
-        observe({"kafka1": _BEHIND}), causes.delete_revocations,
+        observe({"kafka1": _BEHIND}),
     ),
     "invalid revocation": Fault(
         "revocation.source", "warning", "is invalid", (),

@@ -8,14 +8,8 @@ from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.thorough import takes_long
 
 pytestmark = takes_long
-# The scenario kraft repairs these.
-_ELSEWHERE = (
-    "stopped broker",
-    "unknown SSH keys",
-    "host that returns after a revocation",
-    "lost list of revocations",
-)
-_NAMES = [name for name in FAULTS if FAULTS[name].cause and name not in _ELSEWHERE]
+_IN_KRAFT = "host that returns after a revocation"  # that scenario repairs it
+_NAMES = [name for name in FAULTS if FAULTS[name].cause and name != _IN_KRAFT]
 
 
 def test_install(cluster):
