@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import subprocess
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -47,13 +47,14 @@ class Controller:
     volume: LocalVolume
     tools: Path
     ready: subprocess.Popen[str]
+    variables: dict[str, str] = field(default_factory=dict)
 
     def pyinfra(self, deploy: str | Path, *options: str, status: int = 0) -> str:
         # With -y, a dry run would not detect changes. Without -v, completed steps are not printed.
         answer = ("-v",) if "--dry" in options else ("-v", "-y")
         words = ["pyinfra", *answer, str(self.inventory), str(deploy), *options]
         path = {"PATH": f"{self.tools}:{os.environ['PATH']}"}
-        done = forked_run(self.ready, self.inventory.parent, words, path)
+        done = forked_run(self.ready, self.inventory.parent, words, path | self.variables)
         said = done.stdout + done.stderr
         assert done.returncode == status, said
         return said
