@@ -55,7 +55,9 @@ def save_audit_log(cluster, host, folder):
     ssh = shlex.join(cluster.connected(host))
     _shell(copy.replace("ssh HOST", ssh).replace("HOST", host), folder)
     *words, name = check.replace("HOST", host).split()
-    assert cluster.strongbox(*words[1:], str(folder / name)).count("hash chain intact") == 2
+    checked = cluster.strongbox(*words[1:], str(folder / name))
+    logs = 1 + len(cluster.lab.host(host).groups)  # the host's, and each service's
+    assert checked.count("hash chain intact") == logs, checked
     return folder / name
 
 
@@ -73,7 +75,7 @@ def erase_disks(cluster):
     for host in cluster.lab.hosts():
         for disk in cluster.lab.disks(host):
             serials[f"{host.fqdn}/{disk.name}"] = disk.serial
-            # Every host's disk `main` has the same serial number.
+            # The confirmation takes a UUID as well as a serial number.
             uuid = cluster.ssh(host.name, f"cryptsetup luksUUID {disk.link}").strip()
             name = uuid if disk.name == "main" else disk.serial
             output = run_as_printed(cluster, "erase-volumes", name)

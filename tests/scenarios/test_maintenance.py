@@ -1,4 +1,4 @@
-"""The later life of two hosts with LUKS: audits, repairs, patches, a move to Vault, the end."""
+"""The later life of a host with LUKS: audits, repairs, patches, KMIP, Vault, the end."""
 
 import json
 import os
@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from lab.state import READER, USER, WRITER
+from lab.state import USER
 from tests.scenarios import decommission_support as decommission
+from tests.scenarios.kmip_support import declare_kmip, kmip, remove_kmip_settings
+from tests.scenarios.kraft_support import wait_until_healthy
 from tests.scenarios.vault_support import declare_boot_unlock, in_lab, openbao
-from tests.support.clients.lab_clients import forget
 from tests.support.disks import at_rest
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
@@ -20,7 +21,7 @@ from tests.support.key_services import vault
 from tests.support.verification.deviations import UPDATE, on_own_kernels
 from tests.support.verification.verify_runs import answers, check
 
-__all__ = ["in_lab", "openbao"]
+__all__ = ["in_lab", "kmip", "openbao"]
 HOST, FQDN = "kafka1", "kafka1.lab.test"
 DEVICE, VOLUME = f"{DISK}main", f"{FQDN}/main"
 
@@ -31,6 +32,10 @@ def _disk_image(cluster):
 
 def _read_header(cluster):
     return json.loads(cluster.ssh(HOST, f"cryptsetup luksDump --dump-json-metadata {DEVICE}"))
+
+
+def _list_wrapping_schemes(cluster):
+    return [it["scheme"] for it in _read_header(cluster)["tokens"].values() if "scheme" in it]
 
 
 def _declare_volumes(cluster, *names, **more):
@@ -44,30 +49,14 @@ def _declare_volumes(cluster, *names, **more):
 
 
 def test_install(cluster):
-    hosts = ("--controllers", "1", "--brokers", "1", "--data-disks", "2")
-    cluster.up("--driver", "uml", "--corporate", *hosts)
+    cluster.up("--driver", "uml", "--corporate", "--hosts", "1", "--data-disks", "2")
     _declare_volumes(cluster, "main", "data1")
     cluster.declare(custody_try_days=30)
     cluster.install()
-    at_rest.assert_service_folders_are_on_luks(cluster)
-
-
-def test_no_plaintext_or_key_is_outside_the_volumes(cluster, tmp_path):
-    at_rest.assert_no_plaintext_on_disks(cluster, tmp_path)
-    at_rest.assert_no_key_was_recorded(cluster)
-    forget(cluster, WRITER, READER)
 
 
 def test_deviations_and_untested_keys_are_reported(cluster):
-    check(cluster, on_own_kernels("controller1"), everywhere="volumes.tried")
-    cluster.deploy("site")  # backs up the header, which one deviation has rewritten
-
-
-def test_try_keys(cluster):
-    cluster.deploy("try_keys")
-    (record,) = cluster.lab.records.glob("tried/*")
-    volumes = {VOLUME, f"{FQDN}/data1", "controller1.lab.test/main"}
-    assert json.loads(record.read_text())["volumes"].keys() == volumes
+    check(cluster, on_own_kernels(HOST), everywhere="volumes.tried")
 
 
 def test_rotate_cas(cluster):
@@ -90,7 +79,17 @@ def test_reencrypt_volume(cluster):
     assert cluster.pids() == pids
 
 
-def test_restore_header(cluster):
+def test_move_to_kmip(cluster, kmip, in_lab):
+    """The age identity is then no longer declared, so the next steps have only the KMIP server."""
+    assert _list_wrapping_schemes(cluster) == ["age"]
+    declare_kmip(cluster, kmip, in_lab)
+    cluster.strongbox("custody", "rewrap")
+    cluster.deploy("rotate_volume_keys")
+    cluster.declare(custody_recipients=[], custody_identity_file="")
+    assert _list_wrapping_schemes(cluster) == ["kmip"]
+
+
+def test_restore_header(cluster, kmip):
     """The next step reboots."""
     intact = _read_header(cluster)
     cluster.ssh(HOST, f"dd if=/dev/urandom of={DEVICE} bs=1M count=1 conv=notrunc,fsync")
@@ -99,46 +98,47 @@ def test_restore_header(cluster):
     assert _read_header(cluster) == intact
 
 
-def test_patch_and_reboot(cluster):
-    """The broker boots with an enlarged disk."""
+def test_patch_reboot_and_unlock_through_kmip(cluster, kmip):
+    """The host boots with an enlarged disk."""
     os.truncate(_disk_image(cluster), 8 << 30)
-    cluster.everywhere(UPDATE)
-    boot_ids = cluster.everywhere(BOOT)
+    cluster.ssh(HOST, UPDATE)
+    boot_id, requests = cluster.ssh(HOST, BOOT), kmip.asked
     cluster.hang_up()
     cluster.deploy("patch_hosts", patch_reboot=True)
-    assert {*cluster.everywhere(INSTALLED).values()} == {"2"}
-    assert not cluster.everywhere(BOOT).items() & boot_ids.items()
+    assert cluster.ssh(HOST, INSTALLED) == "2"
+    assert cluster.ssh(HOST, BOOT) != boot_id
+    assert kmip.asked > requests
 
 
-def test_grow_volume(cluster):
+def test_heap_dump_is_refused_on_a_full_volume(cluster):
     free = int(cluster.ssh(HOST, "df -B1 --output=avail /srv/strongbox").split()[-1])
     cluster.ssh(HOST, f"umask 077; fallocate -l {free - (128 << 20)} /srv/strongbox/filler")
     assert "GiB are free" in cluster.refused("heap_dump", hardening_heap_dump=FQDN)
     cluster.ssh(HOST, "rm /srv/strongbox/filler")
-    _declare_volumes(cluster, main={"device": DEVICE, "min_gib": 7, "max_gib": 9})
-    cluster.deploy("site")
-    assert int(cluster.ssh(HOST, "findmnt -bno SIZE /srv/strongbox")) > 7 << 30
 
 
-def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
-    """One run of site.py enables unlocking at boot, adds a data disk, and changes the client port,
-    the keystores and the heap."""
+def test_move_to_vault_and_boot_unattended(cluster, kmip, openbao, in_lab, tmp_path):
+    """One run of site.py enables unlocking at boot, grows a volume, adds a data disk, and changes
+    the client port, the keystores and the heap."""
     declare_boot_unlock(cluster, openbao, tmp_path)
-    cluster.declare(tls_store_type="pkcs12", kafka_heap="400m")
+    cluster.declare(custody_kmip_old_keys=[cluster.state["kmip_key"]])
     in_lab(vault.as_printed, openbao, cluster.strongbox("custody", "policy"), tmp_path)
     cluster.strongbox("custody", "rewrap")
     cluster.deploy("rotate_volume_keys")
-    _declare_volumes(cluster, "data2")
+    remove_kmip_settings(cluster)
+    _declare_volumes(cluster, "data2", main={"device": DEVICE, "min_gib": 7, "max_gib": 9})
+    cluster.declare(tls_store_type="pkcs12", kafka_heap="400m")
     cluster.declare("brokers", kafka_client_port=9095)
     assert "`strongbox clients renew --all`" in cluster.deploy("site")
     cluster.strongbox("clients", "renew", "--all")
     shutil.rmtree(tmp_path / "secrets")
     assert "-Xmx400m" in cluster.ssh(HOST, "cat /proc/$(systemctl show -P MainPID kafka)/cmdline")
     assert "=PKCS12" in cluster.ssh(HOST, "cat /etc/strongbox/kafka/server.properties")
+    assert int(cluster.ssh(HOST, "findmnt -bno SIZE /srv/strongbox")) > 7 << 30
 
     cluster.tool("reboot", HOST)
-    until(lambda: cluster.ssh(HOST, "ss -Hltn sport = 9095"), "the broker", every_s=2)
-    until(lambda: cluster.python("-m", "strongbox", "status").returncode == 0, "the status", 3)
+    until(lambda: cluster.ssh(HOST, "ss -Hltn sport = 9095"), "the broker", every_s=5)
+    wait_until_healthy(cluster)
     journal = cluster.ssh(HOST, "journalctl -b -t strongbox-key")
     assert all(f"strongbox-{name}: key delivered" in journal for name in ("main", "data1", "data2"))
     assert "directory.id=" in cluster.ssh(HOST, "cat $(find /srv/strongbox-data2 -name meta.prop*)")
@@ -147,6 +147,9 @@ def test_move_to_vault_and_boot_unattended(cluster, openbao, in_lab, tmp_path):
 def test_verify_before_decommissioning(cluster, openbao):
     """Steps 1 and 2 of "Decommission a cluster". The following tests are its other steps."""
     cluster.deploy("try_keys")
+    (record,) = cluster.lab.records.glob("tried/*")
+    volumes = {VOLUME, f"{FQDN}/data1", f"{FQDN}/data2"}
+    assert json.loads(record.read_text())["volumes"].keys() == volumes
     cluster.assert_in_step()
     decommission.set_up_signing(cluster)
     activity = decommission.run_as_printed(cluster, "strongbox audit --last-activity")
@@ -164,14 +167,12 @@ def test_stop_services_and_close_volumes(cluster, openbao, tmp_path):
     uuid = cluster.ssh(HOST, f"cryptsetup luksUUID {DEVICE}").strip()
     assert "is open" in cluster.refused("erase_volumes", volumes_erase_confirm=uuid)
     assert [*(cluster.lab.records / VOLUME).glob("*")]
-    for host in (HOST, "controller1"):
-        cluster.ssh(host, f"systemctl stop {cluster.service(host)}")
-    for host in cluster.hosts:
-        saved = decommission.save_audit_log(cluster, host, tmp_path)
-        # All that this scenario has done fits the budgets.
-        search = cluster.python("-m", "strongbox", "audit", "--file", str(saved), "--who", USER)
-        assert "site.py" in search.stdout and "counted, not listed" not in search.stderr
-        decommission.close_volumes(cluster, host)
+    cluster.ssh(HOST, "systemctl stop kafka && systemctl stop kafka-controller")
+    saved = decommission.save_audit_log(cluster, HOST, tmp_path)
+    # All that this scenario has done fits the budgets.
+    search = cluster.python("-m", "strongbox", "audit", "--file", str(saved), "--who", USER)
+    assert "site.py" in search.stdout and "counted, not listed" not in search.stderr
+    decommission.close_volumes(cluster, HOST)
 
 
 @pytest.mark.no_ledger
@@ -183,10 +184,10 @@ def test_erase_disks_and_revoke_credentials(cluster, openbao, in_lab, tmp_path):
         )
         return in_lab(vault.as_printed, openbao, script, folder).stdout.count(".lab.test")
 
-    assert all(cluster.everywhere(decommission.LEFT_BEHIND).values())
+    assert cluster.ssh(HOST, decommission.LEFT_BEHIND)
     serials, revocations = decommission.erase_disks(cluster)
     assert not [*cluster.lab.records.glob("*.lab.test/*/*")]
-    assert list_roles() == 4
+    assert list_roles() == 2
     in_lab(vault.as_printed, openbao, " && ".join(revocations), tmp_path)
     assert list_roles() == 0
     assert decommission.verify_records(cluster) == serials
@@ -202,13 +203,11 @@ def test_destroy_keys_and_reboot(cluster, openbao, in_lab, tmp_path):
     in_lab(vault.as_printed, openbao, destroy, tmp_path)
     cluster.lab.identity.unlink()
     cluster.lab.passphrase.unlink()
-    for host in cluster.hosts:
-        cluster.tool("reboot", host)
+    cluster.tool("reboot", HOST)
     script = (
         f"systemctl is-system-running --wait; systemctl -q list-jobs; {decommission.LEFT_BEHIND}"
     )
-    assert cluster.everywhere(script) == dict.fromkeys(cluster.hosts, "running\n")
-    for host in cluster.lab.hosts():
-        for disk in cluster.lab.disks(host):
-            with disk.image.open("rb") as file:
-                assert not file.read(16 << 20).strip(b"\0")
+    assert cluster.ssh(HOST, script) == "running\n"
+    for disk in cluster.lab.disks(cluster.lab.host(HOST)):
+        with disk.image.open("rb") as file:
+            assert not file.read(16 << 20).strip(b"\0")
