@@ -1,20 +1,24 @@
 """The simulated AWS account of a scenario, whose one host is an EC2 instance."""
 
 import os
-from contextlib import contextmanager
 from unittest import mock
+
+import pytest
 
 from tests.support.aws.lab_instances import instances_in
 from tests.support.aws.simulated.ec2 import tags_of
+from tests.support.execution.speed import until
 
 HOST = "kafka1"
 MOUNTS = {"main": "/srv/strongbox", "data1": "/srv/strongbox-data1"}
+ALIAS = "alias/strongbox-lab-ebs"
+_UNITS = "kafka kafka-controller host-audit host-metrics host-audit-keep.timer"
 _LINK = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 
 
-@contextmanager
-def serve_account(cluster):
-    """Yield the `Instances` of the account that all commands use. A kept lab keeps it."""
+@pytest.fixture(scope="module")
+def instances(cluster):
+    """The `Instances` of the account that all commands use. A kept lab keeps it."""
     saved = cluster.lab.folder / "aws.pickle"
     without_aws = {key: value for key, value in os.environ.items() if not key.startswith("AWS_")}
     # Forked runs skip their waits for AWS, so the simulation's time must pass as fast.
@@ -26,6 +30,13 @@ def serve_account(cluster):
         yield made
         made.aws.save(saved)
         made.raise_plugging_errors()
+
+
+@pytest.fixture
+def aws(instances):
+    """The account, which has recorded only the current step's calls."""
+    instances.aws.calls.clear()
+    return instances.aws
 
 
 def list_resources(aws, kind):
@@ -45,13 +56,49 @@ def volumes_under(aws, key, state):
     }
 
 
-def declare_volumes(cluster, sizes, volumes):
+def device_link(volume):
+    return _LINK + volume.replace("-", "")
+
+
+def tag_volume(cluster, aws, volume, name):
+    """Tag an existing volume as the host's, as docs/aws.md says."""
+    tags = {"cluster": "lab", "host": cluster.lab.host(HOST).fqdn, "volume": name}
+    aws.admin("ec2").create_tags(
+        Resources=[volume],
+        Tags=[{"Key": f"strongbox:{key}", "Value": value} for key, value in tags.items()],
+    )
+    aws.settle()
+
+
+def mount_unencrypted_volume(cluster, instances, size_gib):
+    """Attach, format and mount a volume for `main` without strongbox, and return its ID."""
+    aws, instance, target = instances.aws, cluster.state["instance"], MOUNTS["main"]
+    ec2 = aws.admin("ec2")
+    aws.settle()
+    (found,) = ec2.describe_instances(InstanceIds=[instance])["Reservations"][0]["Instances"]
+    volume = ec2.create_volume(
+        AvailabilityZone=found["Placement"]["AvailabilityZone"], Size=size_gib, VolumeType="gp3"
+    )["VolumeId"]
+    os.truncate(aws.disks.image(volume, 0), size_gib << 30)  # unencrypted, it reads as zeros
+    aws.settle()
+    ec2.attach_volume(VolumeId=volume, InstanceId=instance, Device="/dev/sdf")
+    aws.settle()
+    instances.raise_plugging_errors()
+    disk = device_link(volume)
+    cluster.ssh(
+        HOST, f"set -e; udevadm settle; mkfs.ext4 -q {disk}; mkdir {target}; mount {disk} {target}"
+    )
+    return volume
+
+
+def declare_volumes(cluster, sizes, volumes, **file_systems):
     """Declare the volumes' sizes and IDs, as docs/aws.md says for an inventory of one's own."""
     layout = {
         name: {
             "encryption": "ebs",
             "ebs_volume": volumes[name],
-            "device": _LINK + volumes[name].replace("-", ""),
+            "device": device_link(volumes[name]),
+            "filesystem": file_systems.get(name, "xfs"),
             "min_gib": size * 0.99,
             "max_gib": size * 1.01,
         }
@@ -74,3 +121,15 @@ def mounted_volumes(cluster):
         name: cluster.ssh(HOST, script.format(path)).strip().replace("vol", "vol-")
         for name, path in MOUNTS.items()
     }
+
+
+def assert_services_run(cluster):
+    assert {*cluster.ssh(HOST, f"systemctl is-active {_UNITS}").split()} == {"active"}
+
+
+def reboot_unattended(cluster, instances):
+    """Reboot the host, whose services must return without a deploy: EBS volumes are not locked."""
+    instances.reboot(cluster.state["instance"])
+    cluster.ssh(HOST, "timeout 600 systemctl is-system-running --wait", check=False)
+    assert_services_run(cluster)
+    until(lambda: cluster.ssh(HOST, "ss -Hltn sport = :9093"), "the broker's listeners", 2)

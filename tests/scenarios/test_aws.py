@@ -1,146 +1,119 @@
-"""One EC2 instance gets EBS volumes, and later moves them to another KMS key: docs/aws.md.
+"""One EC2 instance moves from an unencrypted EBS volume to encrypted ones, which are later restored
+from snapshots: docs/aws.md.
 
 AWS is simulated, with the manual's IAM permissions. Its volumes are real disks of the guest. There
-is one replica, so the ledger's records can come only from the copied volumes.
+is one replica, so the ledger's records can come only from the restored volumes.
 """
 
 import pytest
 
 from tests.scenarios.aws_support import (
+    ALIAS,
     HOST,
     MOUNTS,
+    aws,
     declare_volumes,
+    device_link,
+    instances,
     list_resources,
+    mount_unencrypted_volume,
     mounted_volumes,
     plugged_volumes,
-    serve_account,
+    reboot_unattended,
+    tag_volume,
     volumes_under,
 )
 from tests.support.aws.simulated.ec2 import tags_of
-from tests.support.execution.speed import until
 from tests.support.verification.verify_runs import answers
 
+__all__ = ["aws", "instances"]
 pytestmark = [pytest.mark.own_kernel, pytest.mark.usefixtures("instances")]
-_ALIAS = "alias/strongbox-lab-ebs"
-_SIZES, _LARGER = {"main": 2, "data1": 1}, {"main": 2, "data1": 2}
-_UNITS = "kafka kafka-controller host-audit host-metrics host-audit-keep.timer"
-
-
-@pytest.fixture(scope="module")
-def instances(cluster):
-    with serve_account(cluster) as made:
-        yield made
-
-
-@pytest.fixture
-def aws(instances):
-    """The account, which has recorded only the current step's calls."""
-    instances.aws.calls.clear()
-    return instances.aws
+_SIZES = {"main": 2, "data1": 1}
+_OWN_OPTIONS = "ext4 defaults,nofail 0 2"  # of the operator's own fstab entry
+# Files that `site` would create anew, with other content, on an empty volume.
+_IDENTITY = "cd /srv/strongbox; sha256sum kafka/tls/internal.pem kafka-controller/tls/*.pem"
 
 
 @pytest.mark.no_ledger
-def test_ebs_creates_the_key_and_attaches_volumes(cluster, instances, aws):
+def test_install_on_an_unencrypted_volume(cluster, instances):
+    """Topics come later: a broker with partitions on `main` is refused a data volume."""
     cluster.up("--driver", "uml", "--hosts", "1")
-    instance = cluster.state["instance"] = instances.register(cluster.lab.host(HOST))
-    cluster.declare(
-        ebs_instance=instance, ebs_region=aws.region, ebs_key_users=[aws.provisioner.arn]
-    )
-    declare_volumes(cluster, _SIZES, {name: f"vol-{n:017}" for n, name in enumerate(_SIZES)})
-    assert "create the volume" in cluster.deploy("ebs", "--dry")
-    assert aws.changes == []
+    cluster.state["instance"] = instances.register(cluster.lab.host(HOST))
+    cluster.state["plain"] = mount_unencrypted_volume(cluster, instances, _SIZES["main"])
+    cluster.declare(volumes_unencrypted=True, volumes_layout={})
+    cluster.deploy("site")
+    cluster.state["identity"] = cluster.ssh(HOST, _IDENTITY)
 
-    cluster.deploy("ebs")
-    key = aws.admin("kms").describe_key(KeyId=_ALIAS)["KeyMetadata"]["Arn"]
+
+@pytest.mark.no_ledger
+def test_unencrypted_volume_is_refused(cluster, aws):
+    plain, before = cluster.state["plain"], cluster.pids()
+    tag_volume(cluster, aws, plain, "main")
+    aws.calls.clear()
+    cluster.declare(
+        volumes_unencrypted=None,
+        ebs_instance=cluster.state["instance"],
+        ebs_region=aws.region,
+        ebs_key_users=[aws.provisioner.arn],
+    )
+    declare_volumes(cluster, {"main": _SIZES["main"]}, {"main": plain}, main="ext4")
+    assert f"{plain} is not encrypted" in cluster.refused("ebs")
+    assert "so it may be unencrypted" in cluster.refused("site")
+    assert aws.changes == []
+    assert cluster.pids() == before
+
+
+@pytest.mark.no_ledger
+def test_reencryption_creates_the_key_and_an_encrypted_copy(cluster, aws):
+    uuid = cluster.ssh(HOST, f"blkid -p -o value -s UUID {device_link(cluster.state['plain'])}")
+    cluster.ssh(HOST, f"echo 'UUID={uuid.strip()} {MOUNTS['main']} {_OWN_OPTIONS}' >>/etc/fstab")
+    cluster.deploy("ebs_reencrypt")
+    key = aws.admin("kms").describe_key(KeyId=ALIAS)["KeyMetadata"]["Arn"]
     volumes = volumes_under(aws, key, "in-use")
+    assert plugged_volumes(cluster) == {volumes["main"]}
+    # The copy has another UUID, so the operator's entry would no longer mount it.
+    entry = cluster.ssh(HOST, f"findmnt --fstab -no SOURCE {MOUNTS['main']}")
+    assert entry.strip() == device_link(volumes["main"])
+    cluster.state |= {"volumes": volumes, "key": key}
+
+
+@pytest.mark.no_ledger
+def test_ebs_creates_and_attaches_a_volume(cluster, aws):
+    declared = cluster.state["volumes"] | {"data1": "vol-00000000000000000"}
+    declare_volumes(cluster, _SIZES, declared, main="ext4")
+    cluster.deploy("ebs")
+    volumes = cluster.state["volumes"] = volumes_under(aws, cluster.state["key"], "in-use")
     assert volumes.keys() == _SIZES.keys()
     assert plugged_volumes(cluster) == {*volumes.values()}
-    cluster.state |= {"old": volumes, "old_key": key}
 
 
-def test_site_installs_on_the_volumes(cluster, aws):
-    declare_volumes(cluster, _SIZES, cluster.state["old"])
-    cluster.declare(ebs_kms_key=cluster.state["old_key"])
-    cluster.install()
-    assert mounted_volumes(cluster) == cluster.state["old"]
-    cluster.deploy("ebs")
-    assert aws.changes == []
-
-
-def test_another_key_needs_a_reencryption(cluster, aws):
-    kms, before = aws.admin("kms"), cluster.pids()
-    key = cluster.state["new_key"] = kms.create_key()["KeyMetadata"]["Arn"]
-    kms.enable_key_rotation(KeyId=key)
-    kms.update_alias(AliasName=_ALIAS, TargetKeyId=key)
-    cluster.declare(ebs_kms_key=key)
-    declare_volumes(cluster, _LARGER, cluster.state["old"])
-
-    assert "deploys/ebs_reencrypt.py" in cluster.refused("ebs")
-    plan = cluster.deploy("ebs_reencrypt", "--dry")
-    for part in ("volume 'main'", "volume 'data1'", "detach the old volume"):
-        assert part in plan
-    assert aws.changes == []
-    assert cluster.pids() == before
-
-
-@pytest.mark.no_ledger
-def test_volume_that_is_in_use_is_not_detached(cluster, aws):
-    # Like a backup agent in a container, this keeps the volumes mounted where findmnt cannot see.
-    cluster.ssh(HOST, "systemd-run --unit agent unshare --mount sleep infinity")
-    try:
-        assert "is still in use (Device or resource busy" in cluster.refused("ebs_reencrypt")
-    finally:
-        cluster.ssh(HOST, "systemctl stop agent")
-    assert "DetachVolume" not in aws.changes
-    assert plugged_volumes(cluster) == {*cluster.state["old"].values()}
-
-
-def test_reencryption_resumes_and_swaps_both_volumes(cluster, aws):
-    """One has a file system as from the operator's own mkfs, which `site` must later accept."""
-    disk = cluster.state["declared"]["all"]["volumes_layout"]["data1"]["device"]
-    foreign = f"""set -e; ! mountpoint -q {MOUNTS["data1"]} || umount {MOUNTS["data1"]}
-        xfs_admin -U generate {disk}; mount {disk} {MOUNTS["data1"]}"""
-    cluster.ssh(HOST, foreign)
-    cluster.deploy("ebs_reencrypt")
-    new = cluster.state["new"] = volumes_under(aws, cluster.state["new_key"], "in-use")
-    assert mounted_volumes(cluster) == new
-    assert plugged_volumes(cluster) == {*new.values()}
-    assert volumes_under(aws, cluster.state["old_key"], "available") == cluster.state["old"]
-    assert {*cluster.ssh(HOST, f"systemctl is-active {_UNITS}").split()} == {"active"}
-    assert cluster.ssh(HOST, "stat -c %a /etc/strongbox/volumes").strip() == "600"
-
-
-def test_reboot_starts_kafka_on_the_copies(cluster, instances):
-    """No deploy has run since the swap, and none is needed: EBS volumes are not locked."""
-    instances.reboot(cluster.state["instance"])
-    cluster.ssh(HOST, "timeout 600 systemctl is-system-running --wait", check=False)
-    assert mounted_volumes(cluster) == cluster.state["new"]
-    assert {*cluster.ssh(HOST, f"systemctl is-active {_UNITS}").split()} == {"active"}
-    until(lambda: cluster.ssh(HOST, "ss -Hltn sport = :9093"), "the broker's listeners", 2)
-
-
-def test_site_grows_the_larger_copy_without_a_restart(cluster):
-    before = cluster.pids()
-    declare_volumes(cluster, _LARGER, cluster.state["new"])
+def test_site_accepts_the_copy_and_formats_the_new_volume(cluster):
+    declare_volumes(cluster, _SIZES, cluster.state["volumes"], main="ext4")
+    cluster.declare(ebs_kms_key=cluster.state["key"])
+    cluster.ssh(HOST, f"sed -i '/ {_OWN_OPTIONS}$/d' /etc/fstab")
     cluster.deploy("site")
-    assert int(cluster.ssh(HOST, f"df -m --output=size {MOUNTS['data1']}").split()[1]) > 1900
-    assert cluster.pids() == before
+    assert mounted_volumes(cluster) == cluster.state["volumes"]
+    assert cluster.ssh(HOST, _IDENTITY) == cluster.state["identity"]
+    cluster.deploy("access")
+    cluster.issue_bundles()
 
 
-def test_separate_runs_delete_the_old_volumes(cluster, aws):
-    new = cluster.state["new"]
-    assert "was not replaced" in cluster.refused("ebs_reencrypt", ebs_delete_old=new["main"])
-    assert len(list_resources(aws, "Snapshot")) == 2 * len(new)
-    for volume in cluster.state["old"].values():
-        assert volume in list_resources(aws, "Volume")
-        cluster.deploy("ebs_reencrypt", ebs_delete_old=volume)
-    assert list_resources(aws, "Volume").keys() == {*new.values()}
+def test_reboot_mounts_the_copy_and_starts_kafka(cluster, instances):
+    reboot_unattended(cluster, instances)
+    assert mounted_volumes(cluster) == cluster.state["volumes"]
+
+
+def test_unencrypted_volume_and_its_snapshots_are_deleted(cluster, aws):
+    assert cluster.state["plain"] in list_resources(aws, "Volume")
+    assert len(list_resources(aws, "Snapshot")) == 2
+    cluster.deploy("ebs_reencrypt", ebs_delete_old=cluster.state["plain"])
+    assert list_resources(aws, "Volume").keys() == {*cluster.state["volumes"].values()}
     assert list_resources(aws, "Snapshot") == {}
 
 
 def test_restore_the_volumes_from_snapshots(cluster, aws):
     """They are taken while Kafka runs. A file that is written afterwards is gone."""
-    ec2, lost, later = aws.admin("ec2"), cluster.state["new"], f"{MOUNTS['data1']}/later"
+    ec2, lost, later = aws.admin("ec2"), cluster.state["volumes"], f"{MOUNTS['data1']}/later"
     cluster.ssh(HOST, "sync")
     snapshots = {name: ec2.create_snapshot(VolumeId=lost[name]) for name in sorted(lost)}
     zone = list_resources(aws, "Volume")[lost["main"]]["AvailabilityZone"]
@@ -154,16 +127,11 @@ def test_restore_the_volumes_from_snapshots(cluster, aws):
         ec2.delete_tags(Resources=[lost[name]], Tags=[{"Key": "strongbox:host"}])
         restored[name] = ec2.create_volume(
             SnapshotId=snapshot["SnapshotId"], AvailabilityZone=zone, VolumeType="gp3",
-            Iops=3000, Throughput=125, Encrypted=True, KmsKeyId=cluster.state["new_key"],
+            Iops=3000, Throughput=125, Encrypted=True, KmsKeyId=cluster.state["key"],
         )["VolumeId"]  # fmt: skip
         aws.settle()
-        tags = {"cluster": "lab", "host": cluster.lab.host(HOST).fqdn, "volume": name}
-        ec2.create_tags(
-            Resources=[restored[name]],
-            Tags=[{"Key": f"strongbox:{key}", "Value": value} for key, value in tags.items()],
-        )
-    aws.settle()
-    declare_volumes(cluster, _LARGER, restored)
+        tag_volume(cluster, aws, restored[name], name)
+    declare_volumes(cluster, _SIZES, restored, main="ext4")
     cluster.deploy("ebs")
     cluster.deploy("unlock", volumes_snapshot_confirm="lab")
     cluster.deploy("site")
@@ -176,9 +144,8 @@ def test_restore_the_volumes_from_snapshots(cluster, aws):
 
 def test_nothing_drifts_and_verification_passes(cluster, aws):
     cluster.deploy("ebs")
-    cluster.deploy("ebs_reencrypt")
     assert aws.changes == []
     cluster.assert_in_step()
     passed = answers(cluster.assert_verified(), "holds")
     assert ("volumes.encrypted", HOST) in passed
-    assert cluster.state["new_key"] in " ".join(passed["volumes.ebs", HOST])
+    assert cluster.state["key"] in " ".join(passed["volumes.ebs", HOST])
