@@ -1,4 +1,7 @@
-"""One new host takes over a plaintext KRaft cluster of one node, as docs/adopt.md describes."""
+"""One new host takes over a plaintext KRaft cluster of one node, as docs/adopt.md describes.
+
+In the end, it and a standby cluster mirror each other, as docs/disaster-recovery.md describes.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,7 @@ import pytest
 from lab import network
 from lab.load import read_properties
 from lab.state import GATEWAY
+from tests.scenarios import mirror_support as mirror
 from tests.scenarios.adopt_support import (
     append,
     as_admin,
@@ -199,3 +203,33 @@ def test_reboot_keeps_the_offsets_and_the_closed_ports(cluster):
 def test_cluster_has_no_drift_and_is_verified(cluster):
     cluster.assert_in_step()
     cluster.assert_verified()
+
+
+def test_mirror_to_and_from_a_standby_cluster(cluster):
+    mirror.create_standby(cluster)
+    printed = mirror.run_mirror_command(cluster).splitlines()[-1]
+    acls = cluster.state["declared"]["all"]["access_acls"]
+    cluster.declare(access_acls=acls | ast.literal_eval(f"{{{printed}}}"))
+    cluster.deploy("access")
+    (refunds := cluster.lab.folder / "refunds").write_text("\n".join(map(str, range(100))))
+
+    def read(topic):
+        sides = (as_admin(cluster), mirror.STANDBY)
+        return [mirror.read_records(cluster, topic, *side) for side in sides]
+
+    def is_mirrored(topic):
+        assert broker.poll() is mirrormaker.poll() is None
+        here, there = read(topic)
+        return here == there != []
+
+    with mirror.standby_broker(cluster) as broker:
+        until(lambda: live_brokers(cluster, *mirror.STANDBY), "the standby broker", 1)
+        produce = ("kcat", *mirror.STANDBY, "-P", "-t", mirror.TOPIC, "-l", str(refunds))
+        cluster.within(*produce).check_returncode()
+        assert [*map(len, read(mirror.TOPIC))] == [0, 100]
+        with mirror.mirrormaker(cluster) as mirrormaker:
+            until(lambda: is_mirrored(mirror.TOPIC), "the standby cluster's records", 2)
+            until(lambda: is_mirrored(LEDGER), "the ledger in the standby cluster", 2)
+        lag = mirror.run_mirror_command(cluster, "--lag")
+    assert f"{mirror.TOPIC}: 0 messages are not mirrored to lab yet" in lag
+    assert f"{LEDGER}: 0 messages are not mirrored to standby yet" in lag
