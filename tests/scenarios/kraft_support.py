@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 from lab import network
 from lab.dist.__main__ import KAFKA_4, unpack
 from lab.state import GATEWAY
+from strongbox.roles.tls.pki import keystores
 from tests.machine import workers
 from tests.support.clients.refused_connections import exporter_name
 from tests.support.cluster.run_results import nothing_lost
@@ -31,15 +32,15 @@ _PORTS = {
 }
 # kafka-cli would start a JVM for each of these.
 _ADMIN = """
-import sys
+import json, sys
 from pathlib import Path
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from lab.load import read_properties
 client, topic = AdminClient(read_properties(Path(sys.argv[1]))), sys.argv[2]
 """
 _CREATE = """
-count = int(sys.argv[3])
-client.create_topics([NewTopic(topic, count, replica_assignment=[[1]] * count)])[topic].result()
+replicas = json.loads(sys.argv[3])
+client.create_topics([NewTopic(topic, len(replicas), replica_assignment=replicas)])[topic].result()
 """
 _CONFIGS = """
 for resource in (("topic", topic), *(("broker", number) for number in "123")):
@@ -119,7 +120,8 @@ def topics(cluster, name="admin"):
 
 
 def in_sync_replicas(cluster, topic):
-    return [{it["id"] for it in partition["isrs"]} for partition in topics(cluster)[topic]]
+    partitions = sorted(topics(cluster).get(topic, []), key=lambda it: it["partition"])
+    return [{it["id"] for it in partition["isrs"]} for partition in partitions]
 
 
 def records(cluster, topic):
@@ -144,8 +146,13 @@ def assert_connector_continues(cluster):
     assert numbers == [*range(1, len(numbers) + 1)]
 
 
+def create_topic(cluster, topic, replicas):
+    """:param replicas: the broker IDs of each partition."""
+    _administer(cluster, _CREATE, topic, json.dumps(replicas))
+
+
 def create_on_first_broker(cluster, topic, partitions):
-    _administer(cluster, _CREATE, topic, str(partitions))
+    create_topic(cluster, topic, [[1]] * partitions)
 
 
 def throttles(cluster, topic):
@@ -166,13 +173,26 @@ def wait_until_healthy(cluster):
         print(result.stdout, result.stderr)
         return result.returncode == 0
 
-    until(is_healthy, "a healthy cluster", 8)
+    until(is_healthy, "a healthy cluster", 3)
 
 
 def processes(cluster):
     """Like `Cluster.pids`, with the workers."""
     units = " ".join(_PORTS)
     return cluster.everywhere(f"systemctl show -p MainPID,ExecMainStartTimestampMonotonic {units}")
+
+
+def last_downtime(cluster, host):
+    """Return when the broker last stopped and started, by the clock that all containers share."""
+    show = "systemctl show -P Active{}TimestampMonotonic kafka"
+    return [int(cluster.ssh(host, show.format(event))) for event in ("Exit", "Enter")]
+
+
+def trusted_cas(cluster):
+    """Return the subjects in the brokers' and controllers' truststores."""
+    hosts = cluster.brokers + cluster.controllers
+    stores = cluster.everywhere("cat /srv/strongbox/*/tls/*-trust.pem", hosts).values()
+    return {it.subject for it in keystores.parse_pem_certificates("".join(stores).encode())}
 
 
 def served_serials(cluster):

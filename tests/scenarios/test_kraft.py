@@ -6,7 +6,9 @@ The identity provider runs during one step only, so later steps restart the brok
 from __future__ import annotations
 
 import json
+import shutil
 import sys
+from contextlib import contextmanager
 
 from lab import encrypted_message
 from lab.state import READER, WRITER
@@ -16,12 +18,16 @@ from tests.machine.workers import NUMBERS
 from tests.scenarios import company_root_support as company
 from tests.scenarios import kraft_support as support
 from tests.scenarios import revocation_support as revocation
-from tests.scenarios.status_faults_support import cause_and_repair, repair
+from tests.scenarios.status_causes_support import revoke_without_a_host
+from tests.scenarios.status_faults_support import repair
 from tests.scenarios.steady_producers import steady_producers
 from tests.support.clients.tls_connections import ALL
+from tests.support.cluster.run_results import nothing_lost
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.speed import until
+from tests.support.monitoring.siem_host import received
+from tests.support.verification import cbom
 from tests.support.verification.verify_runs import answers, reports, verify
 
 _ORDERS = 25  # records from each application
@@ -32,6 +38,12 @@ def test_install(cluster):
     cluster.up(*hosts_of(KRAFT))
     cluster.install()
     assert {*map(cluster.active, cluster.hosts)} == {"active"}
+
+
+def test_forward_the_audit_log_to_a_siem(cluster, tmp_path):
+    with received(cluster, tmp_path) as siem:
+        cluster.ssh(siem.sender, "ls /usr/share")
+        until(lambda: '"commands":["' in siem.arrived("ls /usr/share"), "the command's event", 1)
 
 
 def test_short_tests(cluster):
@@ -59,8 +71,7 @@ def test_declare_topics_and_acls(cluster):
 
 
 def test_add_listeners_and_a_worker_in_one_run(cluster):
-    """The same rolling restart restores the heap sizes, which the short tests have changed."""
-    before = cluster.pids([*cluster.controllers, *cluster.brokers])
+    before = cluster.pids(cluster.brokers)
     cluster.resize(*hosts_of(KRAFT), "--workers", "1")
     connector = {
         "plugin": "numbers",
@@ -97,20 +108,12 @@ def test_add_listeners_and_a_worker_in_one_run(cluster):
         )
         with cluster.loses_nothing():
             repair(cluster, "pending restart")
-        assert restarted_since(cluster, before, *before) >= {*cluster.brokers}
+        assert restarted_since(cluster, before, *before) == {*cluster.brokers}
         support.issue(cluster, "shop", "--listener", "STAFF")
         support.set_client_secret(cluster, "shop", provider.secret("shop-prod"))
         support.exchange(cluster, "shop", "orders", _ORDERS)
     assert support.rest_status(cluster, "admin") == "200"
     assert support.rest_status(cluster, "demo") == "000"
-
-
-def test_follow_the_status_when_a_broker_is_stopped(cluster):
-    cause_and_repair(cluster, "stopped broker")
-
-
-def test_follow_the_status_when_a_host_returns_after_a_revocation(cluster):
-    cause_and_repair(cluster, "host that returns after a revocation")
 
 
 def test_heap_dump_is_private_and_expires(cluster):
@@ -256,17 +259,18 @@ def test_status_is_unknown_without_the_hosts_ssh_keys(cluster):
     assert "KRaft: unknown" in result.stdout and "add it to known_hosts" in result.stdout
 
 
-def test_reboot_a_broker(cluster):
-    """It rejoins without a deploy, with the added listeners and the rotated certificates."""
+def test_follow_the_status_when_a_host_was_off_during_a_revocation(cluster, tmp_path):
+    """It rejoins without a deploy, with its listeners, certificates and earlier revocations."""
     support.assert_connector_continues(cluster)
     serials, before = support.served_serials(cluster), cluster.pids()
-    with cluster.loses_nothing():
-        cluster.tool("reboot", "kafka1")
-        support.wait_until_healthy(cluster)
-    assert restarted_since(cluster, before) == {"kafka1"}
-    assert support.served_serials(cluster) == serials
     leaked = revocation.locate_leak(cluster, "demo")
-    assert not revocation.can_connect(cluster, "kafka1", 9094, leaked / "keystore.pem")
+    earlier = tmp_path / "earlier.pem"
+    shutil.copy(leaked / "keystore.pem", earlier)
+    with contextmanager(revoke_without_a_host)(cluster):
+        assert support.served_serials(cluster) == serials
+        assert not revocation.can_connect(cluster, "kafka3", 9094, earlier)
+        repair(cluster, "host that returns after a revocation")
+    assert restarted_since(cluster, before) == {"kafka3"}
     revocation.assert_check_names_revocation(cluster, leaked)
     support.assert_connector_continues(cluster)
     cluster.assert_in_step()
@@ -285,6 +289,7 @@ def test_chain_to_the_company_root(cluster):
 def test_renew_the_chain_and_rotate_the_cas(cluster):
     """The rotation's first run also installs the renewed chain."""
     company.import_chains(cluster)
+    former = support.trusted_cas(cluster)
     with cluster.loses_nothing():
         assert "company's root would reject" in cluster.refused(
             "rotate_certs", rotate="ca", rotate_again_after_minutes=0
@@ -297,27 +302,26 @@ def test_renew_the_chain_and_rotate_the_cas(cluster):
         cluster.deploy("rotate_certs")
     stages = [ca["stage"] for ca in json.loads(cluster.strongbox("ca", "show", "--json"))]
     assert stages.count("issuing") == 2 and {*stages} == {"retired", "issuing"}
+    assert former.isdisjoint(support.trusted_cas(cluster))
     company.assert_ports_present_chains(cluster)
     assert support.processes(cluster) == cluster.state["processes"]
     support.assert_connector_continues(cluster)
 
 
-def test_prove(cluster):
-    """Each broker runs out of memory and crashes, and a verification follows."""
-    before = cluster.pids()
-    cluster.strongbox("prove", "--confirm", "lab")
-    report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
-    passed = answers(report, "holds").keys()
+def test_verify(cluster):
+    passed = answers(cluster.assert_verified(), "holds").keys()
     for hosts, checks in (
-        (cluster.hosts, ("proof.network", "proof.files", "audit.chain")),
-        (cluster.brokers, ("proof.dumps", "proof.trace", "wire.password", "oidc.applications")),
+        (cluster.hosts, ("audit.chain",)),
+        (cluster.brokers, ("wire.password", "oidc.applications")),
         (["kafka1"], ("access.declared", "messages.encrypted")),
         (["connect1"], ("connect.declared", "connect.rest", "connect.secrets")),
     ):
         assert {(check, host) for check in checks for host in hosts} - passed == set()
-    assert restarted_since(cluster, before) == {*cluster.brokers}
-    support.assert_connector_continues(cluster)
+    listed = cbom.validated((max(reports(cluster).iterdir()) / "cbom.json").read_text())[
+        "components"
+    ]
+    kinds = {it.get("cryptoProperties", {}).get("assetType") for it in listed}
+    assert kinds >= {"algorithm", "certificate", "protocol", "related-crypto-material"}
 
 
 def test_verify_finds_a_broker_that_the_inventory_lacks(cluster):
@@ -328,16 +332,40 @@ def test_verify_finds_a_broker_that_the_inventory_lacks(cluster):
     assert line.startswith("broker 3 at kafka3.lab.test:9093 is not in the inventory")
 
 
-def test_remove_a_broker_and_revoke_it(cluster):
-    brokers, hostname = [*cluster.brokers], "kafka4.lab.test"
-    cluster.resize(*hosts_of(KRAFT), "--workers", "1", "--brokers", "4")
+def test_add_two_brokers(cluster):
+    cluster.resize(*hosts_of(KRAFT), "--workers", "1", "--brokers", "5")
     cluster.deploy("site")
+    support.create_topic(cluster, "batched", [[1, 2, 3], [4, 2, 3]])
+    complete = [{1, 2, 3}, {2, 3, 4}]
+    until(lambda: support.in_sync_replicas(cluster, "batched") == complete, "full ISRs", 1)
+
+
+def test_restart_two_brokers_in_one_batch(cluster, tmp_path):
+    """Each leads a partition, and they share none. A batch must leave three brokers running."""
+    batch, before = ["kafka1", "kafka4"], cluster.pids()
+    cluster.declare("brokers", kafka_restart_batch=2)
+    for host in batch:
+        cluster.declare(host, kafka_heap="390m")
+    load = ("batched", tmp_path / "done", 20, "--partitions", "2")
+    with support.client(cluster, "admin").under_load(*load, admin=False) as report:
+        cluster.deploy("site")
+    nothing_lost(report)
+    assert restarted_since(cluster, before) == {*batch}
+    stops, starts = zip(*(support.last_downtime(cluster, host) for host in batch), strict=True)
+    assert max(stops) < min(starts), "one was back before the other stopped"
+
+
+def test_remove_the_two_brokers_and_revoke_one(cluster):
+    brokers, hostname = cluster.brokers[:3], "kafka4.lab.test"
+    records = sorted(support.records(cluster, "batched"))
     stolen = revocation.steal_broker_keystore(cluster, "kafka4")
     early = cluster.python("-m", "strongbox", "revoke", "--host", hostname)
     assert "the cluster needs its certificates" in early.stderr
-    assert f"--host {hostname}" in cluster.deploy("move_partitions", move_off="kafka4")
-    cluster.hang_up("kafka4")
+    assert f"--host {hostname}" in cluster.deploy("move_partitions", move_off="kafka4,kafka5")
+    cluster.hang_up("kafka4", "kafka5")
     cluster.resize(*hosts_of(KRAFT), "--workers", "1")
+    until(lambda: support.in_sync_replicas(cluster, "batched") == [{1, 2, 3}] * 2, "full ISRs", 1)
+    assert sorted(support.records(cluster, "batched")) == records != []
     processes = support.processes(cluster)
     with cluster.loses_nothing():
         held = revocation.hold_internal_ports(cluster, brokers, stolen)

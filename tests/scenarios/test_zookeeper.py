@@ -1,8 +1,9 @@
-"""The last release installs Kafka 3.9 with ZooKeeper. This one takes it to KRaft and Kafka 4.
+"""An earlier release installs Kafka 3.9 with ZooKeeper. This one takes it to KRaft and Kafka 4.
 
 The steps follow docs/upgrade-strongbox.md, docs/kraft-migration.md and docs/upgrade-kafka.md.
 """
 
+import json
 import secrets
 import shutil
 
@@ -29,9 +30,10 @@ from tests.support.cluster.lab_cluster import INVENTORY
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.cluster.topologies import ZOOKEEPER, hosts_of
 from tests.support.execution.speed import until
-from tests.support.verification.verify_runs import answers
+from tests.support.verification.verify_runs import answers, reports
 
-_LAST_RELEASE = "f72c95e8"
+# The last one that cannot revoke a certificate, which the upgrade must make possible.
+_RELEASE = "f72c95e8"
 _BROKER, _CONTROLLER = "kafka1", "controller1"
 _KRAFT_HOSTS = ("--controllers", "1", "--brokers", "1")
 _ZOOKEEPER_PORT = 2182
@@ -45,13 +47,13 @@ def _deploy(cluster, name, **data):
     return restarted_since(cluster, before)
 
 
-def test_last_release_installs_the_cluster(cluster):
-    release = up_with_release(cluster, _LAST_RELEASE, *hosts_of(ZOOKEEPER))
+def test_earlier_release_installs_the_cluster(cluster):
+    release = up_with_release(cluster, _RELEASE, *hosts_of(ZOOKEEPER))
     release.install()
     revocation.leak(cluster, "demo")  # that release keeps no record of a superseded certificate
     release.strongbox("clients", "renew", "demo", "--out", str(cluster.lab.clients))
     release.assert_verified()  # later verifications continue from this report's checkpoints
-    assert f"+g{_LAST_RELEASE[:7]}" in read_strongbox_version(cluster)
+    assert f"+g{_RELEASE[:7]}" in read_strongbox_version(cluster)
     cluster.check_ledger("consumed")
     seen = cluster.state["clients"] = observe_clients(cluster, commit=True)
     assert seen["offsets"] == [1, 1, 1]
@@ -81,6 +83,22 @@ def test_short_tests(cluster):
     """They include the verification with which an upgrade ends."""
     cluster.run_short_tests(ZOOKEEPER)
     assert "demo" in cluster.strongbox("audit", "--last-activity")  # ZooKeeper has no audit log
+
+
+def test_heap_dump_is_private_and_expires(cluster):
+    """Of a ZooKeeper server, whose small heap is read in a fraction of a broker's time."""
+    host, folder, unit = "zk1", "/srv/strongbox/zookeeper/heap-dump", "strongbox-heap-dump"
+    before = cluster.pids()
+    cluster.deploy("heap_dump", hardening_heap_dump=f"{host}.lab.test")
+    found = cluster.ssh(host, f"cd {folder}; stat -c '%a %U %n' . *; head -c 12 *")
+    assert found.splitlines() == ["700 root .", "600 root zookeeper.hprof", "JAVA PROFILE"]
+    assert cluster.ssh(host, f"systemctl is-active {unit}.timer") == "active\n"
+    clean_up = f"systemctl start {unit}; ls {folder} 2>&1 || :"
+    assert cluster.ssh(host, clean_up) == "zookeeper.hprof\n", "it is not due for deletion yet"
+    expire = f"sed -i -E 's/-ge [0-9]+/-ge 0/' /etc/systemd/system/{unit}.service"
+    assert "No such file" in cluster.ssh(host, f"{expire}; systemctl daemon-reload; {clean_up}")
+    assert unit not in cluster.ssh(host, "ls /etc/systemd/system")
+    assert cluster.pids() == before
 
 
 def test_add_a_scram_user_and_revoke_a_client(cluster):
@@ -265,8 +283,16 @@ def test_reboot(cluster):
     assert restarted_since(cluster, before) == {_BROKER, _CONTROLLER}
 
 
-def test_verify(cluster):
-    report = cluster.assert_verified()
+def test_prove(cluster):
+    """The broker runs out of memory and crashes, and a verification follows."""
+    before = cluster.pids()
+    cluster.strongbox("prove", "--confirm", "lab")
+    assert restarted_since(cluster, before) == {_BROKER}
+    report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    proofs = {(it, host) for it in ("proof.network", "proof.files") for host in cluster.hosts}
+    proofs |= {("proof.dumps", _BROKER), ("proof.trace", _BROKER)}
+    assert proofs <= answers(report, "holds").keys()
     assert [*report["versions"]["kafka"]] == [KAFKA_4.version]
     for host in cluster.hosts:
         evidence = " ".join(answers(report, "holds")["audit.chain", host])
