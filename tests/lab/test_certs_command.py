@@ -64,7 +64,6 @@ def test_certificate_served_on_each_port_is_compared_with_the_one_on_disk(cluste
     assert cluster.pids() == before
 
 
-@on(KRAFT, ZOOKEEPER)
 def test_a_revoked_client_is_refused_on_its_open_connection(
     cluster: Cluster, tmp_path: Path
 ) -> None:

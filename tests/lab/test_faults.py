@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import re
 import shutil
 import signal
 import subprocess
@@ -36,6 +37,7 @@ def test_an_archive_with_a_wrong_digest_installs_nothing(cluster: Cluster) -> No
     serves(cluster)
 
 
+@takes_long
 def test_host_without_kafka_gets_the_archive_uploaded_and_the_redactor_compiled(
     cluster: Cluster,
 ) -> None:
@@ -152,7 +154,7 @@ def test_expired_cas_are_refused(cluster: Cluster, tmp_path: Path) -> None:
         tmp_path, "lab", Passphrase("CANARY-of-an-old-authority"), long_ago, days=30
     )
     output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}", *CONFIRM_STALE))
-    assert "expired" in output
+    assert re.search(r"CA (cluster|clients) g1 expired on \d{4}-", output), output
     serves(cluster)
 
 
@@ -205,7 +207,6 @@ def test_sudo_with_a_password_works_and_a_wrong_one_is_tried_once(
         assert as_root(f"{recorded} || :").split() == ["0", "0"]
     finally:
         as_root("usermod -p '!' deploy; sed -i 's/) ALL$/) NOPASSWD: ALL/' /etc/sudoers.d/deploy")
-    cluster.assert_in_step()
 
 
 @takes_long

@@ -44,6 +44,8 @@ def orders(cluster: Cluster) -> Iterator[None]:
         cluster.kafka("topics", "--delete", "--topic", "orders")
 
 
+@takes_long
+@on(ONE_BROKER)
 def test_records_are_deleted_as_printed(cluster: Cluster, orders: None) -> None:
     (script,) = printed("Delete records")
     cluster.ssh("kafka1", f"set -e\n{script}test ! -e /srv/strongbox/kafka/tmp/delete.json")

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from tests.support.cluster.lab_cluster import Cluster, lab_with
 from tests.support.cluster.run_results import nothing_lost
-from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
 from tests.support.execution.speed import until
 
 ACCESS = "deploys/access.py"
@@ -20,7 +19,6 @@ DECLARED = {
 }
 
 
-@on(KRAFT, ZOOKEEPER)
 def test_declared_topics_and_acls_are_applied_for_an_application(
     cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -27,6 +27,7 @@ from tests.support.pki.certificate_rotation import (
 RATE = 300  # messages per second
 
 
+@takes_long
 def test_all_cas_are_rotated_under_load_while_client_certificates_are_renewed(
     cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -38,7 +38,7 @@ def settled(cluster: Cluster) -> dict[str, str]:
     return now
 
 
-@on(KRAFT, ZOOKEEPER)
+@on(ZOOKEEPER, long=[KRAFT])
 def test_rolling_restart_follows_the_dry_run_plan_and_loses_no_message(
     cluster: Cluster, tmp_path: Path
 ) -> None:
