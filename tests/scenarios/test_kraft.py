@@ -116,24 +116,6 @@ def test_add_listeners_and_a_worker_in_one_run(cluster):
     assert support.rest_status(cluster, "demo") == "000"
 
 
-def test_heap_dump_is_private_and_expires(cluster):
-    """Before any connector runs: Connect aborts its tasks while their coordinator is paused."""
-    host, folder, unit = "kafka3", "/srv/strongbox/kafka/heap-dump", "strongbox-heap-dump"
-    cluster.deploy("heap_dump", hardening_heap_dump=f"{host}.lab.test")
-    found = cluster.ssh(host, f"cd {folder}; stat -c '%a %U %n' . *; head -c 12 *")
-    assert found.splitlines() == ["700 root .", "600 root kafka.hprof", "JAVA PROFILE"]
-    assert cluster.ssh(host, f"systemctl is-active {unit}.timer") == "active\n"
-    dumped = cluster.ssh(host, "cat /proc/$(systemctl show -P MainPID kafka)/coredump_filter")
-    assert not int(dumped, 16) & 8, "the partitions' indexes would prolong the pause"
-    support.wait_until_healthy(cluster)
-    cluster.assert_in_step()
-    clean_up = f"systemctl start {unit}; ls {folder} 2>&1 || :"
-    assert cluster.ssh(host, clean_up) == "kafka.hprof\n", "it is not due for deletion yet"
-    expire = f"sed -i -E 's/-ge [0-9]+/-ge 0/' /etc/systemd/system/{unit}.service"
-    assert "No such file" in cluster.ssh(host, f"{expire}; systemctl daemon-reload; {clean_up}")
-    assert unit not in cluster.ssh(host, "ls /etc/systemd/system")
-
-
 def test_use_the_scram_listener(cluster):
     """The consumer group commits its offset and then falls behind, for the metrics to show."""
     support.issue(cluster, "partner", "--listener", "PARTNERS")

@@ -108,5 +108,7 @@ def test_broker_serves_as_soon_as_its_heap_is_dumped(cluster):
     cluster.strongbox("status")
     found = cluster.ssh(_HOST, "cd /srv/strongbox/kafka/heap-dump; ls; head -c 12 kafka.hprof")
     assert found.splitlines() == ["kafka.hprof", "JAVA PROFILE"]
+    dumped = cluster.ssh(_HOST, "cat /proc/$(systemctl show -P MainPID kafka)/coredump_filter")
+    assert not int(dumped, 16) & 8, "the partitions' indexes would prolong the pause"
     assert "stub syscall" not in cluster.ssh(_HOST, "dmesg")
     assert cluster.pids() == pids
