@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from lab.state import PROJECT
+from tests.support.cluster.fencing import issue_bundle_to_revoke
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, WAYS, Cluster
 from tests.support.cluster.run_results import said
 from tests.support.cluster.topologies import ZOOKEEPER, on
@@ -92,6 +93,24 @@ def test_frozen_server_is_drift_and_is_waited_for(cluster: Cluster) -> None:
         cluster.ssh("zk2", f"kill -CONT {PID}")
     assert cluster.pyinfra("-y").returncode == 0
     cluster.assert_in_step()
+
+
+def test_missing_deny_acls_of_a_revoked_client_are_restored(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    revoke = issue_bundle_to_revoke(cluster, tmp_path)
+    listing = ("acls", "--list", "--principal", f"User:{revoke[-1]}")
+    cluster.python(*revoke).check_returncode()
+    file = cluster.lab.authority_dir / "lab/revoked.txt"
+    listed = file.read_text()
+    cluster.python(*revoke, "--lift").check_returncode()
+    file.write_text(listed)
+    restored = cluster.pyinfra("-y")
+    assert restored.returncode == 0, restored.stderr
+    assert f"restore the DENY ACLs of {revoke[-1]}" in restored.stdout + restored.stderr
+    assert cluster.kafka(*listing).count("DENY") == 4
+    cluster.python(*revoke, "--lift").check_returncode()
+    assert "DENY" not in cluster.kafka(*listing)
 
 
 def test_each_deviation_that_kafkas_tools_make_is_reported_by_its_check(cluster: Cluster) -> None:

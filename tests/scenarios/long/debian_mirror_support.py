@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from socket import AF_INET6
 from threading import Thread
 
 from lab import network
@@ -36,6 +37,10 @@ done >Packages
 """
 
 
+class _Ipv6Server(ThreadingHTTPServer):
+    address_family = AF_INET6
+
+
 @contextmanager
 def serve_upgrade(cluster, host):
     """Make the mirror the host's only source of packages during the block."""
@@ -48,9 +53,10 @@ def serve_upgrade(cluster, host):
     )
     subprocess.run(["sh", "-c", _DOWNLOAD], cwd=folder, check=True)
     handler = partial(SimpleHTTPRequestHandler, directory=folder / "mirror")
+    kind, name = (_Ipv6Server, f"[{address}]") if ":" in address else (ThreadingHTTPServer, address)
     with ThreadPoolExecutor(1, initializer=network.enter, initargs=(cluster.lab,)) as in_lab:
-        server = in_lab.submit(ThreadingHTTPServer, (address, 0), handler).result()
-    source = f"deb [trusted=yes] http://{address}:{server.server_port}/ ./\n"
+        server = in_lab.submit(kind, (address, 0), handler).result()
+    source = f"deb [trusted=yes] http://{name}:{server.server_port}/ ./\n"
     cluster.ssh(host, "rm -f /etc/apt/sources.list.d/*; cat >/etc/apt/sources.list", stdin=source)
     with server:
         Thread(target=server.serve_forever).start()

@@ -1,4 +1,4 @@
-"""Three shared hosts on IPv6 are replaced, renumbered and spread over racks."""
+"""Three shared hosts on IPv6 are replaced, renumbered, spread over racks and upgraded."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from lab import lifecycle, network
 from tests.scenarios import kraft_support as support
+from tests.scenarios.long import debian_mirror_support as mirror
 from tests.scenarios.scenario_support import LEDGER
 from tests.support.cluster.kraft_quorum import followers
 from tests.support.cluster.server_restarts import restarted_since
@@ -153,11 +154,23 @@ def test_consumers_fetch_from_the_follower_in_their_rack(cluster):
         assert json.loads(cluster.kcat("-C", "-c", "1", "-J", *where))["broker"] == broker
 
 
+def test_reboot(cluster):
+    with cluster.loses_nothing():
+        cluster.tool("reboot", "kafka1")
+        support.wait_until_healthy(cluster)
+    cluster.assert_in_step()
+
+
 def test_prove(cluster):
+    """Each broker runs out of memory and crashes. The first host also has a worker."""
+    before = cluster.pids()
     cluster.strongbox("prove", "--confirm", "lab")
+    assert restarted_since(cluster, before) == {*cluster.hosts}
     report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
     assert answers(report, "finding") == answers(report, "could not tell") == {}
-    assert {("proof.network", host) for host in cluster.hosts} <= answers(report, "holds").keys()
+    checks = ("proof.network", "proof.files", "proof.dumps", "proof.trace")
+    proofs = {(check, host) for check in checks for host in cluster.hosts}
+    assert proofs <= answers(report, "holds").keys()
 
 
 def test_lose_the_rack_with_the_active_controller(cluster):
@@ -173,4 +186,20 @@ def test_lose_the_rack_with_the_active_controller(cluster):
         cluster.check_ledger("without-a-rack")
         network.run(*change_link, "master", network.BRIDGE)
         support.wait_until_healthy(cluster)
+
+
+def test_upgrade_a_host_to_debian_13_in_place(cluster):
+    host, others = "kafka3", cluster.pids(["kafka1", "kafka2"])
+    with mirror.serve_upgrade(cluster, host), cluster.loses_nothing():
+        cluster.ssh(host, "systemctl stop kafka && systemctl stop kafka-controller")
+        cluster.ssh(host, mirror.UPGRADE)
+        cluster.tool("reboot", host)
+        assert cluster.ssh(host, ". /etc/os-release; echo $VERSION_ID") == "13\n"
+        cluster.deploy("unlock")
+        cluster.deploy("site")
+        cluster.assert_verified()
+    running = cluster.ssh(host, "readlink /proc/$(systemctl show -P MainPID kafka)/exe")
+    assert "java-21" in running
+    assert cluster.pids(others) == others
+    assert support.in_sync_replicas(cluster, LEDGER) == [{1, 2, 3}] * 3
     cluster.assert_in_step()

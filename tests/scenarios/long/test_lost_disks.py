@@ -1,11 +1,13 @@
-"""Three hosts with LUKS lose a data disk, and then the custody of all their disk keys."""
+"""Three hosts with LUKS lose a data disk and the custody of their keys, and are decommissioned."""
 
+import json
 import re
 import subprocess
 
 import pytest
 
 from strongbox.roles.custody import age_identity
+from tests.scenarios import decommission_support as decommission
 from tests.scenarios import revocation_support as revocation
 from tests.scenarios.kraft_support import wait_until_healthy
 from tests.scenarios.long.recovery_support import assert_verified_after_reset, reboot_and_unlock
@@ -23,7 +25,7 @@ def test_install(cluster):
     cluster.install()
     cluster.check_ledger("consumed")
     cluster.state["clients"] = observe_clients(cluster, commit=True)
-    cluster.assert_verified()  # the last step loses the audit logs that this report has seen
+    cluster.assert_verified()  # a later step loses the audit logs that this report has seen
 
 
 def test_replace_a_failed_data_disk(cluster):
@@ -72,3 +74,22 @@ def test_recover_from_lost_custody(cluster):
     assert observe_clients(cluster)["offsets"] == cluster.state["clients"]["offsets"]
     cluster.assert_in_step()
     assert_verified_after_reset(cluster)
+
+
+@pytest.mark.no_ledger
+def test_decommission_all_hosts(cluster):
+    """Each erasure leaves the other disks, and their key backups, to their own runs."""
+    cluster.everywhere("systemctl stop kafka")  # while the controllers have a quorum
+    for host in cluster.hosts:
+        decommission.close_volumes(cluster, host)
+    volumes = []
+    for host in cluster.lab.hosts():
+        for disk in cluster.lab.disks(host):
+            uuid = cluster.ssh(host.name, f"cryptsetup luksUUID {disk.link}").strip()
+            decommission.run_as_printed(cluster, "erase-volumes", uuid)
+            cluster.ssh(host.name, f"cmp -n 16M {disk.link} /dev/zero")
+            volumes.append(f"{host.fqdn}/{disk.name}")
+    files = cluster.lab.evidence.glob("lab.erasures/*/erasure.json")
+    records = [json.loads(file.read_text()) for file in files]
+    assert sorted(it["volume"] for it in records) == sorted(volumes)
+    assert all(it["host_decommissioned"] and it["deleted_key_backups"] for it in records)
