@@ -1,8 +1,9 @@
 """One host with LUKS and a TPM: enrollment, a thief's copy of its disks, and a cleared TPM.
 
-The last step dumps the broker's heap, which needs a guest with the lab's usual volume.
+The last steps, a heap dump and `prove`, need a guest with the lab's usual volume.
 """
 
+import json
 import re
 import shlex
 
@@ -13,7 +14,7 @@ from tests.scenarios.kraft_support import SCRAM_PORT, new_secret
 from tests.scenarios.long import tpm_support as support
 from tests.support.cluster.run_results import changed
 from tests.support.execution.thorough import takes_long
-from tests.support.verification.verify_runs import verify
+from tests.support.verification.verify_runs import answers, reports, verify
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 _HOST = "kafka1"
@@ -112,3 +113,11 @@ def test_broker_serves_as_soon_as_its_heap_is_dumped(cluster):
     assert not int(dumped, 16) & 8, "the partitions' indexes would prolong the pause"
     assert "stub syscall" not in cluster.ssh(_HOST, "dmesg")
     assert cluster.pids() == pids
+
+
+def test_prove_finds_no_canary_on_the_raw_disks(cluster):
+    cluster.ssh(_HOST, "rm -rf /srv/strongbox/kafka/heap-dump")  # it would be a finding
+    cluster.strongbox("prove", "--confirm", "lab")
+    report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
+    (line,) = answers(report, "holds")["proof.disks", _HOST]
+    assert line.endswith("read in full")
