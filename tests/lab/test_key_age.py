@@ -20,7 +20,7 @@ from tests.support.execution.thorough import takes_long
 from tests.support.leaks.secret_search import assert_none, secrets
 from tests.support.pki.certificate_rotation import _write
 from tests.support.verification.cbom import validated
-from tests.support.verification.verify_runs import answers, reports, verify
+from tests.support.verification.verify_runs import answers, read_newest, verify
 from tests.unit.tls_support import YEAR, FastAge
 
 pytestmark = takes_long
@@ -64,7 +64,7 @@ def cbom(cluster, *options):
     """Verify, and return the CBOM's components by their references."""
     report, _ = verify(cluster, *options)
     assert report["inventory"]["gaps"] == []
-    text = (max(reports(cluster).iterdir()) / "cbom.json").read_text()
+    text = read_newest(cluster, "cbom.json")
     assert_none(text, secrets(cluster), "cbom.json")
     return {item["bom-ref"]: item for item in validated(text)["components"]}
 

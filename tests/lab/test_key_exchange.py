@@ -14,7 +14,7 @@ from tests.support.cluster.run_results import changed, nothing_lost, said, serve
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.pki.certificate_rotation import AT_ONCE, rotate
-from tests.support.verification.verify_runs import answers, verify
+from tests.support.verification.verify_runs import answers, assert_verified, verify
 
 pytestmark = takes_long
 JAVA_21 = "/usr/lib/jvm/java-21-openjdk-amd64/bin/java"
@@ -125,8 +125,7 @@ def test_renewed_certificates_are_loaded_and_the_ports_stay_hybrid_only(hosts: C
 
 
 def test_verification_passes_and_reports_the_ports_as_hybrid_only(hosts: Cluster) -> None:
-    report, _ = verify(hosts, *data(HYBRID))
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    report = assert_verified(hosts, *data(HYBRID))
     held = answers(report, "holds")
     assert held["wire.cipher", "kafka1"][0].count("hybrid only") == 2
     assert {host for check, host in held if check == "wire.hybrid"} == {*hosts.hosts}

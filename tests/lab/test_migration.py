@@ -15,7 +15,6 @@ from tests.support.cluster.life_cycle_steps import (
     DRIVER,
     RATE,
     assert_second_run_changes_nothing,
-    assert_verified,
     move_phase_with_killed_run,
     read_service_states,
 )
@@ -23,6 +22,7 @@ from tests.support.cluster.run_results import nothing_lost, said
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE, renew_identities, rotate
+from tests.support.verification.verify_runs import assert_verified
 
 pytestmark = takes_long
 WITH_ZOOKEEPER = ("--brokers", "3", "--shared-zookeepers", "3")

@@ -11,7 +11,6 @@ import pytest
 from strongbox.roles.migration.plan import MigrationPhase
 from tests.support.cluster.life_cycle_steps import (
     DRIVER,
-    assert_verified,
     move_phase,
     move_phase_with_killed_run,
 )
@@ -19,6 +18,7 @@ from tests.support.cluster.run_results import changed
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.verification.verify_runs import assert_verified
 
 pytestmark = takes_long
 BACK = ("--data", "migrate_rollback=True")

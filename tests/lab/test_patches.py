@@ -14,7 +14,7 @@ from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.patching import BOOT, INSTALLED, PATCH
 from tests.support.verification.deviations import UPDATE
-from tests.support.verification.verify_runs import answers, verify
+from tests.support.verification.verify_runs import assert_verified
 
 pytestmark = takes_long
 # It has needrestart with Ubuntu's settings, and a unit that imitates apport.
@@ -90,5 +90,4 @@ def test_ubuntu_like_host_keeps_core_dumps_off_and_needrestart_defers_kafka(host
 
 
 def test_ubuntu_like_host_passes_verification(hosts: Cluster) -> None:
-    report, _ = verify(hosts)
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert_verified(hosts)

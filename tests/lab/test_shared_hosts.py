@@ -15,7 +15,6 @@ from tests.support.cluster.life_cycle_steps import (
     DRIVER,
     RATE,
     assert_second_run_changes_nothing,
-    assert_verified,
     read_service_states,
 )
 from tests.support.cluster.run_results import changed, nothing_lost, said, serves
@@ -27,7 +26,7 @@ from tests.support.monitoring.prometheus import programs as programs
 from tests.support.monitoring.prometheus import watching
 from tests.support.monitoring.siem_host import received
 from tests.support.verification.deviations import Deviation
-from tests.support.verification.verify_runs import answers, check, verify
+from tests.support.verification.verify_runs import answers, assert_verified, check
 
 pytestmark = takes_long
 NO_REDUNDANCY = "a cluster of one broker has no redundancy"
@@ -99,8 +98,7 @@ def test_a_second_run_changes_nothing(shared):
 
 
 def test_verification_passes_and_its_evidence_names_each_service(shared):
-    report, _ = verify(shared)
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    report = assert_verified(shared)
     passed = answers(report, "holds")
     (accounts,) = passed["service.account", "kafka1"]
     assert (

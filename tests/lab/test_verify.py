@@ -26,7 +26,6 @@ from tests.support.verification.deviations import (
 from tests.support.verification.verify_runs import (
     answers,
     check,
-    reports,
     verifying,
 )
 
@@ -61,7 +60,7 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
     assert (set().union(*changed.values()), cluster.pids()) == (set(), pids)
     assert sorted(cluster.kafka("acls", "--list").split()) == acls
     assert_none(output, canaries, "pyinfra's output")
-    newest = max(reports(cluster).iterdir())
+    newest = cluster.lab.list_reports()[-1]
     for file in newest.iterdir():
         assert_none(file.read_text(), canaries, str(file))
     report = json.loads((newest / "report.json").read_text())
@@ -87,10 +86,10 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
 
 def said_long_ago(cluster: Cluster, host: str, claim: str, words: str) -> None:
     """Store a new report in which a check has that baseline."""
-    folder = reports(cluster)
-    if not folder.exists():
+    if not cluster.lab.list_reports():
         verifying(cluster)
-    newest = max(path for path in folder.iterdir() if path.is_dir())
+    newest = cluster.lab.list_reports()[-1]
+    folder = newest.parent
     report = json.loads((newest / "report.json").read_text())
     report["carried"]["baselines"].setdefault(claim, {})[host] = [words]
     report["carried"]["source"] = newest.name

@@ -127,7 +127,7 @@ def assert_services_run(cluster):
     assert {*cluster.ssh(HOST, f"systemctl is-active {_UNITS}").split()} == {"active"}
 
 
-def reboot_unattended(cluster, instances):
+def reboot_instance(cluster, instances):
     """Reboot the host, whose services must return without a deploy: EBS volumes are not locked."""
     instances.reboot(cluster.state["instance"])
     cluster.ssh(HOST, "timeout 600 systemctl is-system-running --wait", check=False)

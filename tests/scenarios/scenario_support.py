@@ -24,7 +24,7 @@ from tests.support.cluster.lab_cluster import INVENTORY, Cluster, Result
 from tests.support.cluster.run_results import nothing_lost, said
 from tests.support.cluster.topologies import ATTACH
 from tests.support.execution.speed import HANGS_S
-from tests.support.verification.verify_runs import answers, verify
+from tests.support.verification.verify_runs import answers, assert_verified, read_newest
 
 #: Gets a record in each partition after every step.
 LEDGER = "ledger"
@@ -124,11 +124,14 @@ class Scenario(Cluster):
             self.strongbox("client", *who, "--out", str(self.lab.clients), *options)
 
     def assert_verified(self, *options: str) -> dict[str, Any]:
-        """Assert that every enabled check passes, and return the report."""
-        report, result = verify(self, *options)
+        return assert_verified(self, *options)
+
+    def prove(self) -> dict[str, Any]:
+        """Run `strongbox prove`, whose checks must all pass, and return its report."""
+        self.strongbox("prove", "--confirm", "lab")
+        report = json.loads(read_newest(self))
         assert answers(report, "finding") == answers(report, "could not tell") == {}
-        _succeeded(result)
-        return report
+        return dict(report)
 
     @contextmanager
     def loses_nothing(self, rate: int = 20) -> Iterator[None]:

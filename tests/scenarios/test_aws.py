@@ -19,7 +19,7 @@ from tests.scenarios.aws_support import (
     mount_unencrypted_volume,
     mounted_volumes,
     plugged_volumes,
-    reboot_unattended,
+    reboot_instance,
     tag_volume,
     volumes_under,
 )
@@ -99,7 +99,7 @@ def test_site_accepts_the_copy_and_formats_the_new_volume(cluster):
 
 
 def test_reboot_mounts_the_copy_and_starts_kafka(cluster, instances):
-    reboot_unattended(cluster, instances)
+    reboot_instance(cluster, instances)
     assert mounted_volumes(cluster) == cluster.state["volumes"]
 
 

@@ -28,7 +28,7 @@ from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.speed import until
 from tests.support.monitoring.siem_host import received
 from tests.support.verification import cbom
-from tests.support.verification.verify_runs import answers, reports, verify
+from tests.support.verification.verify_runs import answers, read_newest, verify
 
 _ORDERS = 25  # records from each application
 _PARTITIONS = 12  # of the topic that is reassigned
@@ -299,9 +299,7 @@ def test_verify(cluster):
         (["connect1"], ("connect.declared", "connect.rest", "connect.secrets")),
     ):
         assert {(check, host) for check in checks for host in hosts} - passed == set()
-    listed = cbom.validated((max(reports(cluster).iterdir()) / "cbom.json").read_text())[
-        "components"
-    ]
+    listed = cbom.validated(read_newest(cluster, "cbom.json"))["components"]
     kinds = {it.get("cryptoProperties", {}).get("assetType") for it in listed}
     assert kinds >= {"algorithm", "certificate", "protocol", "related-crypto-material"}
 

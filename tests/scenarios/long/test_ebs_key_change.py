@@ -17,7 +17,7 @@ from tests.scenarios.aws_support import (
     list_resources,
     mounted_volumes,
     plugged_volumes,
-    reboot_unattended,
+    reboot_instance,
     volumes_under,
 )
 from tests.support.execution.thorough import takes_long
@@ -101,7 +101,7 @@ def test_reencryption_resumes_and_swaps_both_volumes(cluster, aws):
 
 def test_reboot_starts_kafka_on_the_copies(cluster, instances):
     """No deploy has run since the swap."""
-    reboot_unattended(cluster, instances)
+    reboot_instance(cluster, instances)
     assert mounted_volumes(cluster) == cluster.state["new"]
 
 

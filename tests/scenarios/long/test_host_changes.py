@@ -14,7 +14,7 @@ from tests.support.cluster.kraft_quorum import followers
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
-from tests.support.verification.verify_runs import answers, reports, verify
+from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = takes_long
 _HOSTS = ("--driver", "nspawn", "--ipv6", "--brokers", "3", "--shared-controllers", "3")
@@ -164,10 +164,8 @@ def test_reboot(cluster):
 def test_prove(cluster):
     """Each broker runs out of memory and crashes. The first host also has a worker."""
     before = cluster.pids()
-    cluster.strongbox("prove", "--confirm", "lab")
+    report = cluster.prove()
     assert restarted_since(cluster, before) == {*cluster.hosts}
-    report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
     checks = ("proof.network", "proof.files", "proof.dumps", "proof.trace")
     proofs = {(check, host) for check in checks for host in cluster.hosts}
     assert proofs <= answers(report, "holds").keys()

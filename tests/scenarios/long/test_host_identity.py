@@ -3,7 +3,6 @@
 The last steps, a heap dump and `prove`, need a guest with the lab's usual volume.
 """
 
-import json
 import re
 import shlex
 
@@ -14,7 +13,7 @@ from tests.scenarios.kraft_support import SCRAM_PORT, new_secret
 from tests.scenarios.long import tpm_support as support
 from tests.support.cluster.run_results import changed
 from tests.support.execution.thorough import takes_long
-from tests.support.verification.verify_runs import answers, reports, verify
+from tests.support.verification.verify_runs import answers, verify
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 _HOST = "kafka1"
@@ -117,7 +116,6 @@ def test_broker_serves_as_soon_as_its_heap_is_dumped(cluster):
 
 def test_prove_finds_no_canary_on_the_raw_disks(cluster):
     cluster.ssh(_HOST, "rm -rf /srv/strongbox/kafka/heap-dump")  # it would be a finding
-    cluster.strongbox("prove", "--confirm", "lab")
-    report = json.loads((max(reports(cluster).iterdir()) / "report.json").read_text())
+    report = cluster.prove()
     (line,) = answers(report, "holds")["proof.disks", _HOST]
     assert line.endswith("read in full")

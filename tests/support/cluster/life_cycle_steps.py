@@ -12,7 +12,6 @@ from strongbox.roles.migration.plan import MigrationPhase
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import changed, nothing_lost
 from tests.support.execution.speed import until
-from tests.support.verification.verify_runs import answers, verify
 
 # STRONGBOX_LAB_DRIVER=uml gives the hosts kernels and LUKS volumes.
 DRIVER = ("--driver", os.environ.get("STRONGBOX_LAB_DRIVER", NSPAWN))
@@ -25,11 +24,6 @@ def assert_second_run_changes_nothing(cluster: Cluster) -> None:
     assert changed(cluster.site()) == {}
     cluster.assert_in_step()
     assert cluster.pids() == before
-
-
-def assert_verified(cluster: Cluster) -> None:
-    report, _ = verify(cluster)
-    assert answers(report, "finding") == answers(report, "could not tell") == {}
 
 
 def read_service_states(cluster: Cluster) -> dict[tuple[str, str], str]:

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import groupby
-from pathlib import Path
 from typing import Any
 
 from tests.support.cluster.lab_cluster import Cluster, Result
@@ -16,8 +15,9 @@ from tests.support.verification.deviations import Deviation, restored, started_s
 VERIFY = "deploys/verify.py"
 
 
-def reports(cluster: Cluster) -> Path:
-    return cluster.lab.folder / "evidence/lab"
+def read_newest(cluster: Cluster, file: str = "report.json") -> str:
+    """Return a file of the newest report."""
+    return (cluster.lab.list_reports()[-1] / file).read_text()
 
 
 def verifying(cluster: Cluster, *options: str) -> Result:
@@ -38,6 +38,14 @@ def answers(report: dict[str, Any], outcome: str) -> dict[tuple[str, str], list[
         for item in claim["answers"]
         if item["outcome"] == outcome
     }
+
+
+def assert_verified(cluster: Cluster, *options: str) -> dict[str, Any]:
+    """Assert that every enabled check passes, and return the report."""
+    report, result = verify(cluster, *options)
+    assert answers(report, "finding") == answers(report, "could not tell") == {}
+    assert result.returncode == 0, result.stderr[-4000:]
+    return report
 
 
 def on_hosts(cluster: Cluster, scripts: Iterable[tuple[str, str]]) -> None:
