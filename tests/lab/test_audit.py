@@ -13,7 +13,7 @@ from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks.secret_search import _RECORDS, assert_none, secrets
 from tests.support.monitoring.siem_host import Siem, received
-from tests.support.verification.verify_runs import answers, verify
+from tests.support.verification.verify_runs import answers, assert_verified, verify
 from tests.unit.tls_support import canary
 
 pytestmark = takes_long
@@ -23,6 +23,8 @@ pytestmark = takes_long
 def siem(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Siem]:
     with received(cluster, tmp_path_factory.mktemp("siem")) as made:
         yield made
+    # A verification of one host cannot scan its ports, and leaves that result for Prometheus.
+    assert_verified(cluster)
 
 
 def test_replaced_audit_log_is_a_finding_until_the_printed_reset_is_run(cluster: Cluster) -> None:
