@@ -14,8 +14,10 @@ from tests.support.execution.speed import until
 from tests.support.releases.earlier_releases import drop_driver_import, extract_release
 from tests.support.verification.verify_runs import answers, verify
 
-# Both report node_exporter's port. c739e52 cannot test a broker's internal port from a controller.
-_NOT_PASSING = {"c739e52": {"host.ports", "wire.authority"}, "a2fed40": {"host.ports"}}
+# Both report node_exporter's port and its folder's group. c739e52 cannot test a broker's internal
+# port from a controller.
+_OF_EXPORTER = {"host.ports", "files.foreign"}
+_NOT_PASSING = {"c739e52": {*_OF_EXPORTER, "wire.authority"}, "a2fed40": _OF_EXPORTER}
 # The first releases' labs had at least two brokers.
 _ONE_BROKER = """
 if len(brokers) == 1:
@@ -99,6 +101,8 @@ def roll_back_and_upgrade(cluster, commit, tree):
     report, _ = verify(release)
     failed = answers(report, "finding") | answers(report, "could not tell")
     assert {check for check, _ in failed} == _NOT_PASSING.get(commit, set()), failed
+    for line in failed.get(("files.foreign", "kafka1"), ()):
+        assert line == "of another user or group: /srv/strongbox/kafka/exporter"
 
     restart_under_load(cluster, metrics_drop_host_sans=True)
     assert observe_clients(cluster) == cluster.state["clients"]
