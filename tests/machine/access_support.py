@@ -136,7 +136,7 @@ def run_check(*words: str | Path) -> subprocess.CompletedProcess[str]:
 class Java:
     """Starts Java processes that share one log file, and kills them when the block ends."""
 
-    def __init__(self, folder: Path, ours: Ours) -> None:
+    def __init__(self, folder: Path, ours: Ours, java: str = JAVA[0]) -> None:
         self.folder, self.log, self.console = folder, folder / "log", folder / "console"
         config, log = folder / "log4j.properties", ours.log
         lines = f"{log.logger('', 'INFO', 'file')}\n{log.appender('file', str(self.log))}\n"
@@ -144,7 +144,7 @@ class Java:
         for path in (self.log, folder / "started-with"):
             path.touch()
         self.main = ours.main
-        self.command = [*JAVA, f"-Xmx{HEAP}", *ours.options,
+        self.command = [java, *JAVA[1:], f"-Xmx{HEAP}", *ours.options,
                         *log.option(str(config)).split(), "-cp", ours.classpath]  # fmt: skip
         self.processes: list[subprocess.Popen[bytes]] = []
         self.run = folder

@@ -1,4 +1,4 @@
-"""Kafka's jars and strongbox's compiled Java classes, prepared once per test process."""
+"""Kafka's jars, strongbox's compiled classes and Java 25, prepared once per test process."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from lab.dist.__main__ import Release, unpack
+from lab import java25
+from lab.dist.__main__ import OUTPUT, Release, unpack
 from strongbox.roles.redaction.redactor_sources import Redactor
 
 
@@ -22,6 +23,13 @@ def _folder() -> TemporaryDirectory[str]:
 def jars(release: Release) -> Path:
     """Return the folder with the release's jars. Tests share it, and must not change it."""
     return unpack(Path(_folder().name), release)
+
+
+@cache
+def hybrid_java() -> str:
+    """Return the launcher of a Java that has hybrid key exchange."""
+    OUTPUT.mkdir(parents=True, exist_ok=True)
+    return str(java25.unpack(OUTPUT, Path(_folder().name) / "java25"))
 
 
 @cache

@@ -14,9 +14,9 @@ from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import parse_pem_certificates
-from strongbox.services.host.hybrid_support_probe import probe_clients_for_hybrid_kex
 from tests.machine.access_support import HEAP, NAME, libs, ours, stored
 from tests.machine.local_cluster_support import LocalCluster
+from tests.machine.software import hybrid_java
 from tests.support.execution.speed import JAVA, WAIT_S, until
 from tests.support.execution.thorough import THOROUGH, takes_long
 from tests.unit.tls_support import CLUSTER, make_cluster
@@ -149,9 +149,10 @@ def test_broker_joins_no_records_if_the_setting_is_off(cluster):
 
 
 @takes_long
-def test_broker_joins_records_on_a_hybrid_only_listener(cluster):
-    if not probe_clients_for_hybrid_kex(JAVA[0]).java:
-        pytest.skip("needs a Java with hybrid key exchange, as Debian 13 has")
-    server = _start_with_messages(cluster, 3, {"HYBRID": {"key_exchange": "hybrid"}})
-    assert (server.folder / "hybrid-required-hybrid").exists()
-    until(lambda: _is_fetch_joined(cluster, server, "HYBRID", "ssl"), "a fetch with joined records")
+def test_broker_joins_records_on_a_hybrid_only_listener(ours, tmp_path):
+    release = KAFKA_3 if ours.release.zookeeper else KAFKA_4
+    with LocalCluster(tmp_path, release, hybrid_java()) as cluster:
+        cluster.start_controller()
+        server = _start_with_messages(cluster, 1, {"HYBRID": {"key_exchange": "hybrid"}})
+        assert (server.folder / "hybrid-required-hybrid").exists()
+        until(lambda: _is_fetch_joined(cluster, server, "HYBRID", "ssl"), "a joined fetch")

@@ -1,23 +1,24 @@
-"""Kafka's TLS engine factories on a Java without hybrid key exchange, and a Connect worker on a
-hybrid-only listener."""
+"""Kafka's TLS engine factories on a Java without hybrid key exchange, and clients and a Connect
+worker on a hybrid-only listener."""
 
 import datetime
 import re
+import socket
+import ssl
 from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AclBinding, AdminClient
 
-from lab import java25
-from lab.dist.__main__ import KAFKA_4, OUTPUT
+from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.connect.files import render_worker_files
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.services.host import hybrid_support_probe
 from tests.machine.access_support import HEAP, NAME, Java, libs, ours, stored
 from tests.machine.local_cluster_support import APPLICATION, LocalCluster
-from tests.machine.software import jars
+from tests.machine.software import hybrid_java, jars
 from tests.machine.workers import NUMBERS, working
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
@@ -78,21 +79,15 @@ def test_hybrid_only_listener_fails_to_start_on_a_java_without_ml_kem(ours, tmp_
 
 
 @pytest.fixture(scope="module")
-def java_25(tmp_path_factory):
-    OUTPUT.mkdir(parents=True, exist_ok=True)
-    return str(java25.unpack(OUTPUT, tmp_path_factory.mktemp("java")))
-
-
-@pytest.fixture(scope="module")
-def hybrid(java_25, tmp_path_factory):
+def hybrid(tmp_path_factory):
     """A cluster, and its broker, whose CLIENT listener is hybrid-only."""
-    with LocalCluster(tmp_path_factory.mktemp("cluster"), KAFKA_4, java_25) as cluster:
+    with LocalCluster(tmp_path_factory.mktemp("cluster"), KAFKA_4, hybrid_java()) as cluster:
         cluster.start_controller()
         broker = cluster.start_broker(
             1, {}, options=[JAVA[1]], kafka_heap=HEAP, kafka_client_key_exchange="hybrid",
             properties=dict.fromkeys(_SINGLE, 1),
         )  # fmt: skip
-        cluster.create_topics(broker, ["numbers"])
+        cluster.create_topics(broker, ["numbers", "orders"])
         admin = AdminClient(cluster.client_config(broker, "INTERNAL", "ssl"))
         acls = [
             AclBinding(kind, "*", "literal", f"User:{APPLICATION}", "*", "all", "allow")
@@ -101,6 +96,31 @@ def hybrid(java_25, tmp_path_factory):
         for created in admin.create_acls(acls).values():
             created.result(HANGS_S)
         yield cluster, broker
+
+
+def _connect_with_classical_key_exchange(hybrid, listener):
+    """Return the TLS version of a handshake with a certificate that the listener trusts."""
+    cluster, broker = hybrid
+    config = cluster.client_config(broker, listener, "ssl")
+    context = ssl.create_default_context(cafile=config["ssl.ca.location"])
+    context.load_cert_chain(config["ssl.certificate.location"])
+    context.set_ecdh_curve("prime256v1")
+    with (
+        socket.create_connection(("127.0.0.1", broker.ports[listener]), HANGS_S) as plain,
+        context.wrap_socket(plain, server_hostname=NAME) as connection,
+    ):
+        return connection.version()
+
+
+def test_hybrid_only_listener_serves_only_a_client_that_offers_ml_kem(hybrid):
+    cluster, broker = hybrid
+    producer, errors = Producer(cluster.client_config(broker, "CLIENT", "ssl")), []
+    producer.produce("orders", b"one", on_delivery=lambda error, _: errors.append(error))
+    producer.flush(HANGS_S)
+    assert errors == [None]
+    assert _connect_with_classical_key_exchange(hybrid, "INTERNAL") == "TLSv1.3"
+    with pytest.raises(ssl.SSLError, match="ALERT"):  # the broker ends the handshake
+        _connect_with_classical_key_exchange(hybrid, "CLIENT")
 
 
 def start_worker(hybrid, folder, java):
@@ -123,11 +143,12 @@ def offers_hybrid(folder):
 
 
 @takes_long
-def test_worker_and_its_connector_write_through_a_hybrid_only_listener(hybrid, java_25, tmp_path):
+def test_worker_and_its_connector_write_through_a_hybrid_only_listener(hybrid, tmp_path):
     cluster, broker = hybrid
     config = cluster.client_config(broker, "INTERNAL", "ssl") | {"group.id": "reader"}
     cluster.issue_application_store(tmp_path / "tls/connector-numbers")
-    with start_worker(hybrid, tmp_path, java_25) as worker, closing(Consumer(config)) as consumer:
+    java = hybrid_java()
+    with start_worker(hybrid, tmp_path, java) as worker, closing(Consumer(config)) as consumer:
         settings = {"connector.class": NUMBERS, "topic": "numbers", **worker.own_stores("numbers")}
         status, said = worker.ask("/connectors/numbers/config", "PUT", settings)
         assert status == 201, said

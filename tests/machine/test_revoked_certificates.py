@@ -20,9 +20,10 @@ from strongbox.roles.tls.pki import certificate_profiles as profiles
 from strongbox.roles.tls.pki.external_crls import convert_listener_crls
 from strongbox.roles.tls.pki.revoked_certificates import identify_certificate
 from strongbox.roles.tls.pki.revoked_hosts import NO_SERIAL
-from strongbox.services.host.hybrid_support_probe import probe_clients_for_hybrid_kex
+from strongbox.services.host.hybrid_support_probe import python_offers_hybrid_kex
 from tests.machine.access_support import NAME, Java, libs, ours, stored
 from tests.machine.revocation_support import Broker, server
+from tests.machine.software import hybrid_java
 from tests.support.clients.tls_connections import ALL, TlsClient
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
@@ -218,9 +219,9 @@ def test_metric_names_the_subjects_with_expiring_or_superseded_certificates(serv
 
 @takes_long
 def test_hybrid_only_listener_refuses_a_revoked_certificate(ours, tmp_path):
-    if ssl.OPENSSL_VERSION_INFO < (3, 5) or not probe_clients_for_hybrid_kex(JAVA[0]).java:
-        pytest.skip("needs a Java and an OpenSSL with hybrid key exchange, as Debian 13 has")
-    with Java(tmp_path, ours) as java:
+    if not python_offers_hybrid_kex():
+        pytest.skip("needs a Python with hybrid key exchange, as Debian 13 has")
+    with Java(tmp_path, ours, hybrid_java()) as java:
         hybrid = Broker(java, "HybridTls")
         leaked, other = hybrid.issue("orders"), hybrid.issue("orders")
         held = [hybrid.hold(it.file) for it in (leaked, other)]
