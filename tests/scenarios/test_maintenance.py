@@ -1,4 +1,4 @@
-"""The later life of a host with LUKS: audits, repairs, patches, KMIP, Vault, the end."""
+"""The later life of a host with LUKS: audits, repairs, patches, an HSM, KMIP, Vault, the end."""
 
 import json
 import os
@@ -17,9 +17,9 @@ from tests.support.disks import at_rest
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
 from tests.support.hosts.patching import BOOT, INSTALLED
-from tests.support.key_services import vault
+from tests.support.key_services import softhsm, vault
 from tests.support.verification.deviations import UPDATE, on_own_kernels
-from tests.support.verification.verify_runs import answers, check
+from tests.support.verification.verify_runs import answers, check, read_newest
 
 __all__ = ["in_lab", "kmip", "openbao"]
 HOST, FQDN = "kafka1", "kafka1.lab.test"
@@ -48,6 +48,14 @@ def _declare_volumes(cluster, *names, **more):
     cluster.declare(HOST, volumes_layout=declared | layout | more)
 
 
+@pytest.fixture(scope="module", autouse=True)
+def hsm_folder(cluster):
+    """Where every command finds SoftHSM's token, also in a continued scenario."""
+    folder = cluster.lab.folder / "hsm"
+    cluster.variables["SOFTHSM2_CONF"] = str(folder / "softhsm2.conf")
+    return folder
+
+
 def test_install(cluster):
     cluster.up("--driver", "uml", "--corporate", "--hosts", "1", "--data-disks", "2")
     _declare_volumes(cluster, "main", "data1")
@@ -59,14 +67,23 @@ def test_deviations_and_untested_keys_are_reported(cluster):
     check(cluster, on_own_kernels(HOST), everywhere="volumes.tried")
 
 
-def test_rotate_cas(cluster):
+def test_rotate_cas_into_an_hsm(cluster, hsm_folder, monkeypatch):
+    """The next steps have neither the key files nor their passphrase."""
     pids, old = cluster.pids(), cluster.served_certificate(HOST, 9094)
+    hsm_folder.mkdir()
+    token = softhsm.new_token(hsm_folder, monkeypatch)
+    cluster.declare(tls_ca_key_service=token, tls_ca_old_key_files=True)
     waiting = cluster.refused("rotate_certs", rotate="ca", rotate_again_after_minutes=0)
     assert "strongbox clients renew" in waiting
     cluster.strongbox("clients", "renew", "--all")
-    cluster.deploy("rotate_certs")
+    output = cluster.deploy("rotate_certs")
     assert cluster.served_certificate(HOST, 9094).issuer != old.issuer
     assert cluster.pids() == pids
+    for path in (cluster.lab.authority_dir / "lab").glob("*.key.age"):
+        assert f"remove {path}" in output
+        path.unlink()
+    cluster.lab.passphrase.unlink()
+    cluster.declare(tls_ca_old_key_files=None)
 
 
 def test_reencrypt_volume(cluster):
@@ -157,9 +174,12 @@ def test_verify_before_decommissioning(cluster, openbao):
     assert "demo" in principals and USER not in principals
     assert "2 logs searched, covering the time since" in activity
     decommission.run_as_printed(cluster, "strongbox run verify")
-    report = json.loads((cluster.lab.list_reports()[-1] / "report.json").read_text())
+    report = json.loads(read_newest(cluster))
     assert answers(report, "finding") == answers(report, "could not tell") == {}
-    assert ("volumes.tried", HOST) in answers(report, "holds")
+    passed = answers(report, "holds")
+    assert ("volumes.tried", HOST) in passed
+    (ca_keys,) = (" ".join(it) for (name, _), it in passed.items() if name == "stores.ca-keys")
+    assert ca_keys.count("in the PKCS#11 token 'kafka' cannot be exported") == 2
 
 
 @pytest.mark.no_ledger
@@ -196,13 +216,13 @@ def test_erase_disks_and_revoke_credentials(cluster, openbao, in_lab, tmp_path):
 
 
 @pytest.mark.no_ledger
-def test_destroy_keys_and_reboot(cluster, openbao, in_lab, tmp_path):
+def test_destroy_keys_and_reboot(cluster, openbao, in_lab, hsm_folder, tmp_path):
     destroy = f"""set -e; export VAULT_ADDR={openbao.address}
         vault write transit/keys/kafka/config deletion_allowed=true
         vault delete transit/keys/kafka"""
     in_lab(vault.as_printed, openbao, destroy, tmp_path)
     cluster.lab.identity.unlink()
-    cluster.lab.passphrase.unlink()
+    shutil.rmtree(hsm_folder)
     cluster.tool("reboot", HOST)
     script = (
         f"systemctl is-system-running --wait; systemctl -q list-jobs; {decommission.LEFT_BEHIND}"
