@@ -4,7 +4,7 @@ import datetime
 import random
 import re
 import subprocess
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -83,11 +83,17 @@ def test_revocation_during_a_response_ends_with_an_alert_and_no_stale_bytes(
     assert ask(f"end {protocol} {is_from_log}") == "close_notify"
 
 
+@contextmanager
+def _with_controller(ours, folder, java="java"):
+    release = KAFKA_3 if ours.release.zookeeper else KAFKA_4
+    with LocalCluster(folder, release, java) as running:
+        running.start_controller()
+        yield running
+
+
 @pytest.fixture(scope="module")
 def cluster(ours, tmp_path_factory):
-    release = KAFKA_3 if ours.release.zookeeper else KAFKA_4
-    with LocalCluster(tmp_path_factory.mktemp("cluster"), release) as running:
-        running.start_controller()
+    with _with_controller(ours, tmp_path_factory.mktemp("cluster")) as running:
         yield running
 
 
@@ -150,9 +156,7 @@ def test_broker_joins_no_records_if_the_setting_is_off(cluster):
 
 @takes_long
 def test_broker_joins_records_on_a_hybrid_only_listener(ours, tmp_path):
-    release = KAFKA_3 if ours.release.zookeeper else KAFKA_4
-    with LocalCluster(tmp_path, release, hybrid_java()) as cluster:
-        cluster.start_controller()
+    with _with_controller(ours, tmp_path, hybrid_java()) as cluster:
         server = _start_with_messages(cluster, 1, {"HYBRID": {"key_exchange": "hybrid"}})
         assert (server.folder / "hybrid-required-hybrid").exists()
         until(lambda: _is_fetch_joined(cluster, server, "HYBRID", "ssl"), "a joined fetch")

@@ -18,7 +18,7 @@ from tests.support.cluster.run_results import changed, nothing_lost
 from tests.support.disks import at_rest
 from tests.support.manual import bundle_delivery
 from tests.support.manual.tutorial import PAGE, open_shell, parse
-from tests.support.verification.verify_runs import answers, verify
+from tests.support.verification.verify_runs import answers, read_newest, verify
 
 HOST = "kafka1"
 _UNITS = "systemctl is-active kafka-controller kafka || :"
@@ -156,7 +156,7 @@ def test_report(cluster, follow):
     for example in _REPORT:
         follow(example)
     cluster.lab.key_policy.unlink()
-    report = json.loads((cluster.lab.list_reports()[-1] / "report.json").read_text())
+    report = json.loads(read_newest(cluster))
     summary = summarize(cluster.lab, report, messages=1000, stored_bytes=617)
     _MAKE_LAB.assert_printed("\n".join(["This lab has shown:", *summary]))
 

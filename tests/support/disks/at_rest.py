@@ -13,7 +13,7 @@ from tests.support.clients.lab_clients import bundles, exchange
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.disks.volume_declarations import DISK
 from tests.support.leaks import broker_search, disk_image_search, root_disk_search
-from tests.support.verification.verify_runs import answers, verify
+from tests.support.verification.verify_runs import answers, read_newest, verify
 
 
 def assert_no_plaintext_on_disks(cluster: Cluster, folder: Path) -> None:
@@ -103,7 +103,7 @@ def assert_verified_after_power_cut(cluster: Cluster) -> None:
     assert report["inventory"]["gaps"] == []
     luks = [it for it in report["inventory"]["assets"] if it.get("kind") in ("machine", "volume")]
     assert {it["host"] for it in luks} == {*cluster.hosts} and all(it["created"] for it in luks)
-    page = (cluster.lab.list_reports()[-1] / "report.html").read_text()
+    page = read_newest(cluster, "report.html")
     assert '<li class="is-good"><b>In transit</b>' in page
     assert f"LUKS2 AES-256-XTS for the data volumes on {len(cluster.hosts)} of " in page
 
