@@ -16,6 +16,19 @@ unexport PYTHONDONTWRITEBYTECODE
   test-libraries test test-hosts test-changed test-file test-long bench lock vagrant vagrant-box \
   vagrant-down vagrant-prerequisites picture for-tests test-scenarios
 
+# A test target that ignored an option would run more than was asked for.
+OPTIONS.test-scenarios := SCENARIO KEEP FROM RESUME MINUTES
+OPTIONS.test-changed := BASE RESUME MINUTES LIST
+OPTIONS.test-long := PART RESUME MINUTES LIST
+OPTIONS.test-file := FILE
+TEST_GOALS := $(patsubst test-long-%,test-long,$(filter check test test-%,$(MAKECMDGOALS)))
+TAKEN := $(foreach it,$(TEST_GOALS),$(OPTIONS.$(it)))
+GIVEN := $(foreach it,BASE FILE FROM KEEP LIST MINUTES PART RESUME SCENARIO,\
+  $(if $(findstring command line,$(origin $(it))),$(if $(filter-out 0,$($(it))),$(it))))
+ifneq ($(and $(TEST_GOALS),$(filter-out $(TAKEN),$(GIVEN))),)
+$(error make $(TEST_GOALS) does not take $(filter-out $(TAKEN),$(GIVEN)): leave it out, or see make help)
+endif
+
 help:
 	@echo 'make tools     strongbox and pyinfra in .venv, for hosts of your own'
 	@echo 'make lab       a cluster on six local hosts with ZooKeeper, TLS and LUKS: docs/lab.md'
@@ -27,7 +40,8 @@ help:
 	@echo 'make test-hosts  only the short tests on brokers and disks'
 	@echo 'make test-changed  the long tests that your change affects: [BASE=COMMIT] [MINUTES=N] [LIST=1]'
 	@echo 'make test-file FILE=tests/lab/test_kraft.py  one test file with its long tests'
-	@echo 'make test-long all tests, for hours; resumes on the same commit: [RESUME=0] [PART=WORD] [LIST=1]'
+	@echo 'make test-long all tests, for hours; resumes on the same commit'
+	@echo '               [RESUME=0] [PART=TEXT] [MINUTES=N] [LIST=1]'
 	@echo 'make bench     compares a run that changes nothing with an Ansible playbook'
 	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/vagrant.md'
 	@echo 'make check     lint, types, unit and fake-host tests; needs no root'
@@ -148,7 +162,6 @@ test: python
 
 # .ci/run sets RESUME and MINUTES. With FROM, the lab has its memory already.
 test-scenarios: $(STAMP)
-	$(if $(filter-out 0,$(LIST)),$(error LIST is for long tests: list the steps with $(BIN)/pytest -q --co tests/scenarios))
 	@$(if $(FROM),,python3 -m lab.preflight $(if $(SCENARIO),test,test-scenarios))
 	@$(BIN)/python -m tests.runner.suite scenarios --scenario='$(SCENARIO)' --keep='$(KEEP)' \
 	  --from='$(FROM)' --resume='$(RESUME)' --minutes='$(MINUTES)'

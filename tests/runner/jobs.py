@@ -24,7 +24,7 @@ from tests.runner import changes
 
 LABS = Path(".lab")
 PASSED, FAILED, CONTINUED, LEFT_OUT = "passed", "FAILED", "continued", "left out"
-_INTERRUPTED = "interrupted"
+TIME_LIMIT, _INTERRUPTED = "time limit", "interrupted"
 _LOGS = LABS / "test.logs"
 _POLL_S = 1.0
 _PROGRESS_EVERY_S = 30
@@ -33,6 +33,8 @@ _GRACE_S = 60.0
 # A job is stopped at this multiple of its estimate, as some machines are three times slower. A
 # short job may still have to download or build what later ones find ready.
 _LIMIT_FACTOR, _LEAST_LIMIT_MINUTES = 5, 30
+# Options such as -k leave tests out, and the other variables select other hosts or programs.
+_VARIATIONS = ("PYTEST_ADDOPTS", "STRONGBOX_LAB_", "STRONGBOX_TEST_", "STRONGBOX_VAGRANT_")
 _PERCENT = re.compile(r"\[ *(\d+)%\]")
 _FAILURE = re.compile(r"\b(FAILED|ERROR) ")
 _TOTALS = re.compile(r"^=* ?(\d+ [a-z]+(?:, \d+ [a-z]+)*) in [\d.]+s", re.MULTILINE)
@@ -40,12 +42,17 @@ _TOTALS = re.compile(r"^=* ?(\d+ [a-z]+(?:, \d+ [a-z]+)*) in [\d.]+s", re.MULTIL
 
 @dataclass
 class Result:
-    """:ivar steps: those of a scenario, as tests/scenarios/conftest.py writes them."""
+    """How a job ended.
+
+    :ivar steps: those of a scenario, as tests/scenarios/conftest.py writes them.
+    :ivar restrictions: those of the job.
+    """
 
     outcome: str = LEFT_OUT
     minutes: float = 0.0
     detail: str = ""
     steps: list[dict[str, Any]] = field(default_factory=list)
+    restrictions: Sequence[str] = ()
 
 
 @dataclass
@@ -55,6 +62,8 @@ class Job:
     :ivar lab: the job's STRONGBOX_LAB. That lab and those of `lab_beside` are removed before and
         after the job, unless `keeps_lab` is set.
     :ivar estimate: its minutes on an idle machine, if known.
+    :ivar restrictions: options of the command that make it test less. Its result does not count
+        for a run without them.
     :ivar omission: why it did not run, or not to its end.
     """
 
@@ -67,6 +76,7 @@ class Job:
     keeps_lab: bool = False
     is_continued: bool = False
     runs_alone: bool = False
+    restrictions: Sequence[str] = ()
     result: Result = field(default_factory=Result)
     omission: str = ""
 
@@ -80,12 +90,14 @@ class Job:
         return folder / (re.sub(r"\W", "-", self.name.removesuffix(".py")) + suffix)
 
 
+def _list_variations() -> list[str]:
+    variables = (name for name, value in os.environ.items() if value and name != LANE)
+    return sorted(name for name in variables if name.startswith(_VARIATIONS))
+
+
 def _current_commit() -> str:
     """Return the commit that is being tested; empty if a result would not hold for any."""
-    # Options such as -k leave tests out, and the lab's variables select other hosts.
-    variables = (name for name, value in os.environ.items() if value and name != LANE)
-    is_varied = any(name.startswith(("PYTEST_ADDOPTS", "STRONGBOX_LAB_")) for name in variables)
-    return "" if is_varied else changes.find_clean_commit(Path())
+    return "" if _list_variations() else changes.find_clean_commit(Path())
 
 
 def _result_file(job: Job, commit: str) -> Path:
@@ -96,15 +108,13 @@ def _result_file(job: Job, commit: str) -> Path:
 def reuse_results(jobs: Sequence[Job]) -> None:
     """Give each job that has passed on this commit its result, so that it does not run again."""
     if not (commit := _current_commit()):
-        print(
-            "--> nothing is resumed: that needs a clean work tree, without PYTEST_ADDOPTS or "
-            "STRONGBOX_LAB_*"
-        )
+        unset = "".join(f", and no {name}" for name in _list_variations())
+        print(f"--> nothing is resumed: that needs a clean work tree{unset}")
         return
     for job in jobs:
         with suppress(FileNotFoundError, ValueError):  # a killed run may leave half a file
             result = Result(**json.loads(_result_file(job, commit).read_text()))
-            if result.outcome == PASSED:
+            if result.outcome == PASSED and {*result.restrictions} <= {*job.restrictions}:
                 result.detail += " (earlier run)"
                 job.result = result
 
@@ -136,6 +146,7 @@ class _Run:
         _remove_labs(job)
         command = [*job.command, *[f"--steps-file={self.steps_file}"] * job.has_steps]
         variables = {"STRONGBOX_THOROUGH": "", "STRONGBOX_KEEP_LAB": "1" * job.keeps_lab}
+        variables |= {"MAKEFLAGS": "", "HOSTS": ""}  # those of the caller, such as -i
         if job.lab:
             variables |= {"STRONGBOX_LAB": job.lab, LANE: str(lane)}
         with self.log.open("w") as log:
@@ -188,8 +199,11 @@ class _Run:
             fault = next(faults, "") if steps else "no step ran"
         outcome = FAILED if status or fault else CONTINUED if job.is_continued else PASSED
         detail = fault or "; ".join(_TOTALS.findall(self.read_log()))
-        job.result = Result(outcome, (time.monotonic() - self.began) / 60, detail, steps)
         commit = self.commit if self.commit == _current_commit() else ""
+        if self.commit and not commit:
+            detail += " (counts for no commit: the work tree changed meanwhile)"
+        minutes = (time.monotonic() - self.began) / 60
+        job.result = Result(outcome, minutes, detail, steps, job.restrictions)
         _result_file(job, commit).write_text(json.dumps(asdict(job.result), indent=1))
 
     def report(self) -> None:
@@ -260,7 +274,7 @@ def run_jobs(jobs: Sequence[Job], lanes: int, minutes: float = math.inf) -> bool
                         free = {*range(lanes)} - {run.lane for run in running}
                         running.append(_Run(job, min(free)))
                     else:
-                        job.omission = "time limit"
+                        job.omission = TIME_LIMIT
                     continue
                 if time.monotonic() - printed >= _PROGRESS_EVERY_S:
                     printed = time.monotonic()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import shutil
 import sys
 from collections.abc import Collection, Sequence
@@ -14,6 +15,7 @@ from tests.runner import changes, selection, suite
 from tests.runner.jobs import (
     LABS,
     PASSED,
+    TIME_LIMIT,
     Job,
     measure_slowdown,
     report_omissions,
@@ -25,6 +27,7 @@ _FOLDERS = ("tests/unit", "tests/fake", "tests/machine", "tests/lab", "tests/sce
 _NEED_LIBRARIES = {"tests/lab/test_database.py", "tests/lab/test_messages_clients.py"}
 # Not the developer's own lab, which would be removed.
 _LAB = "testx"
+_NAMED_FILES = 5
 
 
 def _list_file_jobs(
@@ -32,6 +35,7 @@ def _list_file_jobs(
 ) -> list[Job]:
     """Return the jobs that run test files.
 
+    :param options: the jobs' restrictions.
     :param only: the files to run. A part of a group has the group's estimate, but a name of its
         own, so that its result does not count for the others.
     """
@@ -40,7 +44,8 @@ def _list_file_jobs(
         if chosen := [file for file in files if only is None or file in only]:
             name = group if chosen == files else _name_files(chosen)
             command, estimate = [*suite.PYTEST, *options, *chosen], test_map.estimate(group)
-            jobs.append(Job(name, command, {"STRONGBOX_THOROUGH": "1"}, f"long{index}", estimate))
+            variables, lab = {"STRONGBOX_THOROUGH": "1"}, f"long{index}"
+            jobs.append(Job(name, command, variables, lab, estimate, restrictions=options))
     return jobs
 
 
@@ -114,6 +119,9 @@ def _select_changed(test_map: selection.LongTestMap, base: str) -> list[Job]:
     if gone := tests.difference(*((job.name, *job.command) for job in jobs)):
         raise click.ClickException(f"{min(gone)} no longer exists: update {selection.MAP_FILE}")
     print(f"--> files changed since {base[:8]}: {len(changed)}; long tests: {len(tests)}")
+    if changed and not tests:
+        more = ", ..." if changed[_NAMED_FILES:] else ""
+        print(f"no long test depends on {', '.join(changed[:_NAMED_FILES])}{more}")
     if changes.is_shallow(project):
         print("warning: in a shallow clone all files may count as changed: git fetch --unshallow")
     return jobs
@@ -137,6 +145,19 @@ def _expect_minutes(jobs: Sequence[Job]) -> float:
     return max(lanes) + sum(job.estimate for job in waiting if job.runs_alone)
 
 
+def _omit_late_jobs(waiting: Sequence[Job], minutes: float) -> None:
+    """Mark the jobs that a run would leave out, if each took as long as estimated."""
+    lanes = [0.0] * suite.LANES
+    for job in waiting:
+        end = (max(lanes) if job.runs_alone else min(lanes)) + job.estimate
+        if end > minutes:
+            job.omission = TIME_LIMIT
+        elif job.runs_alone:
+            lanes = [end] * suite.LANES
+        else:
+            lanes[lanes.index(min(lanes))] = end
+
+
 def _print_list(waiting: Sequence[Job]) -> None:
     if not waiting:
         print("no job is left to run")
@@ -144,7 +165,7 @@ def _print_list(waiting: Sequence[Job]) -> None:
     for job in waiting:
         print(f"{job.estimate:6.1f} min  {job.name}")
     total, expected = sum(job.estimate for job in waiting), _expect_minutes(waiting)
-    print(f"{total:6.1f} min  in total, or {expected:.0f} with {suite.LANES} jobs at a time")
+    print(f"{total:6.1f} min  in total, or {math.ceil(expected)} with {suite.LANES} jobs at a time")
 
 
 @click.command()
@@ -168,7 +189,8 @@ def main(changed: bool, base: str, part: str, resume: bool, minutes: float, list
     waiting = [job for job in jobs if job.result.outcome != PASSED]
     has_passed = True
     if lists:
-        _print_list(waiting)
+        _omit_late_jobs(waiting, minutes)
+        _print_list([job for job in waiting if not job.omission])
     elif jobs:
         if any(job.name == "make vagrant" for job in waiting) and (LABS / VAGRANT).exists():
             raise click.ClickException(

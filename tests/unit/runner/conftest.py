@@ -16,7 +16,7 @@ def project(tmp_path, monkeypatch):
     (tmp_path / ".lab").mkdir()
     monkeypatch.chdir(tmp_path)
     for name in [*os.environ]:
-        if name.startswith(("PYTEST_ADDOPTS", "MAKEFLAGS", "STRONGBOX_LAB_")):
+        if name.startswith(("MAKEFLAGS", *jobs._VARIATIONS)):
             monkeypatch.delenv(name)
     monkeypatch.setattr(jobs, "_POLL_S", 0.01)
     monkeypatch.setattr(suite, "PYTEST", ("sh", "pytest.sh"))

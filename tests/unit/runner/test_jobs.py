@@ -145,17 +145,27 @@ def test_result_holds_only_for_its_unchanged_commit(project):
 
 
 def test_result_is_not_reused_if_files_changed_during_the_job(project):
-    assert run_jobs([shell("a", "touch new")], 1)
+    assert run_jobs([job := shell("a", "touch new")], 1)
+    assert "counts for no commit" in job.result.detail
     (project / "new").unlink()
     assert not is_reused()
 
 
-@pytest.mark.parametrize("variable", ["PYTEST_ADDOPTS", "STRONGBOX_LAB_DEBIAN"])
+@pytest.mark.parametrize(
+    "variable",
+    ["PYTEST_ADDOPTS", "STRONGBOX_LAB_DEBIAN", "STRONGBOX_TEST_VAULT", "STRONGBOX_VAGRANT_BOX"],
+)
 def test_result_is_not_reused_if_pytest_or_the_lab_had_further_options(monkeypatch, variable):
     monkeypatch.setenv(variable, "13")
     assert run_jobs([shell("a")], 1)
     monkeypatch.delenv(variable)
     assert not is_reused()
+
+
+def test_job_does_not_inherit_the_callers_make_flags(project, monkeypatch):
+    commit(project, "Makefile", "check: ; false")
+    monkeypatch.setenv("MAKEFLAGS", "i")
+    assert not run_jobs([shell("a", "make check")], 1)
 
 
 def test_later_failure_replaces_a_pass():

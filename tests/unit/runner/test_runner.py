@@ -74,6 +74,19 @@ def test_short_cases_are_left_out_only_if_the_scenarios_run_too(project):
     assert invoke(main, "--part=slow")[0].exit_code == 1
 
 
+@pytest.mark.parametrize("restricted", [(), ("--changed",)])
+def test_result_without_short_cases_or_random_seed_does_not_count_for_a_part(project, restricted):
+    commit(project, SLOW, "true")
+    assert "slow" in invoke(main, *restricted)[1]
+    assert invoke(main, "--part=slow", "--resume=1")[1] == ["slow"]
+    assert invoke(main, *restricted, "--resume=1")[1] == []
+
+
+def test_changed_files_are_named_if_they_select_no_test(project):
+    (project / "notes.txt").touch()
+    assert "no long test depends on notes.txt\n" in invoke(main, "--changed")[0].output
+
+
 def test_only_long_selects_the_long_cases_of_a_file_on_real_hosts():
     result = subprocess.run(
         [sys.executable, "-m", "pytest", "--co", "--only-long", "tests/lab/test_messages.py"],
@@ -117,16 +130,28 @@ def test_parts_select_groups_and_names(project):
 
 
 def listed(*options):
-    lines = invoke(main, "--list=1", *options)[0].output.splitlines()[:-1]
-    return [line.partition(" min  ")[2] for line in lines if " min  " in line]
+    lines = invoke(main, "--list=1", *options)[0].output.splitlines()
+    return [line.partition(" min  ")[2] for line in lines if " min  " in line][:-1]
 
 
-@pytest.mark.parametrize(("minutes", "first"), [("29", [SLOW, QUICK]), ("28", [QUICK, SLOW])])
-def test_longest_job_is_first_if_all_fit_and_those_that_run_alone_are_last(project, minutes, first):
+@pytest.mark.parametrize(
+    ("minutes", "expected"),
+    [("29", [SLOW, QUICK, "make vagrant", "make lab"]), ("28", [QUICK, SLOW, "make lab"])],
+)
+def test_longest_job_is_first_if_all_fit_and_those_that_run_alone_are_last(
+    project, minutes, expected
+):
     (project / "image").touch()
     write(project, "code/a.py", "")
-    jobs = listed("--changed", f"--minutes={minutes}")
-    assert (jobs[:2], sorted(jobs[2:])) == (first, ["make lab", "make vagrant"])
+    assert listed("--changed", f"--minutes={minutes}") == expected
+
+
+def test_list_names_the_jobs_that_do_not_fit_in_its_last_line(project):
+    result, _ = invoke(main, "--part=lab/ checks", "--list=1", "--minutes=5")
+    assert result.output.splitlines()[-2:] == [
+        "   7.0 min  in total, or 4 with 2 jobs at a time",
+        f"incomplete: {SLOW} (time limit)",
+    ]
 
 
 @pytest.fixture
@@ -213,3 +238,26 @@ def test_a_long_run_in_which_everything_is_skipped_fails(tmp_path, body, status)
 )
 def test_bad_value_is_refused_in_one_line(project, options, message):
     assert_refused(main, options, message)
+
+
+@pytest.mark.parametrize(
+    ("words", "ignored"),
+    [
+        ("test-file FILE=x LIST=1", "LIST"),
+        ("test-long SCENARIO=kraft LIST=1", "SCENARIO"),
+        ("test-long-volumes BASE=HEAD", "BASE"),
+        ("test-changed PART=swap", "PART"),
+        ("test-scenarios LIST=1", "LIST"),
+        ("check LIST=1", "LIST"),
+        ("test-scenarios SCENARIO=aws KEEP=1 FROM=x RESUME=1 MINUTES=9 LIST=0", ""),
+        ("test-changed BASE=HEAD RESUME=1 MINUTES=9 LIST=1", ""),
+        ("test-long PART=x RESUME=1 MINUTES=9 LIST=1", ""),
+    ],
+)
+def test_make_refuses_an_option_that_its_target_would_ignore(words, ignored):
+    result = subprocess.run(
+        ["make", "--dry-run", *words.split()], cwd=PROJECT, env={"PATH": os.environ["PATH"]},
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert result.returncode == (2 if ignored else 0), result.stderr
+    assert (f"does not take {ignored}:" in result.stderr) == bool(ignored)
