@@ -227,6 +227,8 @@ def test_mirror_to_and_from_a_standby_cluster(cluster):
         produce = ("kcat", *mirror.STANDBY, "-P", "-t", mirror.TOPIC, "-l", str(refunds))
         cluster.within(*produce).check_returncode()
         assert [*map(len, read(mirror.TOPIC))] == [0, 100]
+        lag = mirror.run_mirror_command(cluster, "--lag")
+        assert f"{mirror.TOPIC}: 100 messages are not mirrored to lab yet" in lag
         with mirror.mirrormaker(cluster) as mirrormaker:
             until(lambda: is_mirrored(mirror.TOPIC), "the standby cluster's records", 2)
             until(lambda: is_mirrored(LEDGER), "the ledger in the standby cluster", 2)
