@@ -63,8 +63,11 @@ PROGRAMS = (
         # For tests: a software TPM and its tools.
         "swtpm": "swtpm",
         "tpm2_getrandom": "tpm2-tools",
-        # For tests: the printed command that destroys a CA key in an HSM.
+        # For tests: the printed commands that destroy a CA key in an HSM and in AWS KMS.
         "pkcs11-tool": "opensc",
+        "aws": "awscli",
+        # What the heap dump script runs on hosts.
+        "gdb": "gdb-minimal",
     }
 )
 # Only the Vagrant targets need these.

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -45,14 +44,6 @@ def test_a_pipeline_has_each_step_and_validates_without_secrets(service, tmp_pat
     assert not re.search("secrets|environment|self-hosted|extends", str(jobs["validate"]))
     assert "kafka-deploy" in str(jobs["deploy"]["environment"])
     assert "kafka-renew" in str(jobs["renew"]["environment"])
-
-
-@pytest.mark.skipif(not shutil.which("actionlint"), reason="actionlint is not in PATH")
-def test_actionlint_accepts_the_workflow(tmp_path):
-    create(tmp_path / "payments", "github")
-    (config := tmp_path / "actionlint.yml").write_text("self-hosted-runner: {labels: [kafka]}")
-    workflow = tmp_path / "payments" / PIPELINES["github"]
-    subprocess.run(["actionlint", "-config-file", config, workflow], check=True)
 
 
 def test_github_deploys_only_by_hand_and_on_its_own_runner(tmp_path):

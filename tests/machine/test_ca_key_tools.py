@@ -2,12 +2,10 @@
 
 # ruff: noqa: F811 - imported fixtures
 import os
-import shutil
 import subprocess
 import sys
 
 import pkcs11
-import pytest
 from moto.kms.models import kms_backends
 from moto.server import ThreadedMotoServer
 
@@ -66,7 +64,6 @@ def test_printed_destroy_command_removes_a_retired_ca_key_from_the_hsm(tmp_path,
     ca.issue()
 
 
-@pytest.mark.skipif(not shutil.which("aws"), reason="needs the AWS CLI")
 def test_printed_destroy_commands_schedule_retired_ca_keys_for_deletion_in_kms(
     tmp_path, credentials, monkeypatch, caplog, request
 ):

@@ -4,11 +4,11 @@ import os
 import shutil
 import subprocess
 import sys
-from tempfile import TemporaryDirectory
 
 import pytest
 
 from lab.state import PROJECT
+from tests.support.execution import conda_forge
 from tests.support.execution.thorough import takes_long
 
 PACKAGE = "vault=2.0"  # the version in docs/support-matrix.md
@@ -42,14 +42,8 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def vault():
-    """The program. It takes 600 MB, so it is not left in pytest's temporary folders."""
-    with TemporaryDirectory(prefix="vault-") as folder:
-        subprocess.run(
-            ["micromamba", "create", "--yes", "--quiet", f"--root-prefix={folder}/root",
-             f"--prefix={folder}/env", "--override-channels", "--channel=conda-forge", PACKAGE],
-            check=True,
-        )  # fmt: skip
-        yield f"{folder}/env/bin/vault"
+    with conda_forge.installed(PACKAGE) as prefix:
+        yield f"{prefix}/bin/vault"
 
 
 @pytest.mark.parametrize("suite", SUITES)

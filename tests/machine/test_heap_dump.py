@@ -2,7 +2,6 @@
 
 import os
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -10,9 +9,7 @@ import pytest
 
 from strongbox.roles.hardening import heap_dump_destination
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or not shutil.which("gdb"), reason="needs root and gdb"
-)
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 _PROGRAM = """
 public class Service {
     static String kept = "canary-".repeat(3);

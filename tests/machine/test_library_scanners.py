@@ -10,13 +10,13 @@ import struct
 import subprocess
 import zipfile
 from contextlib import closing
-from tempfile import TemporaryDirectory
 
 import pytest
 
 from lab.state import PROJECT
 from strongbox.roles.evidence.host.host_state import Jar
 from strongbox.roles.evidence.library_scan import LibraryScanner
+from tests.support.execution import conda_forge
 from tests.support.execution.thorough import takes_long
 
 pytestmark = [
@@ -130,13 +130,8 @@ SCANNERS = {
 
 @pytest.fixture(scope="module")
 def programs():
-    with TemporaryDirectory(prefix="scanners-") as folder:
-        subprocess.run(
-            ["micromamba", "create", "--yes", "--quiet", f"--root-prefix={folder}/root",
-             f"--prefix={folder}/env", "--override-channels", "--channel=conda-forge", *PACKAGES],
-            check=True,
-        )  # fmt: skip
-        yield f"{folder}/env/bin"
+    with conda_forge.installed(*PACKAGES) as prefix:
+        yield f"{prefix}/bin"
 
 
 @pytest.mark.parametrize("name", SCANNERS)

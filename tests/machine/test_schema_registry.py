@@ -15,7 +15,6 @@ import subprocess
 import textwrap
 import urllib.request
 from contextlib import suppress
-from tempfile import TemporaryDirectory
 from urllib.error import HTTPError
 
 import pyrage
@@ -34,6 +33,7 @@ from tests.machine.access_support import NAME
 from tests.machine.conftest import free_ports
 from tests.machine.frameworks_support import CANARY, class_path, run_for_output
 from tests.machine.local_cluster_support import LocalCluster
+from tests.support.execution import conda_forge
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.call_replies import call_locally
@@ -57,14 +57,8 @@ ONE_BROKER = {
 @pytest.fixture
 def java_21():
     """The launcher of the oldest Java that runs the registry, which Debian 12 lacks."""
-    with TemporaryDirectory(prefix="java-") as folder:
-        subprocess.run(
-            ["micromamba", "create", "--yes", "--quiet", f"--root-prefix={folder}/root",
-             f"--prefix={folder}/env", "--override-channels", "--channel=conda-forge",
-             "--no-deps", "openjdk=21"],
-            check=True,
-        )  # fmt: skip
-        yield f"{folder}/env/lib/jvm/bin/java"
+    with conda_forge.installed("--no-deps", "openjdk=21") as prefix:
+        yield f"{prefix}/lib/jvm/bin/java"
 
 
 def read_blocks(language, replacements):

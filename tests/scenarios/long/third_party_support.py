@@ -9,11 +9,11 @@ import shutil
 import subprocess
 import tarfile
 from contextlib import contextmanager
-from tempfile import TemporaryDirectory
 from uuid import uuid4
 
 from lab import network
 from lab.state import PROJECT
+from tests.support.execution import conda_forge
 from tests.support.execution.speed import until
 from tests.support.monitoring import prometheus
 
@@ -27,12 +27,7 @@ def _install_from_conda(cluster, *packages):
     prefix = cluster.lab.archives / "-".join(packages).replace("=", "-")
     if not (prefix / "complete").exists():
         shutil.rmtree(prefix, ignore_errors=True)
-        with TemporaryDirectory(dir=prefix.parent) as root:
-            subprocess.run(
-                ["micromamba", "create", "--yes", "--quiet", f"--root-prefix={root}",
-                 f"--prefix={prefix}", "--override-channels", "--channel=conda-forge", *packages],
-                check=True,
-            )  # fmt: skip
+        conda_forge.install(prefix, *packages)
         (prefix / "complete").touch()
     return prefix / "bin"
 
