@@ -18,7 +18,7 @@ SUITES = {
     ),
     "transport": Suite(
         r"Ssl\w*Transport\w+Test|Tls1[23]SelectorTest",
-        min_passed=200,
+        min_passed=245,
         min_calls={
             "CheckedEngine.wrap": 5_000,
             "CheckedEngine.unwrap": 5_000,

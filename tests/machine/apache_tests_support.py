@@ -50,6 +50,7 @@ class Suite:
     :ivar min_passed: the number of cases that must pass.
     :ivar min_calls: how often each of strongbox's methods must be called: see
         SubstitutionAgent.java, also for *mode*.
+    :ivar broken: the cases that fail on Kafka's own classes too.
     :ivar omitted: the methods that are not run, each with the reason.
     :ivar stops_clock: for tests that allow only a second between creating and validating a record.
     """
@@ -58,6 +59,7 @@ class Suite:
     min_passed: int
     min_calls: Mapping[str, int]
     differences: Collection[Difference] = ()
+    broken: Collection[str] = ()
     omitted: Mapping[str, str] = field(default_factory=dict)
     mode: str = "ours"
     stops_clock: bool = False
@@ -100,15 +102,15 @@ class Harness:
         """Run the suite, and assert what it expects.
 
         The failed cases then run on Kafka's own classes. One that fails there too, with the same
-        type of exception, is no difference.
+        type of exception, is no difference, but must be listed as broken.
         """
         ours = self._run(suite, suite.mode, self._find_classes(suite.classes), folder)
         stock = self._run(suite, "stock", ours.errors, folder) if ours.errors else _Results()
         assert not stock.calls
-        differences = {}
+        differences, broken = {}, {}
         for case, error in ours.errors.items():
             if error.partition(":")[0] == stock.errors.get(case, "").partition(":")[0]:
-                print(f"fails on stock Kafka too: {_name_case(case)}: {error}")
+                broken[_name_case(case)] = error
             else:
                 differences[_name_case(case)] = error
         print(f"passed: {ours.passed}; differences: {len(differences)}; calls: {ours.calls}")
@@ -120,6 +122,7 @@ class Harness:
         ]
         assert not unexpected, "\n".join([f"stack traces are in {folder}", *unexpected])
         assert listed.keys() - differences.keys() == set(), "these no longer differ"
+        assert broken.keys() == {*suite.broken}, broken
         assert ours.passed >= suite.min_passed
         for method, minimum in suite.min_calls.items():
             assert ours.calls.get(method, 0) >= minimum, method

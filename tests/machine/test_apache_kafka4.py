@@ -1,5 +1,7 @@
 """Apache's own tests of Kafka 4 pass with strongbox's classes, except for listed differences."""
 
+from dataclasses import replace
+
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
@@ -9,6 +11,7 @@ from tests.support.execution.thorough import takes_long
 
 _SUITES = {
     **SUITES,
+    "records": replace(SUITES["records"], min_passed=1_540),
     "authorizers": Suite(
         "(Standard)?AuthorizerTest", min_passed=65, min_calls={"Rights.authorize": 400}
     ),
