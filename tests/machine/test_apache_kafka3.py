@@ -49,6 +49,8 @@ _SUITES = {
         min_passed=530,
         min_calls={"ByteBufferAccessor.<init>": 1_000, "ConfigTransformer.transform": 8},
         differences=[_UNRESOLVED, _REWORDED],
+        # Kafka's jar relocates the OpenTelemetry classes that they use.
+        broken=[f"PushTelemetryRequestTest.testMetricsDataCompression#{it}" for it in range(1, 6)],
     ),
     "authorizers": Suite(
         "(Standard)?AuthorizerTest",
