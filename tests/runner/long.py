@@ -137,25 +137,23 @@ def _order_jobs(jobs: Sequence[Job], minutes: float) -> list[Job]:
 
 
 def _expect_minutes(jobs: Sequence[Job]) -> float:
-    """Return how long the jobs that have not passed take, if each starts on the next free lane."""
+    """Return how long the jobs that have not passed take, if the longest start first."""
     waiting = [job for job in jobs if job.result.outcome != PASSED]
-    lanes = [0.0] * suite.LANES
-    for estimate in sorted((job.estimate for job in waiting if not job.runs_alone), reverse=True):
-        lanes[lanes.index(min(lanes))] += estimate
-    return max(lanes) + sum(job.estimate for job in waiting if job.runs_alone)
+    return _simulate_run(sorted(waiting, key=lambda job: (job.runs_alone, -job.estimate)))[0]
 
 
-def _omit_late_jobs(waiting: Sequence[Job], minutes: float) -> None:
-    """Mark the jobs that a run would leave out, if each took as long as estimated."""
-    lanes = [0.0] * suite.LANES
-    for job in waiting:
+def _simulate_run(jobs: Sequence[Job], minutes: float = math.inf) -> tuple[float, list[Job]]:
+    """Return when a run in this order ends by the estimates, and the jobs that it leaves out."""
+    lanes, late = [0.0] * suite.LANES, []
+    for job in jobs:
         end = (max(lanes) if job.runs_alone else min(lanes)) + job.estimate
         if end > minutes:
-            job.omission = TIME_LIMIT
+            late.append(job)
         elif job.runs_alone:
             lanes = [end] * suite.LANES
         else:
             lanes[lanes.index(min(lanes))] = end
+    return max(lanes), late
 
 
 def _print_list(waiting: Sequence[Job]) -> None:
@@ -189,7 +187,8 @@ def main(changed: bool, base: str, part: str, resume: bool, minutes: float, list
     waiting = [job for job in jobs if job.result.outcome != PASSED]
     has_passed = True
     if lists:
-        _omit_late_jobs(waiting, minutes)
+        for job in _simulate_run(waiting, minutes)[1]:
+            job.omission = TIME_LIMIT
         _print_list([job for job in waiting if not job.omission])
     elif jobs:
         if any(job.name == "make vagrant" for job in waiting) and (LABS / VAGRANT).exists():
