@@ -3,6 +3,8 @@ worker on a hybrid-only listener."""
 
 import datetime
 import re
+import socket
+import ssl
 from contextlib import closing
 from dataclasses import replace
 
@@ -18,7 +20,6 @@ from tests.machine.access_support import HEAP, NAME, Java, libs, ours, stored
 from tests.machine.local_cluster_support import APPLICATION, LocalCluster
 from tests.machine.software import hybrid_java, jars
 from tests.machine.workers import NUMBERS, working
-from tests.support.clients.tls_connections import TlsClient
 from tests.support.execution.speed import HANGS_S, JAVA, until
 from tests.support.execution.thorough import takes_long
 from tests.unit.host_files import properties, written
@@ -97,13 +98,18 @@ def hybrid(tmp_path_factory):
         yield cluster, broker
 
 
-def _serves_classical_client(hybrid, listener):
-    """The client has a certificate that the listener trusts."""
+def _connect_with_classical_key_exchange(hybrid, listener):
+    """Return the TLS version of a handshake with a certificate that the listener trusts."""
     cluster, broker = hybrid
-    keystore = cluster.client_config(broker, listener, "ssl")["ssl.certificate.location"]
-    client = TlsClient(("127.0.0.1", broker.ports[listener]), keystore)
-    client.tls.set_ecdh_curve("prime256v1")
-    return client.can_connect()
+    config = cluster.client_config(broker, listener, "ssl")
+    context = ssl.create_default_context(cafile=config["ssl.ca.location"])
+    context.load_cert_chain(config["ssl.certificate.location"])
+    context.set_ecdh_curve("prime256v1")
+    with (
+        socket.create_connection(("127.0.0.1", broker.ports[listener]), HANGS_S) as plain,
+        context.wrap_socket(plain, server_hostname=NAME) as connection,
+    ):
+        return connection.version()
 
 
 def test_hybrid_only_listener_serves_only_a_client_that_offers_ml_kem(hybrid):
@@ -112,8 +118,9 @@ def test_hybrid_only_listener_serves_only_a_client_that_offers_ml_kem(hybrid):
     producer.produce("orders", b"one", on_delivery=lambda error, _: errors.append(error))
     producer.flush(HANGS_S)
     assert errors == [None]
-    assert _serves_classical_client(hybrid, "INTERNAL")
-    assert not _serves_classical_client(hybrid, "CLIENT")
+    assert _connect_with_classical_key_exchange(hybrid, "INTERNAL") == "TLSv1.3"
+    with pytest.raises(ssl.SSLError, match="ALERT"):  # the broker ends the handshake
+        _connect_with_classical_key_exchange(hybrid, "CLIENT")
 
 
 def start_worker(hybrid, folder, java):
