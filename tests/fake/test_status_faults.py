@@ -190,7 +190,7 @@ def test_certificate_from_a_wrong_clock_is_revoked_with_the_printed_command(
     refused = pyinfra(hosts.inventory, "demo", "--superseded", "--dry", before=revoke)
     (command,) = table.list_commands(ended(refused, 1, "is dated in the future"))
     repeated = forked_run(ready, tmp_path, [*shlex.split(command), "--dry"])
-    ended(repeated, 0, f"would be revoked: certificate {postdated.serial.lower()}")
+    ended(repeated, 0, f"would be revoked: certificate {leaf.certificate.serial_number:x} of demo")
 
 
 def test_keystore_that_differs_from_the_folder_is_not_healthy(hosts, status):
