@@ -131,10 +131,20 @@ def describe_chain_breaks(server: ChainSummary) -> list[str]:
 
 
 def describe_event_loss(loss: EventLoss) -> str:
+    if loss.is_count_unknown:
+        return _format_event_loss(loss, "an unknown number of")
+    return identify_event_loss(loss)
+
+
+def identify_event_loss(loss: EventLoss) -> str:
+    """Return the line by which reports carry an accepted loss. It is the same in every release."""
+    return _format_event_loss(loss, f"{loss.count:,}")
+
+
+def _format_event_loss(loss: EventLoss, count: str) -> str:
     period = f"between {format_utc_ms(loss.start)} and" if loss.start else "before"
     whose = f" of {loss.principal}" if loss.principal else ""
     what = f"events{whose} were lost" if loss.is_gap else f"events{whose} were counted, not listed,"
-    count = "an unknown number of" if loss.is_count_unknown else f"{loss.count:,}"
     return f"{loss.log}: {count} {what} {period} {format_utc_ms(loss.end)} UTC ({loss.reason})"
 
 

@@ -145,14 +145,15 @@ def check_log_written(
     recent_ms = (time.time() - LOSS_DAYS * _DAY_S) * 1000
     for loss in seen.losses:
         line = event_format.describe_event_loss(loss)
+        identity = event_format.identify_event_loss(loss)
         earlier.pop(line, None)
         if host.replaces and loss.reason.endswith(JOURNAL_OF_REPLACED_HOST):
             exempt.append(f"volumes_host = {host.replaces!r}: {line}")
-        elif line in accepted or (
+        elif identity in accepted or (
             is_reset and (JOURNAL_GAP in loss.reason or loss.end < recent_ms)
         ):
             exempt.append(f"audit_reset has accepted: {line}")
-            baseline.append(line)
+            baseline.append(identity)
         else:
             findings.append(f"{line}: see `strongbox help audit`")
             still_open[line] = loss.end

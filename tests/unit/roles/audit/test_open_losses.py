@@ -7,7 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.roles.audit import evidence
-from strongbox.roles.audit.host.event_fields import EventLoss
+from strongbox.roles.audit.host.event_fields import (
+    JOURNAL_ENTRY_GONE,
+    JOURNAL_OF_REPLACED_HOST,
+    EventLoss,
+)
 from strongbox.roles.audit.settings import AuditSettings
 from tests.unit.roles.audit.evidence_support import RIGHT
 
@@ -44,6 +48,17 @@ def test_loss_stays_a_finding_until_a_reset_accepts_it(verify):
         reset = verify(listed_by_host, result, is_reset=True)
         assert not reset.wrong and "3 events were lost" in reset.off[0]
         assert not verify(listed_by_host, reset).wrong
+
+
+@pytest.mark.parametrize("cause", [JOURNAL_ENTRY_GONE, JOURNAL_OF_REPLACED_HOST])
+def test_accepted_gap_is_carried_as_release_58cc0465_writes_and_reads_it(verify, cause):
+    reason = f"Lines of the journal are missing: {cause}"
+    loss = EventLoss("a host", 1, 1000, 2000, reason)
+    period = "between 1970-01-01 00:00:01 and 1970-01-01 00:00:02 UTC"
+    stored = [f"a host: 1 events were lost {period} ({reason})"]
+    assert verify([loss], is_reset=True).baseline == stored
+    upgraded = verify([loss], SimpleNamespace(baseline=stored))
+    assert not upgraded.wrong and "an unknown number of events" in upgraded.off[0]
 
 
 def test_loss_ends_with_the_retention_period(verify):
