@@ -64,7 +64,7 @@ class EventLoss:
     @property
     def is_count_unknown(self) -> bool:
         """Whether *count* only says how often lines of the journal were found missing."""
-        return self.reason.endswith((JOURNAL_ENTRY_GONE, JOURNAL_OF_REPLACED_HOST))
+        return self.reason.startswith(f"Lines {JOURNAL_GAP}")
 
 
 def parse_event(line: bytes) -> AuditEvent | None:

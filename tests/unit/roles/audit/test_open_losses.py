@@ -15,6 +15,8 @@ from strongbox.roles.audit.host.event_fields import (
 from strongbox.roles.audit.settings import AuditSettings
 from tests.unit.roles.audit.evidence_support import RIGHT
 
+_RELEASED_CAUSE = "journald deleted an unknown number before they were read"
+
 
 @pytest.fixture
 def verify(monkeypatch):
@@ -50,7 +52,7 @@ def test_loss_stays_a_finding_until_a_reset_accepts_it(verify):
         assert not verify(listed_by_host, reset).wrong
 
 
-@pytest.mark.parametrize("cause", [JOURNAL_ENTRY_GONE, JOURNAL_OF_REPLACED_HOST])
+@pytest.mark.parametrize("cause", [JOURNAL_ENTRY_GONE, JOURNAL_OF_REPLACED_HOST, _RELEASED_CAUSE])
 def test_accepted_gap_is_carried_as_release_58cc0465_writes_and_reads_it(verify, cause):
     reason = f"Lines of the journal are missing: {cause}"
     loss = EventLoss("a host", 1, 1000, 2000, reason)
@@ -59,6 +61,11 @@ def test_accepted_gap_is_carried_as_release_58cc0465_writes_and_reads_it(verify,
     assert verify([loss], is_reset=True).baseline == stored
     upgraded = verify([loss], SimpleNamespace(baseline=stored))
     assert not upgraded.wrong and "an unknown number of events" in upgraded.off[0]
+
+
+def test_gap_that_journald_has_counted_shows_the_count(verify):
+    loss = EventLoss("a host", 7, 1000, 2000, "7 lines of the journal are missing: Suppressed 7")
+    assert "7 events were lost" in verify([loss]).wrong[0]
 
 
 def test_loss_ends_with_the_retention_period(verify):
