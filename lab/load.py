@@ -31,6 +31,7 @@ MAX_SECONDS = 1800
 READY_S = 300.0  # for brokers that do not answer
 # Large batches, as brokers and clients share this machine's CPUs.
 GATHER_MS, _TICK_S, _BURST = 50, 0.02, 1000
+_UNTIL_FLUSHED_MS = 60_000
 # With ZooKeeper, a broker that has just started reports every topic as unknown until the controller
 # has sent it the metadata. Java clients ignore that reply. librdkafka fails all queued messages,
 # unless it first saw the topic within this time, which exceeds MAX_SECONDS. The documented maximum
@@ -203,6 +204,7 @@ def run(
     until: Path | None = None,
     compression: str = "none",
     gather_ms: int = GATHER_MS,
+    flush: bool = False,
 ) -> Report:
     """Send and receive at the same time.
 
@@ -213,6 +215,9 @@ def run(
     :param gather_ms: the producer's ``linger.ms``.
     :param until: stop once this file exists. ``sending`` is printed on standard error when the
         first messages are acknowledged.
+    :param flush: wait for each batch's acknowledgement, which distorts latencies. Otherwise, when a
+        leader moves, a batch can overtake one that awaits its retry. librdkafka then takes a new
+        epoch, and resends what a broker already has (its issue 4953).
     """
     run_id = f"{time.time_ns():x}"
     report = Report()
@@ -229,12 +234,11 @@ def run(
         | {
             "enable.idempotence": "true",
             "acks": "all",
-            "linger.ms": str(gather_ms),
+            "linger.ms": str(_UNTIL_FLUSHED_MS if flush else gather_ms),
             "compression.type": compression,
             "error_cb": lambda error: report.client_errors.append(str(error)),
         }
-        # With several requests in flight, librdkafka may renumber messages when a leader moves, and
-        # the broker then writes duplicates.
+        # This makes the duplicates rarer that only *flush* rules out.
         | ({"max.in.flight.requests.per.connection": "1"} if until else {})
     )
     latencies: list[float] = []
@@ -271,8 +275,14 @@ def run(
     while report.sent < messages and time.monotonic() - began < MAX_SECONDS:
         if until is not None and until.exists():
             break
+        due = int((time.monotonic() - began) * rate) if rate else report.sent + _BURST
+        if flush:
+            send(min(due, report.sent + _BURST))
+            producer.flush()
+            time.sleep(gather_ms / 1000)
+            continue
         try:
-            send(int((time.monotonic() - began) * rate) if rate else report.sent + _BURST)
+            send(due)
             producer.poll(0)
         except BufferError:
             producer.poll(0.05)
@@ -339,6 +349,7 @@ def main() -> int:
         "--gather-ms", type=int, default=GATHER_MS, help="linger.ms of the producer"
     )
     parser.add_argument("--until", type=Path, help="end once this file exists")
+    parser.add_argument("--flush", action="store_true", help="wait for each batch to be stored")
     parser.add_argument("--kept", action="store_true", help="only count the stored ones")
     arguments = parser.parse_args()
     client = read_properties(arguments.client)
@@ -363,6 +374,7 @@ def main() -> int:
         until=arguments.until,
         compression=arguments.compression,
         gather_ms=arguments.gather_ms,
+        flush=arguments.flush,
     )
     print(json.dumps(asdict(report)))
     return 0 if report.good else 1

@@ -295,7 +295,7 @@ class Cluster:
         """
         report: dict[str, Any] = {}
         load = subprocess.Popen(
-            self.load("--topic", topic, "--rate", str(rate), "--messages", "900000",
+            self.load("--topic", topic, "--rate", str(rate), "--messages", "900000", "--flush",
                       "--gather-ms", "250", "--until", str(done), *options, admin=admin),
             cwd=PROJECT, env=self.environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
             text=True,
