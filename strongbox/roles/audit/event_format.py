@@ -34,6 +34,7 @@ from __future__ import annotations
 
 import datetime
 import json
+import re
 from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
@@ -56,6 +57,11 @@ _REQUEST_VERBS = {
     "OffsetCommit": "committed",
 }
 _LIFECYCLE_VERBS = {3: "started", 4: "ended"}
+_LOSS_LINE = re.compile(
+    r"(?P<log>.*?): (?P<count>\d[\d,]{0,25}) (?P<what>events.*?) "
+    r"(?:between .{19} and|before) (?P<end_and_reason>.{19} UTC .*)",
+    re.DOTALL,
+)
 
 
 class EventRow(NamedTuple):
@@ -139,6 +145,21 @@ def describe_event_loss(loss: EventLoss) -> str:
 def identify_event_loss(loss: EventLoss) -> str:
     """Return the line by which reports carry an accepted loss. It is the same in every release."""
     return _format_event_loss(loss, f"{loss.count:,}")
+
+
+def is_loss_accepted(loss: EventLoss, accepted: Iterable[str]) -> bool:
+    """Return whether one of the lines from `identify_event_loss` covers *loss*.
+
+    A line sums up several notices. Its count and start change as the oldest leave the searched
+    period; its end and reason do not.
+    """
+    own = _LOSS_LINE.fullmatch(identify_event_loss(loss))
+    stable = ("log", "what", "end_and_reason")
+    return own is not None and any(
+        line.group(*stable) == own.group(*stable)
+        and loss.count <= int(line["count"].replace(",", ""))
+        for line in filter(None, map(_LOSS_LINE.fullmatch, accepted))
+    )
 
 
 def _format_event_loss(loss: EventLoss, count: str) -> str:

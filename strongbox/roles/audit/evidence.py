@@ -30,7 +30,7 @@ from strongbox.roles.audit import event_format
 from strongbox.roles.audit.chain_comparison import ChainComparison, compare_chains
 from strongbox.roles.audit.checkpoints import ChainBaseline, Checkpoint, checkpoints_by_log
 from strongbox.roles.audit.files import CONFIG, AuditHost
-from strongbox.roles.audit.host.event_fields import JOURNAL_GAP, JOURNAL_OF_REPLACED_HOST
+from strongbox.roles.audit.host.event_fields import JOURNAL_GAP
 from strongbox.roles.audit.host.hash_chain import ChainReport
 from strongbox.roles.audit.host.log_status import (
     LOSS_DAYS,
@@ -145,15 +145,14 @@ def check_log_written(
     recent_ms = (time.time() - LOSS_DAYS * _DAY_S) * 1000
     for loss in seen.losses:
         line = event_format.describe_event_loss(loss)
-        identity = event_format.identify_event_loss(loss)
         earlier.pop(line, None)
-        if host.replaces and loss.reason.endswith(JOURNAL_OF_REPLACED_HOST):
+        if host.replaces and loss.is_on_old_host:
             exempt.append(f"volumes_host = {host.replaces!r}: {line}")
-        elif identity in accepted or (
+        elif event_format.is_loss_accepted(loss, accepted) or (
             is_reset and (JOURNAL_GAP in loss.reason or loss.end < recent_ms)
         ):
             exempt.append(f"audit_reset has accepted: {line}")
-            baseline.append(identity)
+            baseline.append(event_format.identify_event_loss(loss))
         else:
             findings.append(f"{line}: see `strongbox help audit`")
             still_open[line] = loss.end

@@ -66,6 +66,11 @@ class EventLoss:
         """Whether *count* only says how often lines of the journal were found missing."""
         return self.reason.startswith(f"Lines {JOURNAL_GAP}")
 
+    @property
+    def is_on_old_host(self) -> bool:
+        """Whether the missing lines stayed in the journal of a replaced host."""
+        return self.reason.endswith(JOURNAL_OF_REPLACED_HOST)
+
 
 def parse_event(line: bytes) -> AuditEvent | None:
     """Return the event that a line of a log file holds, if any."""

@@ -10,12 +10,16 @@ from strongbox.roles.audit import evidence
 from strongbox.roles.audit.host.event_fields import (
     JOURNAL_ENTRY_GONE,
     JOURNAL_OF_REPLACED_HOST,
+    AuditEvent,
     EventLoss,
 )
+from strongbox.roles.audit.host.journal_to_events import build_events_lost_event
+from strongbox.roles.audit.host.search import filter_events
 from strongbox.roles.audit.settings import AuditSettings
 from tests.unit.roles.audit.evidence_support import RIGHT
 
 _RELEASED_CAUSE = "journald deleted an unknown number before they were read"
+_HOUR_AGO_S = int(time.time()) - 3600
 
 
 @pytest.fixture
@@ -23,9 +27,9 @@ def verify(monkeypatch):
     monkeypatch.setattr(evidence, "make_forwarder_probe", lambda _: None)
     monkeypatch.setattr(evidence, "get_cached_or_query", lambda *_: True)
 
-    def run(losses=(), before=None, is_reset=False, **settings):
+    def run(losses=(), before=None, is_reset=False, replaces="", **settings):
         host = SimpleNamespace(
-            further=(), service="kafka", replaces="", settings=AuditSettings(**settings)
+            further=(), service="kafka", replaces=replaces, settings=AuditSettings(**settings)
         )
         status, baseline = replace(RIGHT, losses=[*losses]), before.baseline if before else ()
         return evidence.check_log_written(status, "a", host, baseline or (), is_reset)
@@ -36,6 +40,20 @@ def verify(monkeypatch):
 def lost(days_ago):
     end = int((time.time() - days_ago * 86_400) * 1000)
     return EventLoss("a kafka", 3, end - 1000, end, "the disk was full")
+
+
+def notice(second, count=0, cause=JOURNAL_ENTRY_GONE):
+    """Return the event for *count* suppressed lines, or else for a gap that has no count."""
+    amount, cause = (f"{count} lines", "Suppressed") if count else ("Lines", cause)
+    entry = {"__REALTIME_TIMESTAMP": str((_HOUR_AGO_S + second) * 1_000_000)}
+    event = build_events_lost_event(
+        entry, count or 1, f"{amount} of the journal are missing: {cause}"
+    )
+    return AuditEvent(b"", event | {"metadata": {"log_name": "host"}, "device": {"hostname": "a"}})
+
+
+def merged(*notices):
+    return filter_events(notices, {}, 0).losses
 
 
 def test_loss_stays_a_finding_until_a_reset_accepts_it(verify):
@@ -66,6 +84,39 @@ def test_accepted_gap_is_carried_as_release_58cc0465_writes_and_reads_it(verify,
 def test_gap_that_journald_has_counted_shows_the_count(verify):
     loss = EventLoss("a host", 7, 1000, 2000, "7 lines of the journal are missing: Suppressed 7")
     assert "7 events were lost" in verify([loss]).wrong[0]
+
+
+@pytest.mark.parametrize(
+    ("other", "text"), [(notice(1, 5000), "5,000 events"), (notice(1), JOURNAL_ENTRY_GONE)]
+)
+def test_exemption_of_a_replaced_host_covers_no_other_gap(verify, other, text):
+    result = verify(merged(other, notice(2, cause=JOURNAL_OF_REPLACED_HOST)), replaces="old")
+    (finding,), (exemption,) = result.wrong, result.off
+    assert text in finding and JOURNAL_OF_REPLACED_HOST in exemption
+
+
+def test_gap_without_a_count_neither_hides_nor_raises_a_known_count(verify):
+    result = verify(merged(notice(1, 2000), notice(2), notice(3, 3000), notice(4)))
+    counted, uncounted = result.wrong
+    assert "5,000 events" in counted and "an unknown number of events" in uncounted
+
+
+def test_accepted_loss_stays_accepted_while_its_oldest_notices_leave_the_searched_period(verify):
+    first, last = notice(1, 2000), notice(2, 3000)
+    reset = verify(merged(first, last), is_reset=True)
+    later = verify(merged(last), reset)
+    assert not later.wrong and "accepted: a host: 3,000 events" in later.off[0]
+    assert not verify(merged(last), later).wrong
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"count": 4}, {"log": "a host"}, {"principal": "bob"}, {"reason": "other"}, {"end": 9000}],
+    ids=lambda change: next(iter(change)),
+)
+def test_accepted_loss_covers_no_other(verify, change):
+    loss = EventLoss("a kafka", 3, 1000, 2000, "the disk was full")
+    assert verify([replace(loss, **change)], verify([loss], is_reset=True)).wrong
 
 
 def test_loss_ends_with_the_retention_period(verify):
