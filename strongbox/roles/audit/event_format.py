@@ -57,11 +57,6 @@ _REQUEST_VERBS = {
     "OffsetCommit": "committed",
 }
 _LIFECYCLE_VERBS = {3: "started", 4: "ended"}
-_LOSS_LINE = re.compile(
-    r"(?P<log>.*?): (?P<count>\d[\d,]{0,25}) (?P<what>events.*?) "
-    r"(?:between .{19} and|before) (?P<end_and_reason>.{19} UTC .*)",
-    re.DOTALL,
-)
 
 
 class EventRow(NamedTuple):
@@ -151,21 +146,23 @@ def is_loss_accepted(loss: EventLoss, accepted: Iterable[str]) -> bool:
     """Return whether one of the lines from `identify_event_loss` covers *loss*.
 
     A line sums up several notices. Its count and start change as the oldest leave the searched
-    period; its end and reason do not.
+    period; its end and reason do not. Like that period, this relies on the host's clock.
     """
-    own = _LOSS_LINE.fullmatch(identify_event_loss(loss))
-    stable = ("log", "what", "end_and_reason")
-    return own is not None and any(
-        line.group(*stable) == own.group(*stable)
-        and loss.count <= int(line["count"].replace(",", ""))
-        for line in filter(None, map(_LOSS_LINE.fullmatch, accepted))
-    )
+    log, what = re.escape(loss.log), re.escape(_describe_lost_events(loss))
+    end = re.escape(f"{format_utc_ms(loss.end)} UTC ({loss.reason})")
+    same_loss = re.compile(rf"{log}: (\d[\d,]{{,25}}) {what} (?:between .{{19}} and|before) {end}")
+    matches = filter(None, map(same_loss.fullmatch, accepted))
+    return any(loss.count <= int(match[1].replace(",", "")) for match in matches)
+
+
+def _describe_lost_events(loss: EventLoss) -> str:
+    whose = f" of {loss.principal}" if loss.principal else ""
+    return f"events{whose} were lost" if loss.is_gap else f"events{whose} were counted, not listed,"
 
 
 def _format_event_loss(loss: EventLoss, count: str) -> str:
     period = f"between {format_utc_ms(loss.start)} and" if loss.start else "before"
-    whose = f" of {loss.principal}" if loss.principal else ""
-    what = f"events{whose} were lost" if loss.is_gap else f"events{whose} were counted, not listed,"
+    what = _describe_lost_events(loss)
     return f"{loss.log}: {count} {what} {period} {format_utc_ms(loss.end)} UTC ({loss.reason})"
 
 

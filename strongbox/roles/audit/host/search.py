@@ -236,7 +236,7 @@ def filter_events(
     filter_, matching, count, invalid_lines = EventFilter(**wanted), deque[tuple[str, int]](), 0, 0
     size = 0
     times: dict[str, int] = {}
-    losses: dict[tuple[str | bool, ...], EventLoss] = {}
+    losses: dict[tuple[str, str, bool, bool], EventLoss] = {}
 
     def find_matches() -> Iterator[AuditEvent]:
         nonlocal invalid_lines
@@ -248,8 +248,8 @@ def filter_events(
             loss = parse_reported_event_loss(event.fields, times.get(log, 0))
             times[log] = event.fields["time"]
             if loss and filter_.could_match_lost_events(loss):
-                # A merged loss has only the last reason, so kinds that are judged apart stay apart.
-                key = (log, loss.principal, loss.is_gap, loss.is_count_unknown, loss.is_on_old_host)
+                # A merged loss has only the last reason, and that of a replaced host exempts it.
+                key = (log, loss.principal, loss.is_gap, loss.is_on_old_host)
                 losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
             if filter_.matches(event.fields):
                 yield event

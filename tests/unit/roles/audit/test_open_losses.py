@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.roles.audit import evidence
+from strongbox.roles.audit.event_format import format_utc_ms
 from strongbox.roles.audit.host.event_fields import (
     JOURNAL_ENTRY_GONE,
     JOURNAL_OF_REPLACED_HOST,
@@ -95,10 +96,13 @@ def test_exemption_of_a_replaced_host_covers_no_other_gap(verify, other, text):
     assert text in finding and JOURNAL_OF_REPLACED_HOST in exemption
 
 
-def test_gap_without_a_count_neither_hides_nor_raises_a_known_count(verify):
-    result = verify(merged(notice(1, 2000), notice(2), notice(3, 3000), notice(4)))
-    counted, uncounted = result.wrong
-    assert "5,000 events" in counted and "an unknown number of events" in uncounted
+def test_line_of_release_58cc0465_covers_gaps_with_and_without_a_count(verify):
+    end = format_utc_ms((_HOUR_AGO_S + 2) * 1000)
+    reason = f"Lines of the journal are missing: {_RELEASED_CAUSE}"
+    stored = [f"a host: 5,001 events were lost before {end} UTC ({reason})"]
+    losses = merged(notice(1, 5000), notice(2, cause=_RELEASED_CAUSE))
+    result = verify(losses, SimpleNamespace(baseline=stored))
+    assert (result.wrong, result.baseline) == ([], stored)
 
 
 def test_accepted_loss_stays_accepted_while_its_oldest_notices_leave_the_searched_period(verify):
