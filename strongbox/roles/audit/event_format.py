@@ -57,6 +57,9 @@ _REQUEST_VERBS = {
     "OffsetCommit": "committed",
 }
 _LIFECYCLE_VERBS = {3: "started", 4: "ended"}
+_LOSS_LINE_MIDDLE = re.compile(
+    r"(?P<count>\d[\d,]{0,25}) (?P<what>.*) (?:between .{19} and|before)", re.DOTALL
+)
 
 
 class EventRow(NamedTuple):
@@ -148,11 +151,16 @@ def is_loss_accepted(loss: EventLoss, accepted: Iterable[str]) -> bool:
     A line sums up several notices. Its count and start change as the oldest leave the searched
     period; its end and reason do not. Like that period, this relies on the host's clock.
     """
-    log, what = re.escape(loss.log), re.escape(_describe_lost_events(loss))
-    end = re.escape(f"{format_utc_ms(loss.end)} UTC ({loss.reason})")
-    same_loss = re.compile(rf"{log}: (\d[\d,]{{,25}}) {what} (?:between .{{19}} and|before) {end}")
-    matches = filter(None, map(same_loss.fullmatch, accepted))
-    return any(loss.count <= int(match[1].replace(",", "")) for match in matches)
+    prefix, suffix = f"{loss.log}: ", f" {format_utc_ms(loss.end)} UTC ({loss.reason})"
+    for line in accepted:
+        if not (line.startswith(prefix) and line.endswith(suffix)):
+            continue
+        middle = _LOSS_LINE_MIDDLE.fullmatch(line[len(prefix) : -len(suffix)])
+        if not middle or middle["what"] != _describe_lost_events(loss):
+            continue
+        if loss.count <= int(middle["count"].replace(",", "")):
+            return True
+    return False
 
 
 def _describe_lost_events(loss: EventLoss) -> str:

@@ -1,6 +1,7 @@
 """`audit.written` reports a loss until a reset accepts it, or retention no longer covers it."""
 
 import time
+import tracemalloc
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -121,6 +122,19 @@ def test_accepted_loss_stays_accepted_while_its_oldest_notices_leave_the_searche
 def test_accepted_loss_covers_no_other(verify, change):
     loss = EventLoss("a kafka", 3, 1000, 2000, "the disk was full")
     assert verify([replace(loss, **change)], verify([loss], is_reset=True)).wrong
+
+
+@pytest.mark.parametrize("field", ["log", "principal", "reason"])
+def test_long_text_from_a_host_needs_memory_in_proportion(verify, field):
+    text = "(.*\n before " * 20_000
+    loss = replace(lost(10), **{field: text})
+    tracemalloc.start()
+    try:
+        result = verify([loss], verify([loss], is_reset=True))
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert not result.wrong and peak < 20 * len(text)
 
 
 def test_loss_ends_with_the_retention_period(verify):
