@@ -257,8 +257,8 @@ def check_(
     \b
     Exit codes:
       0  no break in a chain was found
-      1  unknown: not every host, file or checkpoint could be checked, or a log was rolled back
-      2  an event was changed or is missing
+      1  unknown: not every host, file or checkpoint could be checked
+      2  an event was changed or is missing, or a rollback is not confirmed with --restored
 
     \b
     Examples:
@@ -282,7 +282,7 @@ def check_(
             "hosts write one (see `strongbox help audit`)"
         )
     unknown = _describe_unchecked_logs(results, checkpoints)
-    unknown += _describe_unconfirmed_rollbacks(servers, restored)
+    rollbacks = _describe_unconfirmed_rollbacks(servers, restored)
     unknown += (
         f"{server.name}: no checkpoint can be saved, as the newest event has an invalid log name "
         "or number: find out who wrote it"
@@ -295,11 +295,10 @@ def check_(
         for name, result in results.items()
         if result.strange
     ]
-    for line in (*lines, *foreign_line_warnings, *unknown):
+    for line in (*lines, *foreign_line_warnings, *rollbacks, *unknown):
         click.echo(escape_unprintable(line))
-    if foreign_line_warnings or any(
-        not (chain.is_intact or chain.is_reformatted) for chain in servers
-    ):
+    is_broken = any(not (chain.is_intact or chain.is_reformatted) for chain in servers)
+    if is_broken or rollbacks or foreign_line_warnings:
         sys.exit(EXIT_FINDINGS)
     if unknown or not all_answered:
         sys.exit(EXIT_UNKNOWN)

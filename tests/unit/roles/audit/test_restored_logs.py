@@ -62,10 +62,10 @@ def _check(tmp_path, lines, *options):
 def test_rollback_is_counted_and_passes_once_its_day_is_confirmed(tmp_path, name, periods):
     lines = _restore(tmp_path, *periods, name=name)[::-1]
     code, output = _check(tmp_path, lines)
-    assert code == 1 and "CHANGED" not in output
+    assert code == 2 and "CHANGED" not in output
     assert "rolled back to event 2" in output and "no longer has the 3 events" in output
     assert f"--restored {_DAY};" in output
-    assert _check(tmp_path, lines, "--restored", "2027-01-02")[0] == 1
+    assert _check(tmp_path, lines, "--restored", "2027-01-02")[0] == 2
     assert _check(tmp_path, lines, "--restored", _DAY)[0] == 0
 
 
