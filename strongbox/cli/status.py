@@ -38,7 +38,7 @@ def status(inventory: str, as_json: bool, timeout: int) -> None:
 
     \b
     Exit codes:
-      0  nothing needs attention
+      0  nothing needs attention; notes show work that can wait
       1  unknown: something could not be read, or the inventory was refused
       2  something needs attention, such as a host that is down; takes precedence over 1
 
@@ -62,8 +62,8 @@ def status(inventory: str, as_json: bool, timeout: int) -> None:
         click.echo(json.dumps(build_status_json(observed, findings), indent=2))
     else:
         click.echo("\n".join(map(escape_unprintable, format_status(observed, findings))))
-    severities = {item.severity for item in findings}
-    sys.exit(EXIT_FINDINGS if severities - {"unknown"} else EXIT_UNKNOWN if findings else EXIT_OK)
+    severities = {item.severity for item in findings} - {"note"}
+    sys.exit(EXIT_FINDINGS if severities - {"unknown"} else EXIT_UNKNOWN if severities else EXIT_OK)
 
 
 def _find_next_expiry(observed: ClusterStatus) -> tuple[datetime.datetime, str] | None:
@@ -97,13 +97,13 @@ def build_status_json(observed: ClusterStatus, findings: Sequence[Finding]) -> d
 
 def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Iterator[str]:
     """Yield the lines of the findings, of a table of hosts, and of the cluster's totals."""
+    if all(item.severity == "note" for item in findings):
+        yield f"{observed.name}: healthy"
     for item in findings:
         hosts = f"{abbreviate(item.hosts)}: " if item.hosts else ""
         yield f"{item.severity}: {hosts}{item.problem}"
         if item.fix:
             yield f"    fix: {item.fix}"
-    if not findings:
-        yield f"{observed.name}: healthy"
     if observed.has_one_broker:
         yield f"note: {NO_REDUNDANCY}"
     yield from (f"note: {line}" for line in observed.notes)

@@ -9,12 +9,16 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from strongbox.operator_io.text import abbreviate, count_with_noun
-from strongbox.roles.kafka.restart_safety import PartitionStatus
+from strongbox.roles.kafka.restart_safety import (
+    PartitionStatus,
+    count_brokers_as_down,
+    find_blocking_partitions,
+)
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.expiry_report import RECOVER, RENEW, SITE, CertificateStatus
 from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW
-from strongbox.roles.volumes.plan import IF_DATA_IS_LOST
+from strongbox.roles.volumes.plan import FOR_A_NEW_HOST, IF_DATA_IS_LOST
 from strongbox.services.host.service_state import NEARLY_FULL
 
 UNLOCK = "pyinfra INVENTORY deploys/unlock.py"
@@ -69,6 +73,7 @@ class HostStatus:
     :param outdated_stores: how keystores and truststores differ from the folder, each as a
         description and, if a deploy must wait for that, what to do first.
     :param has_data: the service has data on the host, as far as its volumes are open.
+    :param has_faulty_store: an outdated store is unusable, or trusts a CA that it should not.
     """
 
     name: str
@@ -93,6 +98,8 @@ class HostStatus:
     pending_change: str = ""
     outdated_stores: Sequence[tuple[str, str]] = ()
     has_data: bool = False
+    broker_id: int | None = None
+    has_faulty_store: bool = False
 
     @property
     def has_closed_volume(self) -> bool:
@@ -173,7 +180,8 @@ class ClusterStatus:
 class Finding:
     """One thing that is wrong. ``fix`` is empty if it is an effect of an earlier finding.
 
-    :param severity: ``critical``, ``warning``, or ``unknown`` for what could not be read.
+    :param severity: ``critical``, ``warning``, ``unknown`` for what could not be read, or ``note``
+        for routine work, which does not change the exit code.
     """
 
     id: FindingId
@@ -192,11 +200,91 @@ def list_findings(status: ClusterStatus) -> list[Finding]:
             status, certificates=(), in_use=(), revocation_problems=(), certificates_problem=""
         )
     causes = _merge_hosts([*_find_host_faults(status), *_find_expired_certificates(status)])
-    causes += _merge_hosts([*_find_stopped_services(status, causes)])
+    restarts = _RestartAdvice(status, {name for item in causes for name in item.hosts})
+    causes += _merge_hosts([*_find_stopped_services(status, causes, restarts)])
     effects = [*_find_cluster_faults(status, bool(causes))]
-    pending = [*_find_client_certificate_faults(status), *_find_pending_work(status)]
+    pending = [*_find_client_certificate_faults(status, restarts), *_find_pending_work(status)]
     pending += _find_unapplied_changes(status)
-    return [*clocks, *causes, *effects, *_merge_hosts(pending)]
+    findings = [*clocks, *causes, *effects, *_merge_hosts(pending)]
+    return sorted(findings, key=lambda item: item.severity == "note")
+
+
+@dataclass
+class _RestartAdvice:
+    """Advises restarts by hand, which no deploy's safety check protects.
+
+    Over all findings, only one server gets the commands: the first that the cluster can spare.
+
+    :param faulty: the hosts with a fault that stops their services, or soon will.
+    """
+
+    status: ClusterStatus
+    faulty: set[str]
+    chosen: HostStatus | None = None
+
+    def advise(self, host: HostStatus) -> str:
+        if self.chosen:
+            return (
+                f"do not stop it yet: repair {self.chosen.unit} on {self.chosen.name} first, then "
+                "check the status again"
+            )
+        if risk := self._describe_risk(host):
+            return (
+                f"do not stop it while {risk}, unless you accept an outage "
+                "(`strongbox help restarts`)"
+            )
+        self.chosen = host
+        return f"sudo systemctl stop {host.unit}; then: {_without_dead_hosts(self.status, UNLOCK)}"
+
+    def _describe_risk(self, host: HostStatus) -> str:
+        """Return why stopping a server is not known to be safe, or an empty string."""
+        if host.service == "restarting":  # it serves nobody; one that does not respond still may
+            return ""
+        down = [
+            it
+            for it in self.status.hosts
+            if (it.service not in ("running", "idle") or it.name in self.faulty)
+            and (it.unit != "kafka-connect" or it.unit == host.unit)
+        ]
+        if host.service == "running" and (risk := self._describe_other_faults(host, down)):
+            return risk
+        peers = [it for it in down if it.unit == host.unit and it is not host]
+        if host.unit == "kafka":
+            return self._describe_partition_risk(host, peers)
+        for quorum in (it for it in self.status.quorums if it.unit == host.unit):
+            left = {*quorum.in_sync} - {it.name for it in (host, *peers)}
+            has_vote = host.name in (*quorum.in_sync, quorum.leader) or not quorum.is_known
+            if has_vote and 2 * len(left) <= len(quorum.members):
+                return f"{quorum.kind} may have no majority without it"
+        return ""
+
+    def _describe_other_faults(self, host: HostStatus, down: Sequence[HostStatus]) -> str:
+        """Return what must be repaired before a working server is stopped."""
+        if down:
+            return f"there is another fault on {abbreviate(sorted({it.name for it in down}))}"
+        if not all(quorum.leader for quorum in self.status.quorums):
+            return "there is no quorum"
+        lacks_key = any(
+            it.host == host.name and not it.certificate for it in self.status.certificates
+        )
+        if lacks_key or host.has_faulty_store or host.missed_revocations:
+            return "its keystores or its list of revoked certificates may keep it from starting"
+        return ""
+
+    def _describe_partition_risk(self, host: HostStatus, down: Sequence[HostStatus]) -> str:
+        if self.status.partitions is None or host.broker_id is None:
+            brokers = (it for it in self.status.hosts if it.unit == "kafka")
+            may_serve = any(it.service == "running" or it.unknown for it in brokers)
+            return "the state of the partitions is unknown" if may_serve else ""
+        # An ISR lists a broker for some seconds after it has failed.
+        partitions = count_brokers_as_down(
+            (it for it in self.status.partitions if it.leader is not None),
+            [it.broker_id for it in down if it.broker_id is not None],
+        )
+        if blocking := find_blocking_partitions(partitions, host.broker_id, 1):
+            names = abbreviate([it.partition for it in blocking], 3)
+            return f"{names} would be below min.insync.replicas without it"
+        return ""
 
 
 def _merge_hosts(findings: Sequence[Finding]) -> list[Finding]:
@@ -259,7 +347,7 @@ def _find_wrong_clocks(status: ClusterStatus) -> Iterator[Finding]:
         return
 
     def rate(ahead_s: int) -> str:  # deploys refuse a larger difference
-        return "critical" if abs(ahead_s) > CLOCK_SKEW.total_seconds() else "warning"
+        return "critical" if abs(ahead_s) > CLOCK_SKEW.total_seconds() else "note"
 
     synchronize = "sudo timedatectl set-ntp true"
     spread_s = max(wrong.values()) - min(wrong.values())
@@ -322,7 +410,9 @@ def _find_expired_certificates(status: ClusterStatus) -> Iterator[Finding]:
         )
 
 
-def _find_stopped_services(status: ClusterStatus, causes: Sequence[Finding]) -> Iterator[Finding]:
+def _find_stopped_services(
+    status: ClusterStatus, causes: Sequence[Finding], restarts: _RestartAdvice
+) -> Iterator[Finding]:
     """Yield the services that do not work, unless an earlier finding explains that."""
     explained = {name for item in causes for name in item.hosts}
     unlock = _without_dead_hosts(status, UNLOCK)
@@ -336,13 +426,6 @@ def _find_stopped_services(status: ClusterStatus, causes: Sequence[Finding]) -> 
     for host in sorted(status.hosts, key=lambda host: (host.name, host.unit) not in voters):
         if host.name in explained:
             continue
-        fix = (
-            f"see on the host when it started: sudo journalctl -u {host.unit} -n 50; a start can "
-            "take minutes, and errors are in the service's own log folder; if its log has "
-            f"stopped, it hangs: sudo systemctl stop {host.unit}; then: {unlock}"
-        )
-        if host.pending_change:
-            fix += f"; or, if its pending change is the repair: {_advise_site(status)}"
         if host.unknown:
             yield Finding("host.unknown", "unknown", [host.name], host.unknown, host.login_fix)
         elif host.service == "not installed":
@@ -360,6 +443,13 @@ def _find_stopped_services(status: ClusterStatus, causes: Sequence[Finding]) -> 
             (host.name, host.unit) in voters or not is_quorum_explained
         ):
             problem = f"{host.unit} is {host.service}"
+            fix = (
+                f"see on the host when it started: sudo journalctl -u {host.unit} -n 50; a start "
+                "can take minutes, and errors are in the service's own log folder; if its log has "
+                f"stopped, it hangs: {restarts.advise(host)}"
+            )
+            if host.pending_change:
+                fix += f"; or, if its pending change is the repair: {_advise_site(status)}"
             yield Finding("service.failing", "critical", [host.name], problem, fix)
 
 
@@ -390,7 +480,9 @@ def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[
             yield Finding(_PARTITION_FINDINGS[state], severity, [], problem, fix)
 
 
-def _find_client_certificate_faults(status: ClusterStatus) -> Iterator[Finding]:
+def _find_client_certificate_faults(
+    status: ClusterStatus, restarts: _RestartAdvice
+) -> Iterator[Finding]:
     unlock = _without_dead_hosts(status, UNLOCK)
     serving = {it.name for it in status.hosts if it.service in ("running", "not responding")}
     behind = {host.name for host in status.hosts if host.missed_revocations}
@@ -408,9 +500,15 @@ def _find_client_certificate_faults(status: ClusterStatus) -> Iterator[Finding]:
             severity = "critical" if host.name in serving else "warning"
             problem = f"{problem}, so it may accept revoked certificates"
             yield Finding("revocation.missed", severity, [host.name], problem, unlock)
-        for problem in host.unenforced_revocations if host.service == "running" else ():
-            restart = f"on the host: sudo systemctl stop {host.unit}; then: {unlock}"
-            fix = "" if "deploys/" in problem else restart
+    for host in sorted(status.hosts, key=lambda it: it.role == "leader"):
+        for line in host.unenforced_revocations if host.service == "running" else ():
+            problem, fix = line, ""
+            if "deploys/" not in line:
+                problem = line.partition(": ")[0]
+                fix = (
+                    "a busy host can need minutes; if this remains, see its log on the host; "
+                    f"{restarts.advise(host)}"
+                )
             yield Finding("revocation.unenforced", "critical", [host.name], problem, fix)
     for problem in status.revocation_problems:
         yield Finding("revocation.source", "warning", [], problem)
@@ -473,7 +571,8 @@ def _find_pending_work(status: ClusterStatus) -> Iterator[Finding]:
             yield Finding("rotation.unloaded", "warning", [host.name], problem, renew)
         for problem in host.key_problems:
             fix = "" if "deploys/" in problem else _advise_site(status)
-            yield Finding("volume.keys", "warning", [host.name], problem, fix)
+            severity = "note" if problem.endswith(FOR_A_NEW_HOST) else "warning"
+            yield Finding("volume.keys", severity, [host.name], problem, fix)
         yield from _find_unfinished_key_changes(status, host)
         for problem in () if host.has_closed_volume else host.size_problems:
             yield Finding("volume.size", "warning", [host.name], problem)
@@ -497,13 +596,14 @@ def _find_unapplied_changes(status: ClusterStatus) -> Iterator[Finding]:
     # A restart is rarely safe while a host is down.
     site = _advise_site(status, needs_all_hosts=True)
     for host in restarts:
-        yield Finding("service.outdated", "warning", [host.name], host.pending_change, site)
+        yield Finding("service.outdated", "note", [host.name], host.pending_change, site)
     # deploys/site.py writes the stores too, and a rotation may refuse to run before it.
     deploy = site if restarts else _without_dead_hosts(status, RENEW)
     for host in () if status.rotating_cas else status.hosts:
         for problem, first in host.outdated_stores:
             fix = f"{first}: {deploy}" if first else deploy
-            yield Finding("certificate.outdated", "warning", [host.name], problem, fix)
+            severity = "warning" if host.has_faulty_store else "note"
+            yield Finding("certificate.outdated", severity, [host.name], problem, fix)
     if status.certificates_problem:
         problem = (
             f"the keystores could not be compared with the folder: {status.certificates_problem}"
@@ -516,4 +616,4 @@ def _find_unapplied_changes(status: ClusterStatus) -> Iterator[Finding]:
             f"review them; then: {git} add -- {paths} && {git} commit -m 'Update certificates and "
             f"key backups' -- {paths}; and push that, as other clones need it"
         )
-        yield Finding("folder.uncommitted", "warning", [], problem, fix)
+        yield Finding("folder.uncommitted", "note", [], problem, fix)

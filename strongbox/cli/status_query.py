@@ -1,6 +1,7 @@
 """Observes a cluster for ``strongbox status``: two calls to each host, and one more to a broker.
 
-Hosts query only those that answered over SSH, so that a dead one delays nothing else.
+Hosts query only those that answered over SSH, so that a dead one delays nothing else. A host
+whose services are reloading is asked again.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.git import find_work_tree
 from strongbox.operator_io.uncommitted import list_uncommitted
+from strongbox.protocol.polling import poll
 from strongbox.roles.controller.facts import ObservedController
 from strongbox.roles.kafka.deploy import describe_pending_record_limit
 from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker, build_cluster_report
@@ -48,7 +50,7 @@ from strongbox.roles.tls.pki import cluster_cas, issued_client_certs
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.revoked_certificates import is_certificate_revoked
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
-from strongbox.roles.tls.plan import decide_keystore_action
+from strongbox.roles.tls.plan import StoreDecision, decide_keystore_action
 from strongbox.roles.tls.revocation_plan import (
     RevocationPlan,
     describe_unenforced_revocations,
@@ -67,7 +69,12 @@ from strongbox.roles.volumes.keys.reencrypt import (
 )
 from strongbox.roles.volumes.keys.rotation_requests import list_unrotated_keys
 from strongbox.roles.volumes.operations import find_size_deviations, plan_or_refuse_volumes
-from strongbox.roles.volumes.plan import VolumeAction, is_open_with_other_key, needs_unlocking
+from strongbox.roles.volumes.plan import (
+    FOR_A_NEW_HOST,
+    VolumeAction,
+    is_open_with_other_key,
+    needs_unlocking,
+)
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.roles.zookeeper.restart_safety import ServerMode, parse_server_state
 from strongbox.runtime.cli_host_queries import (
@@ -76,7 +83,7 @@ from strongbox.runtime.cli_host_queries import (
     open_inventory_connections,
 )
 from strongbox.runtime.ssh.login_failures import advise_on_login_failure
-from strongbox.services.host.service_state import ServiceState, measure_disk_usage
+from strongbox.services.host.service_state import RELOAD_S, ServiceState, measure_disk_usage
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
 from strongbox.wiring.host_context import CONTROLLER, KAFKA
@@ -107,9 +114,15 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
         cluster, unfinished = _read_migration(hosts, failed)
         contexts = {name: get_host_context(cluster, name) for name in cluster.nodes}
         dead_names = {contexts[name].node.common.hostname for name in dead}
-        replies = hosts.query_all(
-            cluster.nodes.keys() - failed, lambda it: _observe(it, contexts[it.name], dead_names)
-        )
+        replies: dict[str, _Observed | NoResponseError] = {}
+        asked = cluster.nodes.keys() - failed
+        # A file's age would depend on the host's clock, and on whoever touches the file.
+        for _attempt in poll(RELOAD_S, 3):
+            replies |= hosts.query_all(
+                asked, lambda it: _observe(it, contexts[it.name], dead_names)
+            )
+            if not (asked := {name for name in asked if _may_be_reloading(replies[name])}):
+                break
         observed = {name: it for name, it in replies.items() if isinstance(it, _Observed)}
         services = [here for context in contexts.values() for here in context.services]
         states = [
@@ -130,6 +143,10 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
             else state
             for here, state in zip(services, states, strict=True)
         ]
+        states = [
+            replace(state, broker_id=_get_broker_id(here))
+            for here, state in zip(services, states, strict=True)
+        ]
         notes: list[str] = []
         if not unfinished:  # otherwise, the hosts are in different phases
             seen = (state for it in observed.values() for state in it.services.values())
@@ -144,7 +161,7 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     ]
     records = (line for item in observed.values() for line in item.stores.missed_renewals)
     missed, outdated = parse_missed_renewals(records, now), []
-    differences, certificates_problem = dict[str, list[tuple[str, str]]](), ""
+    differences, certificates_problem = dict[str, dict[str, StoreDecision]](), ""
     stores: dict[str, Mapping[str, ObservedStore]] = {}
     incomplete = {state.name for state in states if not _is_mounted_and_installed(state)}
     for name in (name for name in contexts if name in observed.keys() - incomplete):
@@ -160,13 +177,13 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
             if not row.problem
         }
         try:
-            differences[name] = [*_compare_stores(declared, unreported, now)]
+            differences[name] = dict(_compare_stores(declared, unreported, now))
         except OperatorError as error:
             certificates_problem = str(error)
     roles = {(name, it.unit): "follower" for it in quorums for name in it.in_sync}
     roles |= {(it.leader, it.unit): "leader" for it in quorums}
     states = [replace(it, role=roles.get((it.name, it.unit), "")) for it in states]
-    states = [replace(it, outdated_stores=differences.get(it.name, ())) for it in states]
+    states = [_add_outdated_stores(it, differences.get(it.name, {})) for it in states]
     lists = {name: item.stores.revocations for name, item in observed.items()}
     revocations = plan_revocations(build_revocation_scope(cluster), lists, now)
     states = [_add_revocation_state(it, revocations, lists.get(it.name)) for it in states]
@@ -224,13 +241,36 @@ def _list_uncommitted_state(cluster: Cluster) -> dict[str, list[str]]:
 
 def _compare_stores(
     declared: HostCertificates, seen: Mapping[str, ObservedStore], now: datetime.datetime
-) -> Iterator[tuple[str, str]]:
-    """Yield what a deploy would change in each of these stores, and what it would wait for."""
+) -> Iterator[tuple[str, StoreDecision]]:
+    """Yield the name of each of these stores that a deploy would change, and how."""
     desired = build_desired_stores(declared, now)
     for base, store in seen.items():
         decision = decide_keystore_action(store, desired[base], now)
         if not decision.is_up_to_date:
-            yield f"keystore {base.rpartition('/')[2]} is outdated: {decision}", decision.waits
+            yield base.rpartition("/")[2], decision
+
+
+def _add_outdated_stores(host: HostStatus, stores: Mapping[str, StoreDecision]) -> HostStatus:
+    lines = [(f"keystore {name} is outdated: {it}", it.waits) for name, it in stores.items()]
+    is_faulty = any(
+        not it.is_current_store_usable or {*it.seen.trusted} - {*it.wanted.trusted}
+        for it in stores.values()
+    )
+    return replace(host, outdated_stores=lines, has_faulty_store=is_faulty)
+
+
+def _may_be_reloading(reply: _Observed | NoResponseError) -> bool:
+    """Return whether a responsive service has yet to load its keystores or revocations."""
+    return isinstance(reply, _Observed) and any(
+        not state.has_current_keystores
+        or describe_unenforced_revocations(reply.stores.revocations, [unit])
+        for unit, state in reply.services.items()
+        if state.running and not state.silent
+    )
+
+
+def _get_broker_id(here: HostContext) -> int | None:
+    return here.broker.settings.broker_id if here.broker else None
 
 
 def _describe_unread_host(here: HostContext, ssh_error: str, probe_error: str) -> HostStatus:
@@ -361,7 +401,10 @@ def _describe_host(
         f"volume {volume.volume!r}: {problem}"
         for volume, header in headers.items()
         if steps.get(volume.volume) == []
-        for problem in find_header_deviations(volume, header, here.volumes)[:1]
+        for problem in sorted(
+            find_header_deviations(volume, header, here.volumes),
+            key=lambda it: it.endswith(FOR_A_NEW_HOST),  # a note must not hide a warning
+        )[:1]
     ]
     key_problems += [
         f"volume {name!r}: its open mapping is not authenticated, as {step.why.value}"

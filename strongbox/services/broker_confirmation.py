@@ -154,7 +154,12 @@ def describe_unconfirmed_brokers(
 ) -> list[str]:
     """Return a line with the cause and the fix for each of `query_unconfirmed_brokers`."""
     # A controlled shutdown would wait five minutes for the controllers.
-    stop = "or stop it (sudo systemctl stop --no-block kafka; sudo systemctl kill -s KILL kafka)"
+    stop = (
+        "or, if all other brokers are in sync, stop it (sudo systemctl stop --no-block kafka; sudo "
+        "systemctl kill -s KILL kafka)"
+        if len(replies) == 1
+        else "but stop several brokers only if you accept an outage"
+    )
     lines = []
     for name, reply in replies.items():
         if isinstance(reply, BrokerReport) and reply.state is BrokerState.CURRENT:

@@ -32,6 +32,11 @@ from strongbox.services.restart_batches import ReplicaPlacement, divide_into_bat
 #: A host's name, or a host's name with a part of it, such as a disk, that has its own turn.
 Name = TypeVar("Name", str, tuple[str, str])
 
+#: Follows advice to restart a server by hand, which may be printed for many hosts at once.
+ONE_AT_A_TIME = (
+    "one host at a time, and only if the cluster can spare it (`strongbox help restarts`)"
+)
+
 
 @dataclass(frozen=True)
 class TurnCandidate(Generic[Name]):

@@ -12,6 +12,8 @@ from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import revocation_acls
 from strongbox.roles.access.revocation_list import FILE
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
+from strongbox.services.broker_confirmation import describe_unconfirmed_brokers
+from strongbox.services.host.own_broker import BrokerReport, BrokerState
 from tests.fake import access_support
 from tests.fake.access_support import CURRENT, OUTDATED, SILENT, STOPPED, set_replies
 from tests.fake.conftest import ended
@@ -160,6 +162,13 @@ def test_revocation_check_asks_every_broker(inventory, folder, verified, reply, 
     kafka_has(inventory, DENIED)
     confirms(inventory, reply)
     assert said in verified()
+
+
+@pytest.mark.parametrize("names", ["a", "ab"])
+def test_killing_an_unconfirmed_broker_is_offered_only_if_it_is_the_only_one(names):
+    replies = dict.fromkeys(names, BrokerReport(BrokerState.OUTDATED))
+    lines = describe_unconfirmed_brokers("the change", replies, "--skip-hosts")
+    assert ["systemctl" in line for line in lines] == [len(names) == 1] * len(names)
 
 
 @pytest.mark.parametrize("command", ["deploy", "revoke", "lift"])

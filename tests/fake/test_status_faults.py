@@ -141,7 +141,8 @@ def plan_fix(ready, tmp_path):
 
 
 def test_wrong_clock_is_named(hosts, status):
-    assert status(0) == []
+    hosts.differences["kafka2"]["ahead_s"] = 200
+    assert [it["severity"] for it in status(0)] == ["note"]
     hosts.differences["kafka2"]["ahead_s"] = -7200
     (finding,) = status()
     assert (finding["id"], finding["hosts"]) == ("clock.host", ["@fake/kafka2"])
@@ -170,6 +171,7 @@ def test_revoked_certificate_that_gets_in_is_critical(hosts, status, plan_fix, p
     ]
     assert "lacks 1 certificate" in plan_fix("host that returns after a revocation", findings)
     listed = pyinfra(hosts.inventory, "--json", before=("-m", "strongbox", "certs"))
+    ended(listed, 2)
     assert [it["problem"] for it in json.loads(listed.stdout)["in_use"]] == ["revoked"]
 
 
@@ -193,11 +195,56 @@ def test_certificate_from_a_wrong_clock_is_revoked_with_the_printed_command(
     ended(repeated, 0, f"would be revoked: certificate {leaf.certificate.serial_number:x} of demo")
 
 
-def test_keystore_that_differs_from_the_folder_is_not_healthy(hosts, status):
+def test_keystore_that_differs_from_the_folder_is_noted(hosts, status):
     hosts.inventory.data("kafka3")["tls_extra_names"] = ["more.fake.test"]
-    (finding,) = status()
+    (finding,) = status(0)
     assert (finding["id"], finding["hosts"]) == ("certificate.outdated", ["@fake/kafka3"])
     assert "+DNS:more.fake.test" in finding["problem"]
+
+
+def test_missing_truststore_and_undeclared_trusted_ca_are_warnings(hosts, status):
+    for name in ("kafka1", "kafka2"):
+        stores = json.loads(hosts._stores(f"@fake/{name}")[0])["answer"]["stores"]
+        store = next(iter(stores.values()))
+        store["trusted"] = store["trusted"] + store["chain"] if name == "kafka1" else ""
+        hosts.differences[name]["stores"] = {"stores": stores}
+    assert [(it["id"], it["severity"]) for it in status()] == [
+        ("certificate.outdated", "warning")
+    ] * 2
+
+
+# Recorded replies do not change. Here, kafka1 and kafka2 reload late, and kafka3 and zk1 never.
+_RELOADING = """
+from dataclasses import replace
+from strongbox.cli import main, status_query as query
+
+def observe(host, *arguments, read=query._observe, asked=[]):
+    seen = read(host, *arguments)
+    asked.append(name := host.name.removeprefix("@fake/"))
+    is_early = asked.count(name) < 3
+    if name == "kafka3" or name == "kafka1" and is_early:
+        lagging = replace(seen.stores.revocations, lagging=("kafka",))
+        return replace(seen, stores=replace(seen.stores, revocations=lagging))
+    if name == "zk1" or name == "kafka2" and is_early:
+        changed = {unit: replace(it, stores=str(len(asked))) for unit, it in seen.services.items()}
+        return replace(seen, services=changed)
+    return seen
+
+query._observe, query.poll = observe, lambda *_: range(4)
+main()
+"""
+
+
+def test_only_servers_that_do_not_reload_in_time_are_reported(hosts, pyinfra):
+    hosts.record()
+    result = pyinfra(hosts.inventory, "--json", before=("-c", _RELOADING, "status"))
+    ended(result, 2)
+    findings = json.loads(result.stdout)["findings"]
+    assert [(it["id"], it["hosts"]) for it in findings] == [
+        ("revocation.unenforced", ["@fake/kafka3"]),
+        ("rotation.unloaded", ["@fake/zk1"]),
+    ]
+    assert "sudo systemctl stop kafka;" in findings[0]["fix"]
 
 
 def test_replacement_of_keys_that_has_not_reached_a_host_is_not_healthy(hosts, status):
@@ -211,7 +258,7 @@ def test_replacement_of_keys_that_has_not_reached_a_host_is_not_healthy(hosts, s
 def test_topic_size_is_shown_until_the_brokers_have_restarted(hosts, status):
     topic = {"partitions": 1, "settings": {"max.message.bytes": 900_000_000}}
     hosts.inventory.everywhere(access_topics={"large": topic})
-    (finding,) = status()
+    (finding,) = status(0)
     assert table.find_finding(FAULTS["larger messages"], [finding])
     hosts.record_configuration()
     assert status(0) == []
@@ -260,7 +307,7 @@ def test_files_are_shown_until_committed(hosts, status, tmp_path, repository):
 
     run(f"cd {repository} && git init -q && git config user.name a && git config user.email a@b")
     (tmp_path / "config.py").symlink_to(PROJECT / "config.py")
-    findings = status(cwd=tmp_path)
+    findings = status(0, cwd=tmp_path)
     fault = FAULTS["files to commit"]
     run(*table.select_commands(fault, table.find_finding(fault, findings)))
     assert status(0, cwd=tmp_path) == []

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from lab.state import PROJECT
+from strongbox.services.restart_order import ONE_AT_A_TIME
 from tests.support.clients.oversized_records import assert_rejects_oversized_record
 from tests.support.cluster.kraft_quorum import DATA, EMPTY, cut_off_from_quorum, followers
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster
@@ -62,7 +63,7 @@ def test_verify_reports_a_broker_that_lags_behind_the_metadata_log(kraft: Cluste
         report, _ = verify(kraft)
     findings = answers(report, "finding").items()
     assert {host: lines for (check, host), lines in findings if check == "kafka.metadata"} == {
-        "kafka3": ["the node lags behind the metadata log: run sudo systemctl restart kafka"]
+        "kafka3": [f"the node lags behind the metadata log: restart kafka, {ONE_AT_A_TIME}"]
     }
     assert not [claim for claim in report["claims"] if "zookeeper" in claim["id"]]
 

@@ -69,7 +69,7 @@ def test_single_host_cluster_restarts_with_a_no_redundancy_warning(shared):
     assert NO_REDUNDANCY in result.stderr
     status = shared.python("-m", "strongbox", "status", INVENTORY)
     # The inventory does not have that heap size, and nothing else is wrong.
-    pending, _fix, note, *_ = status.stdout.splitlines()
+    _healthy, pending, _fix, note, *_ = status.stdout.splitlines()
     assert "kafka runs with other settings" in pending and NO_REDUNDANCY in note, status.stdout
 
 

@@ -171,7 +171,7 @@ def wait_until_healthy(cluster):
     def is_healthy():
         result = cluster.python("-m", "strongbox", "status")
         print(result.stdout, result.stderr)
-        return result.returncode == 0
+        return result.returncode == 0 and "fix:" not in result.stdout
 
     until(is_healthy, "a healthy cluster", 3)
 

@@ -31,9 +31,12 @@ _IN_SYNC = PartitionStatus("orders", 0, 1, (1, 2, 3), frozenset({1, 2, 3}), None
 HEALTHY = ClusterStatus(
     "lab", _NOW,
     [
-        HostStatus(name, unit, service="running", disk_percent={"/srv": 40}, has_data=True)
+        HostStatus(
+            name, unit, service="running", disk_percent={"/srv": 40}, has_data=True,
+            broker_id=number if unit == "kafka" else None,
+        )
         for unit, names in (("kafka-controller", _VOTERS), ("kafka", _BROKERS))
-        for name in names
+        for number, name in enumerate(names, 1)
     ],
     [QuorumStatus("KRaft", _VOTERS, _VOTERS, "controller1")], [_IN_SYNC],
 )  # fmt: skip
@@ -133,7 +136,7 @@ FAULTS = {
         observe(missed_renewal=["kafka3"]), causes.interrupt_key_replacement,
     ),
     "chain that the hosts lack": Fault(
-        "certificate.outdated", "warning", "the certificate chain differs", _ROTATE,
+        "certificate.outdated", "note", "the certificate chain differs", _ROTATE,
         observe({"kafka3": {"outdated_stores": [("the certificate chain differs", "")]}}),
         causes.import_chains,
     ),
@@ -156,7 +159,7 @@ FAULTS = {
         observe(certificates=_certificate("there is none", SITE)), causes.delete_keystore,
     ),
     "larger messages": Fault(
-        "service.outdated", "warning", "max.decompressed.message.bytes", _SITE,
+        "service.outdated", "note", "max.decompressed.message.bytes", _SITE,
         observe({"kafka1": {"pending_change": "max.decompressed.message.bytes must rise"}}),
         causes.raise_message_size,
     ),
@@ -204,7 +207,7 @@ FAULTS = {
         "service.stopped", "critical", "is stopped", _UNLOCK, observe({"controller1": _STOPPED}),
     ),
     "pending restart": Fault(
-        "service.outdated", "warning", "runs with other settings", _SITE,
+        "service.outdated", "note", "runs with other settings", _SITE,
         observe({"kafka1": _PENDING}),
     ),
     # These need disks.
@@ -241,6 +244,10 @@ FAULTS = {
         "volume.keys", "warning", "back up", _SITE,
         observe({"kafka1": {"key_problems": ["volume 'main': back up its header"]}}),
     ),
+    "header backup of an earlier release": Fault(
+        "volume.keys", "note", "list a in b", _SITE,
+        observe({"kafka1": {"key_problems": ["list a in b, so that a new host can restore it"]}}),
+    ),
     "interrupted rotation of volume keys": Fault(
         "volume.rotation", "warning", "machine keys", ("strongbox run rotate-volume-keys",),
         observe({"kafka1": {"unrotated_keys": ["machine"]}}),
@@ -258,11 +265,11 @@ FAULTS = {
         also_in=f"{_RECORDED}wrong_clock_is_named",
     ),
     "wrong clock of the operator": Fault(
-        "clock.operator", "warning", "this machine's clock is 0:01:00 ahead", _SET_CLOCK,
+        "clock.operator", "note", "this machine's clock is 0:01:00 ahead", _SET_CLOCK,
         observe(everywhere={"clock_ahead_s": -60}), also_in=f"{_RECORDED}wrong_clock_is_named",
     ),
     "files to commit": Fault(
-        "folder.uncommitted", "warning", "are not committed", ("git ",),
+        "folder.uncommitted", "note", "are not committed", ("git ",),
         observe(uncommitted={"": ["ca/lab"]}),
         also_in=f"{_RECORDED}files_are_shown_until_committed",
     ),
@@ -325,7 +332,7 @@ def _wait_for_findings(cluster, condition, what):
         assert result.stdout, result.stderr
         findings[:] = json.loads(result.stdout)["findings"]
         print(*findings or ["healthy"], sep="\n")
-        assert bool(result.returncode) == bool(findings)
+        assert bool(result.returncode) == any(it["severity"] != "note" for it in findings)
         return condition(findings)
 
     until(is_met, what, 5)
@@ -335,7 +342,12 @@ def _wait_for_findings(cluster, condition, what):
 def repair(cluster, name):
     """See the fault named, follow the printed fix, and see the cluster healthy."""
     fault = FAULTS[name]
-    findings = _wait_for_findings(cluster, lambda it: find_finding(fault, it), fault.finding)
+
+    def has_fix(findings):  # a stop is advised only once it is safe
+        found = find_finding(fault, findings)
+        return found and "do not stop it" not in found["fix"]
+
+    findings = _wait_for_findings(cluster, has_fix, fault.finding)
     finding = find_finding(fault, findings)
     commands = select_commands(fault, finding)
     if fault.by_hand:

@@ -33,7 +33,7 @@ def check_rest_rejects_non_worker(server: str, asks: str, identity: Sequence[str
         return []
     return [
         f"{server} accepts requests from {asks}, which is not a worker: run sudo systemctl "
-        "restart kafka-connect on the worker"
+        "restart kafka-connect on the worker, one worker at a time"
     ]
 
 

@@ -43,6 +43,7 @@ from strongbox.services.lifecycle import (
     advise_revoking_predecessor,
     poll_until_no_problem,
 )
+from strongbox.services.restart_order import ONE_AT_A_TIME
 from strongbox.services.systemd_commands import ReadinessCheck
 
 Controllers = Mapping[str, ControllerHost]
@@ -95,7 +96,7 @@ def check_metadata_lag(name: str, unit: str, quorum: QuorumAccess) -> list[str]:
         return (
             ""
             if follows
-            else f"the node lags behind the metadata log: run sudo systemctl restart {unit}"
+            else f"the node lags behind the metadata log: restart {unit}, {ONE_AT_A_TIME}"
         )
 
     # A busy node may lag for a moment, as may all after an election.

@@ -16,6 +16,7 @@ from strongbox.roles.evidence.host.host_state import (
     Unreadable,
 )
 from strongbox.roles.evidence.model import CheckResult, ExpectedHost, InspectionError
+from strongbox.services.restart_order import ONE_AT_A_TIME
 from strongbox.system.archive_spec import SOFTWARE, checksum_list_path
 
 Managed = ManagedDirectory | ManagedFile
@@ -183,7 +184,8 @@ def check_software_integrity(declared: ExpectedHost, seen: HostState) -> CheckRe
     }
     findings += [
         f"changed since installation: {join_truncated(state.changed)}: investigate, move away "
-        f"{folder} and {checksum_list_path(folder)}, run deploys/site.py, and restart the service"
+        f"{folder} and {checksum_list_path(folder)}, run deploys/site.py, and restart the "
+        f"service, {ONE_AT_A_TIME}"
         for folder, state in installations.items()
         if state.changed
     ]

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import gevent
+
 from strongbox.compliance.check_types import CheckResult, define_check
-from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.fact_cache import get_cached_or_query, query_uncached
 from strongbox.engine.operations import require_fact
 from strongbox.operator_io.text import count_with_noun
+from strongbox.protocol.polling import poll
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.revocation_plan import RevocationScope, describe_unenforced_revocations
 from strongbox.roles.tls.revocation_sync import get_revocation_plan
 from strongbox.roles.tls.store_specs import HostCertificates
+from strongbox.services.host.service_state import RELOAD_S
 
 
 @dataclass(frozen=True)
@@ -27,8 +31,12 @@ class CheckInput:
 )  # fmt: skip
 def check_revoked_certificates(it: CheckInput) -> CheckResult:
     name = it.certificates.name
-    report = get_cached_or_query(make_keystores_probe(it.certificates), name)
-    seen = require_fact(report, "the list of revoked certificates").revocations
+    probe = make_keystores_probe(it.certificates)
+    for attempt, _ in enumerate(poll(RELOAD_S, 3, gevent.sleep)):
+        report = query_uncached(probe, name) if attempt else get_cached_or_query(probe, name)
+        seen = require_fact(report, "the list of revoked certificates").revocations
+        if not seen.lagging:
+            break
     plan = get_revocation_plan(it.scope, it.certificates)
     findings = [f"it {line}: run deploys/site.py" for line in plan.plan_host(name, seen)[0]]
     findings += describe_unenforced_revocations(seen)

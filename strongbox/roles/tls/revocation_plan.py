@@ -26,6 +26,7 @@ from strongbox.roles.tls.host.revocation_file import (
 from strongbox.roles.tls.pki import external_crls, revoked_certificates, revoked_hosts
 from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW
 from strongbox.roles.tls.pki.external_ca import read_external_client_cas
+from strongbox.services.restart_order import ONE_AT_A_TIME
 
 # Half of what the folder's list may hold, so that a host cannot fill it.
 _MAX_MIB_WITH_HOSTS = 4
@@ -284,7 +285,7 @@ def describe_unenforced_revocations(
     """Return a line, with its fix, for each running service that may not enforce a host's list."""
     lines = [
         f"{unit} has not loaded the current list of revoked certificates: see its log, and "
-        "restart or stop it"
+        f"restart it if this remains, {ONE_AT_A_TIME}"
         for unit in units
         if unit in seen.lagging
     ]

@@ -105,6 +105,8 @@ _IF_REPLICATED = "if other hosts have replicas of its data"
 _ONLY_COPY = "a snapshot of it (strongbox help backup), as this host has data without replicas"
 #: In the refusal of a volume without replicas, this begins the advice that gives up its data.
 IF_DATA_IS_LOST = "; only if that data is lost for good, "
+#: This ends the step that lists a header backup in the trust anchor.
+FOR_A_NEW_HOST = "so that a new host can restore it"
 _STOP_AND_CLOSE = (
     "stop the services that use it now, and close it: run `{close}` on the host, then pyinfra "
     f"INVENTORY deploys/unlock.py, which opens it or prints the next step ({SUBSTITUTION_PAGE})"

@@ -22,6 +22,8 @@ RENEWED = "renewed"
 _RUNS = ("active", "reloading")
 _UNDER_WAY = ("activating", "deactivating")
 NEARLY_FULL = 85  # percent
+#: How long a server may take to load changed keystores or revocations before that is reported.
+RELOAD_S = 30
 _MOST_READ = 1 << 16
 
 

@@ -30,6 +30,7 @@ def read_service_states(cluster: Cluster) -> dict[tuple[str, str], str]:
     """Return each service's state by host and unit, from a status that has no finding."""
     result = cluster.python("-m", "strongbox", "status", INVENTORY, "--json")
     assert result.returncode == 0, result.stdout + result.stderr
+    assert json.loads(result.stdout)["findings"] == []
     return {(it["name"], it["unit"]): it["service"] for it in json.loads(result.stdout)["hosts"]}
 
 

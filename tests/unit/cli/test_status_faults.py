@@ -2,12 +2,15 @@
 
 import re
 import shlex
+import sys
 from dataclasses import asdict, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import get_args
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from lab.state import PROJECT
 from strongbox.cli import main, status_findings
@@ -69,6 +72,17 @@ def test_fault_is_named_with_its_severity_and_its_commands_parse(name):
         assert f"def {function}(" in (PROJECT / file).read_text()
 
 
+@pytest.mark.parametrize("name", FAULTS)
+def test_fault_has_the_documented_exit_code_also_beside_a_note(name, monkeypatch):
+    observed = replace(FAULTS[name].observed, uncommitted={"": ["ca/lab"]})
+    query = SimpleNamespace(collect_status=lambda *_: observed)
+    monkeypatch.setitem(sys.modules, "strongbox.cli.status_query", query)
+    result = CliRunner().invoke(main, ["status", _FORM.inventory], catch_exceptions=False)
+    code = {"note": 0, "unknown": 1, "warning": 2, "critical": 2}[FAULTS[name].severity]
+    assert (result.exit_code, result.stdout.startswith("lab: healthy\n")) == (code, code == 0)
+    assert result.stdout.split("\n\n")[0].splitlines()[-2].startswith("note: changes in ca/lab")
+
+
 def test_healthy_cluster_of_the_table_has_no_finding():
     assert list_findings(HEALTHY) == []
 
@@ -119,7 +133,7 @@ def test_new_certificates_are_left_to_site_while_a_restart_is_pending():
     ("ahead_s", "found"),
     [
         (29, ["certificate.expired"]),
-        (300, ["clock.operator", "certificate.expired"]),
+        (300, ["certificate.expired", "clock.operator"]),
         (-301, ["clock.operator"]),
     ],
 )

@@ -32,6 +32,7 @@ from strongbox.protocol.kafka_api import (
     metadata_request,
     parse_metadata,
 )
+from strongbox.protocol.polling import poll
 from strongbox.protocol.zookeeper_api import (
     END_OF_SESSION,
     ZOOKEEPER_SESSION,
@@ -63,6 +64,7 @@ from strongbox.roles.evidence.host.host_state import (
 from strongbox.roles.evidence.host.jar_listing import list_jars
 from strongbox.roles.evidence.host.root_encryption import is_root_encrypted
 from strongbox.services.host.service_state import (
+    RELOAD_S,
     RENEWED,
     compute_keystores_digest,
     read_runtime_file,
@@ -224,15 +226,18 @@ def _inspect_account_and_processes(name: str) -> Memberships:
     return replace(listed, members=[*listed.members, *(holders[user] for user in others)])
 
 
-def explain_unloaded_keystores(unit: str, paths: list[str]) -> list[str]:
+def explain_unloaded_keystores(unit: str, paths: list[str], wait_s: float = 0) -> list[str]:
     """Return why a service has not loaded the current keystore and truststore files; empty if it
-    reports that it has.
+    reports within *wait_s* that it has.
     """
     if not paths:
         return []
-    status = read_runtime_file(unit, "stores")
-    if f"{RENEWED} {compute_keystores_digest(paths)}\n" in status:
-        return []
+    for _attempt in poll(wait_s, 0.5):
+        status, digest = read_runtime_file(unit, "stores"), compute_keystores_digest(paths)
+        if f"{RENEWED} {digest}\n" in status:
+            return []
+        if not status or f"refused {digest} " in status:
+            break
     reasons = re.findall(r"^refused [0-9a-f]{64} ([ -~]{1,300})", status, re.MULTILINE)
     return reasons or ["the process gives no reason: see `strongbox help certificate-rotation`"]
 
@@ -488,7 +493,7 @@ def inspect_host(query: HostStateQuery) -> HostState:
         account=read(lambda: _inspect_account_and_processes(query.user)),
         unit=unit,
         started_with=read(lambda: [*read_startup_digests(query.unit).items()]),
-        unused_stores=read(lambda: explain_unloaded_keystores(query.unit, query.stores)),
+        unused_stores=read(lambda: explain_unloaded_keystores(query.unit, query.stores, RELOAD_S)),
         process=read(lambda: inspect_process(pid, query.roots, query.command)) if pid else None,
         sockets=read(list_open_sockets),
         versions=read(

@@ -22,7 +22,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.service }} on {{ $labels.instance }} is running but has not written metrics for 90 seconds'
-      description: The process is frozen, or its disk is full. Client requests to it time out. Check the disk first, then restart the service.
+      description: The process is frozen, or its disk is full. Client requests to it time out. Run strongbox status, which checks the disk and whether a restart is safe.
   - alert: ClockWrong
     expr: abs(node_time_seconds{job="kafka-strongbox"} - timestamp(node_time_seconds{job="kafka-strongbox"})) > 30
     for: 5m

@@ -29,6 +29,7 @@ from strongbox.roles.volumes.header_digest_check import (
 from strongbox.roles.volumes.keys import header_authentication
 from strongbox.roles.volumes.keys.header_authentication import NotAuthenticError, PinAdoptionPlan
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
+from strongbox.roles.volumes.plan import FOR_A_NEW_HOST
 from strongbox.roles.volumes.token import Purpose, Token
 
 if TYPE_CHECKING:
@@ -47,7 +48,7 @@ def describe_header_pin_update(
     listing = []
     if backup := header_authentication.find_backup_to_list(volume, assessed.pin, records):
         path = header_authentication.get_header_list(volume, records).path
-        listing = [f"list {backup.file_name} in {path}, so that a new host can restore it"]
+        listing = [f"list {backup.file_name} in {path}, {FOR_A_NEW_HOST}"]
     if assessed.adoption:
         return [
             *(

@@ -277,6 +277,15 @@ def test_listening_sockets_are_listed_with_their_address():
     assert [(item.protocol, item.address) for item in found] == [("tcp", "127.0.0.1")]
 
 
+@pytest.mark.parametrize(("last", "found"), [("renewed {}\n", []), ("refused {} bad\n", ["bad"])])
+def test_reload_of_keystores_is_awaited_until_it_has_a_result(tmp_path, monkeypatch, last, found):
+    (store := tmp_path / "x.pem").write_text("new")
+    digest = collect_state.compute_keystores_digest([str(store)])
+    texts = iter([f"refused {'0' * 64} an earlier file\n", last.format(digest)])
+    monkeypatch.setattr(collect_state, "read_runtime_file", lambda *_: next(texts))
+    assert collect_state.explain_unloaded_keystores("kafka", [str(store)], 600) == found
+
+
 def test_keystores_count_as_loaded_only_when_the_process_confirms_it(tmp_path, monkeypatch):
     store, said = tmp_path / "x.pem", [""]
     store.write_text("new")

@@ -185,13 +185,16 @@ def test_a_host_can_neither_outrank_the_real_crl_nor_fill_the_list(site):
 
 
 def test_check_finds_a_missed_revocation_an_unloaded_list_and_a_stale_crl(site, monkeypatch):
-    def find(now=NOW, **state):
+    def find(now=NOW, later=None, **state):
         seen = replace(read_host_revocations(str(site.host)), **state)
         plan, report = (
             plan_revocations(site.scope, {"b": seen}, now),
             SimpleNamespace(revocations=seen),
         )
         monkeypatch.setattr(revocation_check, "get_cached_or_query", lambda *_: report)
+        again = SimpleNamespace(revocations=replace(seen, **later or {}))
+        monkeypatch.setattr(revocation_check, "query_uncached", lambda *_: again)
+        monkeypatch.setattr(revocation_check, "poll", lambda *_: range(3))
         monkeypatch.setattr(revocation_check, "get_revocation_plan", lambda *_: plan)
         declared = revocation_check.CheckInput(site.scope, SimpleNamespace(name="b", stores={}))
         return " ".join(revocation_check.check_revoked_certificates.judge(declared).wrong)
@@ -199,6 +202,8 @@ def test_check_finds_a_missed_revocation_an_unloaded_list_and_a_stale_crl(site, 
     assert find() == ""
     assert "is stale" in find(NOW + 2 * DAY)
     assert "earlier release" in find(silent=("kafka",))
+    assert find(lagging=("kafka",), later={"lagging": ()}) == ""
+    assert "one host at a time" in find(lagging=("kafka",))
     site.list.write_text(str(FIRST))
     assert "lacks 1 certificate revocation" in find()
 
