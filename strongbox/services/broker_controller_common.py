@@ -172,4 +172,4 @@ class QuorumAccess:
         )
         id_source = (ensemble.client if ensemble else None) if alone else self.client
         call = host_call(format_storage, storage, id_source).labelled(*storage.options)
-        return call.within(2 * STORAGE_TOOL_LIMIT_S + ADMIN_LIMIT_S)
+        return call.within(STORAGE_TOOL_LIMIT_S + ADMIN_LIMIT_S)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import base64
 import os
 import subprocess
+import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -52,13 +54,21 @@ def format_storage(storage: NodeStorage, id_source: QuorumClient | ZookeeperClie
     elif isinstance(id_source, ZookeeperClient):
         cluster_id = run_zookeeper_session(id_source, read_cluster_id)
     else:
-        cluster_id = _run_storage_tool(storage, "random-uuid").strip()
+        cluster_id = _generate_cluster_id()
     _run_storage_tool(
         storage, "format", "--ignore-formatted", f"--cluster-id={cluster_id}", *storage.options
     )
 
 
-def _run_storage_tool(storage: NodeStorage, *arguments: str) -> str:
+def _generate_cluster_id() -> str:
+    """Return a random UUID in Kafka's notation, without starting Java."""
+    while True:
+        cluster_id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+        if "-" not in cluster_id:  # Kafka's tools could take it for an option
+            return cluster_id
+
+
+def _run_storage_tool(storage: NodeStorage, *arguments: str) -> None:
     done = subprocess.run(
         ["setpriv", f"--reuid={storage.user}", f"--regid={storage.user}", "--init-groups",
          "--no-new-privs", "--bounding-set=-all", "--inh-caps=-all", "timeout",
@@ -71,4 +81,3 @@ def _run_storage_tool(storage: NodeStorage, *arguments: str) -> str:
         output = [line for line in lines if not line.startswith(("\t", "SLF4J"))][-10:]
         status = f"Kafka's StorageTool exited with status {done.returncode}"
         raise CallError("\n".join([status, *output]))
-    return done.stdout
