@@ -40,7 +40,7 @@ DEFAULT_LIMIT_S = 900
 #: What a host without Python prints instead of a reply, if strongbox has never set it up.
 NEW_HOST = "new"
 _DISPATCHER = Path(__file__).parent / "host/probe_dispatcher.py"
-# The first line of stdin is the program, as a string literal.
+# The first line of stdin is the program, from `encode_program`.
 _LOADER = "import sys;exec(eval(sys.stdin.buffer.readline()))"
 #: Runs the program on stdin, with no time limit and no special reply from a host without Python.
 RUN_PROGRAM = shlex.join(["python3", "-I", "-c", _LOADER])
@@ -126,6 +126,12 @@ def host_call(function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs
     return HostCall(function, arguments)
 
 
+def encode_program(module: Path) -> str:
+    """Return the line of stdin with which `RUN_PROGRAM` runs a module."""
+    # Imports and loading code create many objects, and no garbage.
+    return f"__import__('gc').set_threshold(100_000) or {bundler.bundle_program(module)!a}"
+
+
 def _use_ssh_channel(host: Any) -> None:
     """Make sure of encryption, also in a deploy that has not called ``begin_deploy()``."""
     from strongbox.engine.ssh_channel import use_ssh_channel  # it is built on calls
@@ -189,7 +195,7 @@ class CallPayload:
         return json.dumps(sources), json.dumps(calls)
 
     def __iter__(self) -> Iterator[str]:
-        for line in (ascii(bundler.bundle_program(_DISPATCHER)), *self.sources_and_calls):
+        for line in (encode_program(_DISPATCHER), *self.sources_and_calls):
             yield f"{line}\n"
 
     def readlines(self) -> list[str]:

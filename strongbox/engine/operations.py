@@ -65,6 +65,8 @@ T = TypeVar("T")
 Command = StringCommand | FunctionCommand | FileUploadCommand
 Commands = Generator[Command, None, None]
 _MOST_JOINED = 50  # an argument can have at most 128 KiB
+# An audit event has the first 300 characters of a command, which begins with the operator's name.
+_MOST_PATH_CHARACTERS = 170
 
 
 def is_host_in_limit(name: str) -> bool:
@@ -266,12 +268,41 @@ def _read_cached_paths_or_recheck(
 
 
 def _merge_commands(commands: Iterable[StringCommand]) -> Commands:
-    """Join consecutive commands that have no stdin with ``&&``, as each costs an SSH session and a
-    sudo.
+    """Join commands that have no stdin with ``&&``, as each costs an SSH session and a sudo."""
+    remaining = iter(commands)
+    while joined := [*islice(remaining, _MOST_JOINED)]:
+        yield StringCommand(*joined, _separator=" && ")
+
+
+def _merge_writes(writes: Iterable[tuple[str, StringCommand]]) -> Commands:
+    """Join commands of `write_file_command`, as each also costs a start of Python.
+
+    :param writes: each file's path and command. The joined command begins with the paths, and has
+        only as many as its audit event can name.
     """
-    for has_stdin, consecutive in groupby(commands, lambda item: bool(item.connector_arguments)):
-        while joined := [*islice(consecutive, 1 if has_stdin else _MOST_JOINED)]:
-            yield joined[0] if has_stdin else StringCommand(*joined, _separator=" && ")
+    batches: list[dict[str, StringCommand]] = []
+    for path, command in writes:
+        if not batches or len(shlex.join([*batches[-1], path])) > _MOST_PATH_CHARACTERS:
+            batches.append({})
+        batches[-1][path] = command
+    for batch in batches:
+        # `set` and `printf` are built into the shell, so no process has a content as its argument.
+        steps = [StringCommand(": write", shlex.join(batch), "&& set -- $(cat)")]
+        contents = []
+        for command in batch.values():
+            contents.append(f":{command.connector_arguments['_stdin']}")  # a word even if empty
+            steps.append(StringCommand('printf %s "${1#:}" | (', command, ") && shift"))
+        yield StringCommand(*steps, _separator=" && ", _stdin=" ".join(contents))
+
+
+def _merge_path_changes(steps: Iterable[PathChange]) -> Commands:
+    """Yield few commands that make the changes in order, and stop at the first failure."""
+    commands = [(step.item.path, _path_change_command(step)) for step in steps]
+    for has_stdin, consecutive in groupby(commands, lambda it: bool(it[1].connector_arguments)):
+        if has_stdin:
+            yield from _merge_writes(consecutive)
+        else:
+            yield from _merge_commands(command for _, command in consecutive)
 
 
 @operation()
@@ -294,7 +325,7 @@ def ensure_files_and_folders(
     clear_fact_cache()
     if should_print_changes():
         _log_path_changes(steps)
-    yield from _merge_commands(map(_path_change_command, steps))
+    yield from _merge_path_changes(steps)
     for command in after:
         yield StringCommand(command)
 

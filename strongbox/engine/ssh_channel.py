@@ -33,11 +33,18 @@ from pyinfra.api.util import get_file_io
 from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine, make_unix_command, write_stdin
 
-from strongbox.engine import bundler, pyinfra_patches, sudo
+from strongbox.engine import pyinfra_patches, sudo
 from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.host import tls_tunnel, tpm_identity
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import NEW_HOST, RUN_PROGRAM, CallCommand, HostCallError, host_call
+from strongbox.engine.host_calls import (
+    NEW_HOST,
+    RUN_PROGRAM,
+    CallCommand,
+    HostCallError,
+    encode_program,
+    host_call,
+)
 from strongbox.engine.host_identity import HostPin, get_enforced_pin, make_identity_error
 from strongbox.engine.ssh_frame import FramedCommand, FrameError, LateError
 from strongbox.operator_io.text import escape_controls, escape_unprintable
@@ -195,9 +202,11 @@ def _run_shell_as_call(
 ) -> tuple[int, CommandOutput]:
     stdin = io.BytesIO()
     write_stdin(options["_stdin"], SimpleNamespace(write=stdin.write, close=lambda: None))  # type: ignore[no-untyped-call]
-    call = host_call(run_shell, script, stdin.getvalue().decode()).labelled(script)
+    call = host_call(run_shell, script, stdin.getvalue().decode())
     command = CallCommand(call.within(options.get("_timeout") or _SHELL_LIMIT_S))
-    status, output = _make_calls(host, command, command.get_raw_value(), options)
+    # The script comes first, as an audit event has only the beginning of a command.
+    step = f": run_shell {shlex.quote(script)}; {command.get_raw_value()}"
+    status, output = _make_calls(host, command, step, options)
     (result,) = command.parse_output(status == 0, output)
     if isinstance(result, HostCallError):
         raise FrameError(result.reason)
@@ -237,7 +246,7 @@ def _exchange(
     """
     sources, arguments = calls.payload.sources_and_calls
     module = tpm_identity.__file__ if pin else tls_tunnel.__file__
-    program = ascii(bundler.bundle_program(Path(module)))
+    program = encode_program(Path(module))
     context = _get_tls_context(pin.certificate if pin else "")
     transport, last_line = command.channel.get_transport(), b""
 

@@ -65,10 +65,10 @@ def answer_calls(sources: bytes, calls: bytes) -> bytes:
     """
     os.environ["LC_ALL"] = "C"
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    gc.set_threshold(100_000)  # loading code creates many objects, and no garbage
     for name, text in json.loads(sources).items():
         module = sys.modules[name] = ModuleType(name)
         exec(compile(text, name, "exec"), vars(module))  # noqa: S102
+    gc.freeze()  # or Python would search all loaded code for garbage as it exits
     for number in (0, 1, 2):
         os.dup2(os.open(os.devnull, os.O_RDWR), number)
     lines = []

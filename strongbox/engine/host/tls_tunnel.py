@@ -14,11 +14,10 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from strongbox.engine.host.probe_dispatcher import answer_calls
+from strongbox.engine.host.probe_helpers import T  # not bundled, so hosts need not import typing
 
-T = TypeVar("T")
 _PREFIX = b"tls:"
 # A line stays below PIPE_BUF, so that another process's output cannot split it.
 _BYTES_PER_LINE = 3000
