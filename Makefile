@@ -14,14 +14,15 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check docs libraries \
   test-libraries test test-hosts test-changed test-file test-long bench lock vagrant vagrant-box \
-  vagrant-down vagrant-prerequisites picture for-tests test-scenarios
+  vagrant-down vagrant-prerequisites picture for-tests test-scenarios check-packages check-unit \
+  check-fake
 
 # A test target that ignored an option would run more than was asked for.
 OPTIONS.test-scenarios := SCENARIO KEEP FROM RESUME MINUTES
 OPTIONS.test-changed := BASE RESUME MINUTES LIST
 OPTIONS.test-long := PART RESUME MINUTES LIST
 OPTIONS.test-file := FILE
-TEST_GOALS := $(patsubst test-long-%,test-long,$(filter check test test-%,$(MAKECMDGOALS)))
+TEST_GOALS := $(patsubst test-long-%,test-long,$(filter check check-% test test-%,$(MAKECMDGOALS)))
 TAKEN := $(foreach it,$(TEST_GOALS),$(OPTIONS.$(it)))
 GIVEN := $(foreach it,BASE FILE FROM KEEP LIST MINUTES PART RESUME SCENARIO,\
   $(if $(findstring command line,$(origin $(it))),$(if $(filter-out 0,$($(it))),$(it))))
@@ -34,8 +35,8 @@ help:
 	@echo 'make lab       a cluster on six local hosts with ZooKeeper, TLS and LUKS: docs/lab.md'
 	@echo '               HOSTS=1 or HOSTS=3: that many hosts with KRaft; 1 is the quickest trial'
 	@echo 'make lab-down  removes the hosts, their network and their files'
-	@echo 'make test      make check, the tests of the libraries, and a scenario on one local host'
-	@echo 'make test-scenarios  every deploy on local hosts, and the short tests on brokers and disks'
+	@echo 'make test      lint, types, unit tests, the libraries, and a scenario on one local host'
+	@echo 'make test-scenarios  every deploy on local hosts, the fake-host tests, and short tests on brokers and disks'
 	@echo '               SCENARIO=NAME runs one, KEEP=1 keeps its lab, FROM=STEP continues on that'
 	@echo 'make test-hosts  only the short tests on brokers and disks'
 	@echo 'make test-changed  the long tests that your change affects: [BASE=COMMIT] [MINUTES=N] [LIST=1]'
@@ -45,6 +46,7 @@ help:
 	@echo 'make bench     compares a run that changes nothing with an Ansible playbook'
 	@echo 'make vagrant   a cluster on virtual machines with LUKS, through a reboot: docs/vagrant.md'
 	@echo 'make check     lint, types, unit and fake-host tests; needs no root'
+	@echo '               its parts are make check-unit and make check-fake'
 	@echo 'make picture   renews docs/report.png from the newest report of the lab'
 	@echo 'make docs      builds the manual as a site in site/'
 	@echo 'make libraries builds what applications encrypt messages with: a wheel and jars'
@@ -113,16 +115,24 @@ docs: $(STAMP)
 
 # One worker runs a whole file, so that its fixtures are created once. Workers do not name the test
 # that they run, so one that hangs prints its stack.
-check: $(STAMP) docs
+ON_ALL_CORES := $(BIN)/pytest -q -n auto --dist loadfile --no-loadscope-reorder \
+  -o faulthandler_timeout=900
+
+check: check-unit check-fake
+
+check-packages: python
 	@python3 lab/prerequisites.py check
+
+check-unit: $(STAMP) docs check-packages
 	@echo '--> ruff'; $(BIN)/ruff check . && $(BIN)/ruff format --check .
-	@echo '--> unit and fake-host tests; mypy and lint-imports print only errors'
+	@echo '--> unit tests; mypy and lint-imports print only errors'
 	@output=$$(mktemp); { $(BIN)/mypy && $(BIN)/lint-imports --no-logo --no-cache; } >$$output 2>&1 & \
 	types=$$!; \
-	$(BIN)/pytest -q -n auto --dist loadfile --no-loadscope-reorder -o faulthandler_timeout=900 \
-	  tests/fake tests/unit; \
-	status=$$?; \
+	$(ON_ALL_CORES) tests/unit; status=$$?; \
 	wait $$types || { status=1; cat $$output; }; rm $$output; exit $$status
+
+check-fake: $(STAMP) check-packages
+	@echo '--> pyinfra on recorded hosts'; $(ON_ALL_CORES) tests/fake
 
 # A former build would leave its modules in the wheel.
 libraries: $(STAMP)
@@ -160,11 +170,12 @@ test: python
 	@$(MAKE) --no-print-directory --silent for-tests
 	@$(BIN)/python -m tests.runner.suite test
 
-# .ci/run sets RESUME and MINUTES. With FROM, the lab has its memory already.
+# .ci/run sets RESUME. After MINUTES, the run is stopped and fails.
+# With FROM, the lab has its memory already.
 test-scenarios: $(STAMP)
 	@$(if $(FROM),,python3 -m lab.preflight $(if $(SCENARIO),test,test-scenarios))
-	@$(BIN)/python -m tests.runner.suite scenarios --scenario='$(SCENARIO)' --keep='$(KEEP)' \
-	  --from='$(FROM)' --resume='$(RESUME)' --minutes='$(MINUTES)'
+	@$(if $(MINUTES),timeout --foreground '$(MINUTES)m') $(BIN)/python -m tests.runner.suite scenarios \
+	  --scenario='$(SCENARIO)' --keep='$(KEEP)' --from='$(FROM)' --resume='$(RESUME)'
 
 # Three at a time: with more, each lab is up for longer, and idle servers use CPU time too.
 test-hosts: for-tests

@@ -33,12 +33,6 @@ def find_clean_commit(project: Path) -> str:
     return "" if not head or list_changed(project, head) else head
 
 
-def find_turn(project: Path) -> int:
-    """Return a number that changes with each commit: their count, or a shallow clone's hash."""
-    count = int(_git(project, "rev-list", "--count", "HEAD", check=False) or 0)
-    return int(_git(project, "rev-parse", "HEAD"), 16) if count and is_shallow(project) else count
-
-
 def is_shallow(project: Path) -> bool:
     return _git(project, "rev-parse", "--is-shallow-repository") == "true"
 

@@ -6,6 +6,7 @@ import math
 import shutil
 import sys
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import click
@@ -81,8 +82,9 @@ def _select_parts(test_map: selection.LongTestMap, parts: list[str]) -> list[Job
     chosen: list[Job] = []
     files: list[str] = []
     groups = _group_files(test_map)
+    without_lab = [job for job in (*checks, *scenarios) if not job.lab]
     for part in parts:
-        if named := {"checks": checks, "scenarios": scenarios}.get(part):
+        if named := {"checks": without_lab, "scenarios": scenarios}.get(part):
             chosen += named
             continue
         matching = [job for job in (*checks, *scenarios) if part in job.name]
@@ -166,12 +168,19 @@ def _print_list(waiting: Sequence[Job]) -> None:
     print(f"{total:6.1f} min  in total, or {math.ceil(expected)} with {suite.LANES} jobs at a time")
 
 
+def _parse_minutes(_context: click.Context, _option: click.Parameter, text: str | None) -> float:
+    with suppress(ValueError):
+        if not math.isnan(minutes := float(text or "inf")):
+            return minutes
+    raise click.ClickException(f"MINUTES={text} is not a number: give one such as MINUTES=30")
+
+
 @click.command()
 @click.option("--changed", is_flag=True, help="Run only the long tests that a change affects.")
 @click.option("--base", default="", help="The commit to compare with.")
 @click.option("--part", default="", help="Run only the jobs with one of these words in their name.")
 @click.option("--resume", callback=suite.parse_switch, help="1 skips what passed on this commit.")
-@click.option("--minutes", callback=suite.parse_minutes, help="Start only the jobs that fit.")
+@click.option("--minutes", callback=_parse_minutes, help="Start only the jobs that fit.")
 @click.option("--list", "lists", callback=suite.parse_switch, help="1 only prints the jobs.")
 def main(changed: bool, base: str, part: str, resume: bool, minutes: float, lists: bool) -> None:
     """Run all tests with their long cases, or a selection."""

@@ -28,12 +28,14 @@ class LongTestMap:
     """:ivar shared: the files that use the shared clusters of ``tests/lab``.
     :ivar needs: the program without which a file runs no test.
     :ivar minutes: each job's estimate, by its name.
+    :ivar ci: the jobs of `make test-scenarios`.
     """
 
     rules: tuple[Rule, ...]
     shared: frozenset[str] = frozenset()
     needs: Mapping[str, str] = field(default_factory=dict)
     minutes: Mapping[str, float] = field(default_factory=dict)
+    ci: tuple[str, ...] = ()
 
     @property
     def tests(self) -> set[str]:
@@ -70,7 +72,7 @@ def load(project: Path) -> LongTestMap:
     shared = frozenset(map(_full_name, _expand(data.get("shared", ()))))
     needs = {_full_name(name): program for name, program in data.get("needs", {}).items()}
     minutes = {_full_name(name): it for name, it in data.get("minutes", {}).items()}
-    return LongTestMap(tuple(rules), shared, needs, minutes)
+    return LongTestMap(tuple(rules), shared, needs, minutes, tuple(data["ci"]))
 
 
 def _full_name(name: str) -> str:

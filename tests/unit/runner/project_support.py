@@ -10,6 +10,7 @@ from click.testing import CliRunner
 QUICK, SLOW = "tests/unit/test_quick.py", "tests/lab/test_slow.py"
 AWS, ONE_HOST = "tests/scenarios/test_aws.py", "tests/scenarios/test_one_host.py"
 MAP = """
+ci = ["machine", "aws", "one_host"]
 [[rule]]
 paths = ["code/*"]
 tests = ["unit/test_quick", "lab/test_slow"]
@@ -18,7 +19,7 @@ paths = ["image"]
 tests = ["make lab", "make vagrant"]
 [minutes]
 "aws" = 10
-"check" = 4
+"check-unit" = 4
 "lab/test_slow" = 12
 "machine" = 20
 "make lab" = 8
@@ -40,7 +41,7 @@ FILES = {
     ".gitignore": ".lab\n__pycache__\n",
     "Makefile": """
 for-tests:
-check test-libraries vagrant: ; @echo $@ >>.lab/started
+check-fake check-unit test-libraries vagrant: ; @echo $@ >>.lab/started
 lab: ; @echo $@ >>.lab/started; mkdir .lab/$(STRONGBOX_LAB)
 """,
     "lab.py": "import shutil, sys; shutil.rmtree(f'.lab/{sys.argv[2]}')",

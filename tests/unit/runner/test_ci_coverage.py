@@ -41,3 +41,10 @@ def test_every_scenario_has_a_lab_of_its_own(monkeypatch):
     monkeypatch.chdir(PROJECT)
     jobs = suite.list_scenario_jobs()
     assert len({job.lab[:7] for job in jobs.values()}) == len(jobs)
+
+
+def test_ci_runs_every_scenario_and_both_other_folders(monkeypatch):
+    monkeypatch.chdir(PROJECT)
+    scenarios = {it.stem.removeprefix("test_") for it in PROJECT.glob("tests/scenarios/test_*.py")}
+    assert scenarios > {"kraft", "zookeeper"}
+    assert suite.list_scenario_jobs().keys() == scenarios | {"machine", "check-fake"}

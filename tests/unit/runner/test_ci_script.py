@@ -19,29 +19,28 @@ suite.main()
 PYTHON = f"PYTHONPATH={shlex.quote(str(PROJECT))} {shlex.quote(sys.executable)} -P runner.py"
 TARGETS = f"""
 test: ; @{PYTHON} test
-test-scenarios: ; @{PYTHON} scenarios --resume=$(RESUME) --minutes=$(MINUTES)
+test-scenarios: ; @{PYTHON} scenarios --resume=$(RESUME)
 """
 
 
 @pytest.mark.parametrize(
-    ("minutes", "broken", "status", "last"),
+    ("changed", "script", "status", "said"),
     [
-        (600, "", 0, "--> the whole run took "),
-        (20, "", 0, "incomplete: machine (time limit)"),
-        (600, ONE_HOST, 2, "incomplete: make test-scenarios (not started"),
-        (600, AWS, 2, "make: *** "),
+        ("NOTICE", "", 0, "all 2 deploys completed"),
+        (ONE_HOST, "exit 1", 2, "one_host FAILED"),
+        (AWS, "exit 1", 2, "aws FAILED"),
+        (AWS, "kill -TERM $PPID; while :; do sleep 0.01; done", 2, "aws (interrupted)"),
     ],
 )
-def test_last_line_says_incomplete_if_something_was_left_out(
-    project, minutes, broken, status, last
-):
+def test_run_passes_only_if_every_job_has_passed(project, changed, script, status, said):
+    """Its time limit is below the estimate of the job `machine`."""
     commit(project, "runner.py", RUNNER)
     commit(project, "Makefile", FILES["Makefile"] + TARGETS)
-    if broken:
-        commit(project, broken, "exit 1")
+    commit(project, changed, script)
     result = subprocess.run(
-        ["bash", "-euo", "pipefail", "-c", f"MINUTES={minutes}\n{FIRST}{REST}"],
+        ["bash", "-euo", "pipefail", "-c", f"MINUTES=19\n{FIRST}{REST}"],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
     )  # fmt: skip
-    assert result.returncode == status, result.stdout
-    assert result.stdout.splitlines()[-1].startswith(last), result.stdout
+    assert result.returncode == status and said in result.stdout, result.stdout
+    assert result.stdout.splitlines()[-1].startswith("--> complete") == (status == 0)
+    assert status or "machine passed" in result.stdout

@@ -107,7 +107,7 @@ def test_no_job_starts_after_the_time_limit(project):
 def test_long_run_repeats_only_what_has_not_passed_on_this_commit(project):
     commit(project, SLOW, "test -e .lab/repaired")
     result, started = invoke(main, "--resume=1")
-    everything = "aws check machine one_host other quick slow test-libraries"
+    everything = "aws check-unit machine one_host other quick slow test-libraries"
     assert (result.exit_code, " ".join(started)) == (1, everything)
     assert listed("--resume=1") == [SLOW]
     (project / ".lab/repaired").touch()
@@ -123,7 +123,7 @@ def test_parts_select_groups_and_names(project):
     assert started == []
     assert result.output.splitlines() == [
         f"  12.0 min  {SLOW}",
-        "   4.0 min  check",
+        "   4.0 min  check-unit",
         "   3.0 min  test-libraries",
         "  19.0 min  in total, or 12 with 2 jobs at a time",
     ]
