@@ -274,7 +274,7 @@ def _merge_commands(commands: Iterable[StringCommand]) -> Commands:
         yield StringCommand(*joined, _separator=" && ")
 
 
-def _merge_writes(writes: Iterable[tuple[str, StringCommand]]) -> Commands:
+def merge_file_writes(writes: Iterable[tuple[str, StringCommand]]) -> Commands:
     """Join commands of `write_file_command`, as each also costs a start of Python.
 
     :param writes: each file's path and command. The joined command begins with the paths, and has
@@ -300,7 +300,7 @@ def _merge_path_changes(steps: Iterable[PathChange]) -> Commands:
     commands = [(step.item.path, _path_change_command(step)) for step in steps]
     for has_stdin, consecutive in groupby(commands, lambda it: bool(it[1].connector_arguments)):
         if has_stdin:
-            yield from _merge_writes(consecutive)
+            yield from merge_file_writes(consecutive)
         else:
             yield from _merge_commands(command for _, command in consecutive)
 

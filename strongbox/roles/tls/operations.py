@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from pyinfra import host, logger, state
@@ -18,6 +18,7 @@ from strongbox.engine.operations import (
     Commands,
     fail_operation,
     host_error,
+    merge_file_writes,
     once_per_run,
     report_change,
     set_owner_and_mode_command,
@@ -123,17 +124,18 @@ def write_key_and_trust_stores(
         except OperatorError:
             yield _build_next_key_remove_command(from_own_cas)
             raise
-        for base, planned in due.items():
-            decision = planned
-            if base in with_key and planned.needs_external_signer:
+        external = [base for base in with_key if due[base].wanted.external]
+        own = {base: item for base, item in due.items() if base not in external}
+        yield from merge_file_writes(_list_store_writes(certificates, own, reading.seen, chains))
+        for base in external:
+            decision = planned = due[base]
+            if planned.needs_external_signer:
                 decision = yield from sign_with_external_signer(certificates, base, planned)
                 if decision.is_current_store_usable or not goes_on:
                     waits[base] = decision
-            yield from _write_truststore(certificates, base, decision, reading.seen)
-            if base in chains:
-                yield _install_next_key_command(certificates, base, chains[base])
-            elif base in with_key:
-                yield from _write_external_keystore_or_csr(certificates, base, decision)
+            writes = _list_store_writes(certificates, {base: decision}, reading.seen, {})
+            yield from merge_file_writes(writes)
+            yield from _write_external_keystore_or_csr(certificates, base, decision)
     except OperatorError as error:
         raise host_error(str(error)) from None
     if blockers := _report_stores_awaiting_action(waits):
@@ -247,25 +249,32 @@ def _log_planned_changes(
             show_diff(f"{base}-trust", old, summarize_truststore(decision.wanted.trusted))
 
 
-def _write_truststore(
-    certificates: HostCertificates, base: str, decision: StoreDecision, seen: ObservedHostStores
-) -> Commands:
-    """Yield the commands that write the truststore if it is due, after any missing PKCS#12 password
-    file.
+def _list_store_writes(
+    certificates: HostCertificates,
+    due: Mapping[str, StoreDecision],
+    seen: ObservedHostStores,
+    chains: Mapping[str, Chain],
+) -> Iterator[tuple[str, StringCommand]]:
+    """Yield the path and command for each store's missing PKCS#12 password file, its truststore if
+    that is due, and its keystore if it has a new chain.
     """
-    paths = certificates.get_store_paths(base)
-    if paths.password and paths.password not in seen.files:
-        yield _build_store_write_command(
-            certificates, paths.password, keystores.generate_store_password().encode()
-        )
-    if decision.writes_truststore:
-        content = keystores.encode_truststore_for_upload(
-            certificates.get_store_type(base), decision.wanted.trusted
-        )
-        convert = partial(keystores.truststore_import_command, certificates.java, paths.password)
-        yield _build_store_write_command(
-            certificates, paths.truststore, content, convert if paths.password else None
-        )
+    write = partial(_build_store_write_command, certificates)
+    for base, decision in due.items():
+        paths, convert = certificates.get_store_paths(base), None
+        if paths.password:
+            convert = partial(
+                keystores.truststore_import_command, certificates.java, paths.password
+            )
+            if paths.password not in seen.files:
+                password = keystores.generate_store_password().encode()
+                yield paths.password, write(paths.password, password)
+        if decision.writes_truststore:
+            content = keystores.encode_truststore_for_upload(
+                certificates.get_store_type(base), decision.wanted.trusted
+            )
+            yield paths.truststore, write(paths.truststore, content, convert)
+        if base in chains:
+            yield paths.keystore, _install_next_key_command(certificates, base, chains[base])
 
 
 def _write_external_keystore_or_csr(
