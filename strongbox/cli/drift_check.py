@@ -122,14 +122,17 @@ def _run_pyinfra(words: Sequence[str]) -> tuple[int, str, str]:
             while True:
                 seconds = time.monotonic() - began
                 show_progress(f"comparing hosts with their declaration, {format_duration(seconds)}")
-                if select.select([read_end], [], [], _TICK_S)[0]:
+                # A process that pyinfra leaves behind may keep the pipe open.
+                is_closed = select.select([read_end], [], [], _TICK_S)[0]
+                ended, status = os.waitpid(pid, 0 if is_closed else os.WNOHANG)
+                if ended:
                     break
         except BaseException:  # a signal may have reached only this process
             os.kill(pid, signal.SIGTERM)
             os.waitpid(pid, 0)
             raise
         os.close(read_end)
-        code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        code = os.waitstatus_to_exitcode(status)
         for file in (stdout_file, stderr_file):
             file.seek(0)
         return code, stdout_file.read(), stderr_file.read()

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from strongbox.inventory.cluster import FORMER_KEYS
+from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.operator_io.unattended_command import find_last_error_line
 from strongbox.roles.evidence.report_history import SettingCommit
@@ -63,10 +64,7 @@ def _search_git_log(folder: Path, setting: str, places: Sequence[Path]) -> list[
 
 def _run_git(folder: Path, *words: str) -> str:
     try:
-        process = subprocess.run(
-            ["git", "-C", str(folder), *words],
-            capture_output=True, check=False, timeout=_TIMEOUT_S,
-        )  # fmt: skip
+        process = run_until_exit(["git", "-C", str(folder), *words], timeout=_TIMEOUT_S)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise GitHistoryError(f"git could not be run: {error}") from None
     if process.returncode:

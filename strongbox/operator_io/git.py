@@ -12,6 +12,7 @@ from pathlib import Path
 
 import click
 
+from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io._tracked_content import is_safe_to_track
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate, escape_controls
@@ -43,10 +44,9 @@ def run_git(root: Path, *words: str | Path, stdin: bytes = b"", ok: Sequence[int
     kept = ("PATH", "HOME", "XDG_CONFIG_HOME", "SUDO_UID", "GIT_CONFIG_")
     environment = {key: value for key, value in os.environ.items() if key.startswith(kept)}
     try:
-        done = subprocess.run(
-            ["git", *words], cwd=root, env=environment, input=stdin, capture_output=True,
-            timeout=_LIMIT_S, check=False,
-        )  # fmt: skip
+        done = run_until_exit(
+            ["git", *words], cwd=root, env=environment, stdin=stdin, timeout=_LIMIT_S
+        )
     except OSError as error:
         reason = error.strerror
     except subprocess.TimeoutExpired:

@@ -1,6 +1,7 @@
 """Makes Ctrl-C exit with 130, SIGTERM with 143 and SIGHUP with 129, after cleaning up.
 
-After Ctrl-C, pyinfra's code is 0, and click's is 1.
+After Ctrl-C, pyinfra's code is 0, and click's is 1. Inherited signal settings and unusable
+standard streams are reset first.
 
 This module is loaded first, so it must import nothing heavy.
 """
@@ -8,6 +9,7 @@ This module is loaded first, so it must import nothing heavy.
 from __future__ import annotations
 
 import atexit
+import fcntl
 import os
 import signal
 import sys
@@ -22,8 +24,33 @@ _MESSAGE = "interrupted: run the same command again to finish\n"
 def replace_pyinfra_handler() -> None:
     """Call `exit_on_interrupt` if this process is pyinfra's command, and still has its handler."""
     if getattr(signal.getsignal(signal.SIGINT), "__module__", "") == "pyinfra_cli.main":
+        _reset_inherited_state()
         with suppress(ValueError):  # not in the main thread
             exit_on_interrupt(atexit._run_exitfuncs)  # the project's own, as under pyinfra
+
+
+def _reset_inherited_state() -> None:
+    """Undo what nohup or a scheduler has passed on, except for the protection from hangups."""
+    _replace_unusable_streams()
+    with suppress(ValueError):  # not in the main thread
+        # Otherwise the kernel discards exit codes, and Python reports 0 for every child.
+        if signal.getsignal(signal.SIGCHLD) == signal.SIG_IGN:
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+        if signal.SIGHUP in signal.pthread_sigmask(signal.SIG_BLOCK, ()):
+            signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        signal.pthread_sigmask(signal.SIG_SETMASK, ())
+
+
+def _replace_unusable_streams() -> None:
+    """Put /dev/null in place of closed standard streams, and of nohup's unreadable input."""
+    while (null := os.open(os.devnull, os.O_RDWR)) <= 2:
+        os.set_inheritable(null, True)
+    if sys.__stdin__ and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE == os.O_WRONLY:
+        os.dup2(null, 0)
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        if getattr(sys, name) is None:
+            setattr(sys, name, os.fdopen(os.dup(null), mode))
+    os.close(null)
 
 
 def exit_on_interrupt(clean_up: Callable[[], None] = lambda: None) -> None:
@@ -77,6 +104,7 @@ def _raise_exit(number: int, _frame: object) -> NoReturn:
 @contextmanager
 def unwind_on_interrupt() -> Iterator[None]:
     """Make the signals raise `SystemExit`, so that a command undoes its partial work."""
+    _reset_inherited_state()
     before = {}
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler):

@@ -10,12 +10,18 @@ import os
 import shlex
 import stat
 import subprocess
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.shell_syntax import find_shell_syntax, find_shell_syntax_in_words
+from strongbox.operator_io.shell_syntax import (
+    find_shell_syntax,
+    find_shell_syntax_in_words,
+    suggest_shell,
+)
 from strongbox.operator_io.text import decode_text, strip_invisible
 
 MAX_SECRET_BYTES = 16 * 1024  # bytes; anything longer is the wrong file
@@ -176,9 +182,8 @@ def run_secret_command(command: tuple[str, ...], what: str) -> bytes:
         raise SecretError(f"{what} command {problem}")
     try:
         # The command inherits the terminal for prompts; only its output is captured.
-        result = subprocess.run(
-            command, stdout=subprocess.PIPE, timeout=_COMMAND_TIMEOUT, check=False
-        )
+        stdin = None if sys.__stdin__ else subprocess.DEVNULL
+        result = run_until_exit(command, stdin=stdin, stderr=None, timeout=_COMMAND_TIMEOUT)
     except subprocess.TimeoutExpired:
         raise SecretError(
             f"{what} command {program!r} took longer than {_COMMAND_TIMEOUT} s: run it by hand, "
@@ -188,12 +193,12 @@ def run_secret_command(command: tuple[str, ...], what: str) -> bytes:
         reason = getattr(error, "strerror", None) or "cannot be run"
         raise SecretError(
             f"{what} command {program!r}: {reason}; check that the program is installed, "
-            "executable and in PATH"
+            f"executable and in PATH{suggest_shell(command)}"
         ) from None
     if result.returncode:
         raise SecretError(
             f"{what} command {program!r} failed with exit code {result.returncode}: run it by "
-            "hand to see why, for example an expired login"
+            f"hand to see why, for example an expired login{suggest_shell(command)}"
         )
     return result.stdout
 

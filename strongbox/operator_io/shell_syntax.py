@@ -1,36 +1,39 @@
-"""Finds the parts of a command line that only a shell would understand."""
+"""Finds the parts of a command line that can only have been meant for a shell.
+
+Whatever a program may take literally or expand itself is accepted, such as ``R&D``, ``~`` or ``*``.
+"""
 
 from __future__ import annotations
 
-import glob
 import os
 import re
 import shlex
+import shutil
 from collections.abc import Sequence
 from pathlib import PurePath
 
 _QUOTED = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
-_WORD = re.compile(rf"""(?:{_QUOTED}|[^ \t\r\n'"\\])+""", re.DOTALL)
-_URL_QUERY = re.compile(r"(?<=\?)[\w.-]+=[^\s&;|<>]*(?:&[\w.-]+=[^\s&;|<>]*)+")
-# Searched for in a line whose quoted parts are hidden.
+_WORD = re.compile(rf"""([ \t\r\n]*)((?:{_QUOTED}|[^ \t\r\n'"\\])+)""", re.DOTALL)
+# These three are for text whose quoted parts are hidden.
 _BASH_ONLY = re.compile(r"[<>]\(|<<<|&>|\|&|\$%|\{[^\s{}]*,[^\s{}]*\}|(?<!\S)(?:\[\[|source)\s")
-_UNQUOTED = (
-    (r"^[A-Za-z_]\w*=", "an assignment"),
-    (r"(?<!\S)#", "a comment"),
-    (r"`|\$\(", "a command substitution"),
-    (r"[<>]", "a redirection"),
-    (r"&|;|\|\||^[(!]", "an operator"),
-    (r"\|", "a pipe"),
-    (r"\$[\w{@*#?$!%]", "a variable"),
-    (r"(?<!\S)~", "a ~"),
-    (r"\{[^\s{}]*,[^\s{}]*\}", "a list in braces"),
-    # A line that begins with an option can only continue the previous one.
-    (r"\n(?!\s*-)", "a line break"),
-    (r"^(?:\.|cd|eval|exec|export|set|source)\s", "a built-in command"),
+_NO_PROGRAM = (
+    (r"[A-Za-z_]\w*=.*", "an assignment"),
+    (r"[(!].*", "an operator"),
+    (r"\.|cd|eval|exec|export|set|source", "a built-in command"),
 )
-_INTERPRETER = re.compile(r"(?:ba|da|k|z|a|fi|pw)?sh|su|runuser|python[\d.]*")
+# Neither <name@example.com> nor >=1, and none that only discards output.
+_REDIRECTION = re.compile(r"[\d&]?(?:<+|>+)(?![=&]|/dev/null$)[^<>]*")
+_OPERATOR = re.compile(r"&&|\|[|&]?|[&;]")
+_SUBSTITUTION = re.compile(r"\$\([^)]*(?:\s|$)|`[\w./-]+(?:\s.*`)?$")
+_OWN_VARIABLE = re.compile(r"\$\{?STRONGBOX_")
+_INTERPRETER = re.compile(r"(?:ba|da|k|z|a|fi|pw)?sh|su|runuser|python[\d.]*|[gm]?awk|perl|jq|yq")
 _SCRIPT_OPTION = re.compile(r"-[a-z]*c|--?[Cc]ommand")
-_HAS_OWN_VARIABLES = re.compile(r"ssh|[gm]?awk|perl|jq|yq")
+# These join their arguments, and give them to a shell.
+_HAS_OWN_SHELL = re.compile(r"(?:(?:auto)?ssh|plink|pwsh|powershell|wsl)(?:\.exe)?|cmd\.exe")
+_TAKES_SEPARATOR = re.compile(
+    r"(?:\b(?:cut|paste|sort|[gm]?awk)\b.* -[dtF]| --\S*(?:delim|sep)\w*)$"
+)
+_QUOTING = "with single quotes in COMMAND around each word whose special characters are literal"
 
 
 def find_shell_syntax(text: str) -> str:
@@ -38,74 +41,110 @@ def find_shell_syntax(text: str) -> str:
 
     The result quotes nothing of the line, which may contain a secret. Quotes must be balanced.
     """
-    text = text.strip()
-    bare = _URL_QUERY.sub("", re.sub(_QUOTED, _hide_quoted, text, flags=re.DOTALL))
-    found = next((name for pattern, name in _UNQUOTED if re.search(pattern, bare)), "")
-    found = found or _find_expansion(_WORD.findall(text))
-    if not found:
+    if not (found := _name_shell_syntax(text)):
         return ""
-    shell = "bash" if _BASH_ONLY.search(bare) else "sh"
+    shell = "bash" if _BASH_ONLY.search(_hide_quoted(text)) else "sh"
     return (
         f"has {found}, but runs without a shell: for `{shell} -c`, write it as "
-        f'["{shell}", "-ec", COMMAND], with its present string as COMMAND; or put single quotes '
-        "around what the program should get unchanged"
+        f'["{shell}", "-ec", COMMAND], {_QUOTING}. If all are literal, only add the quotes'
     )
 
 
 def find_shell_syntax_in_words(words: Sequence[str]) -> str:
     """Like `find_shell_syntax` for a list, whose words are literal unless that makes no sense."""
-    for word in words:
-        name = PurePath(word).name
-        if _INTERPRETER.fullmatch(name) or _HAS_OWN_VARIABLES.fullmatch(name):
+    for index, word in enumerate(words):
+        if _names_program(_INTERPRETER, [word]) or _names_program(_HAS_OWN_SHELL, [word]):
             break
-        if word in ("&&", "||") or re.search(r"\$\{?STRONGBOX_", word):
+        if (word in ("&&", "||") and _separates_commands(words, index)) or (
+            _OWN_VARIABLE.search(word) and not _may_be_script(words, index)
+        ):
             return (
-                "has an operator or a variable among its words, but runs without a shell: write it "
-                'as ["sh", "-ec", COMMAND], with the whole command line as COMMAND'
+                "has an operator or a variable among its words, but runs without a shell: write "
+                f'the whole line as ["sh", "-ec", COMMAND], {_QUOTING}'
             )
     return ""
 
 
-def _hide_quoted(quoted: re.Match[str]) -> str:
-    # Unlike a shell, shlex keeps an escaped line break as an argument.
-    return "\n%" if quoted[0] == "\\\n" else "%"
+def suggest_shell(command: Sequence[str]) -> str:
+    """Return a hint, in parentheses, if a shell would have read a failed command differently."""
+    if any(map(_SCRIPT_OPTION.fullmatch, command)) and _names_program(_INTERPRETER, command):
+        return ""
+    if not any(re.search(r"^[~#]|[$`*&;|<>\n]", word) for word in command):
+        return ""
+    return ' (it runs without a shell: if it needs one, write it as ["sh", "-ec", COMMAND])'
 
 
-def _find_expansion(words: Sequence[str]) -> str:
-    """Name a wildcard that matches a file, or an expansion in double quotes; empty if none."""
-    for index, word in enumerate(words):
-        # A shell, too, leaves a pattern without a match as it is, such as Secrets[0].Value.
-        pattern = re.sub(_QUOTED, _escape_wildcards, word, flags=re.DOTALL)
-        if set(glob.glob(pattern)) - {_unquote(word)}:  # noqa: PTH207
-            return "a wildcard"
-        earlier = [PurePath(_unquote(it)).name for it in words[:index]]
-        for quoted in re.findall(_QUOTED, word, flags=re.DOTALL):
-            if quoted.startswith('"') and _is_left_unexpanded(quoted, earlier):
-                return "a variable or command substitution in double quotes"
+def _name_shell_syntax(text: str) -> str:
+    parts, words = _WORD.findall(text), shlex.split(text)
+    for index, (gap, written) in enumerate(parts):
+        bare = _hide_quoted(written)
+        if index == 0:
+            found = next((name for pattern, name in _NO_PROGRAM if re.fullmatch(pattern, bare)), "")
+            if found and not ("/" in bare and shutil.which(words[0])):
+                return found
+        elif bare == "#" and "\n" not in text.strip():
+            break
+        elif _names_program(_HAS_OWN_SHELL, words[:index]):
+            # That folder does not exist for a remote shell.
+            if "ssh" in words[0] and re.match(r'"?\$\{?STRONGBOX_BUNDLE', written):
+                return "a variable"
+        elif found := _name_operator(bare, words, index) or _name_expansion(written, words, index):
+            return found
+        # A line with more indentation than the first continues it.
+        elif gap.endswith("\n" + parts[0][0].rpartition("\n")[2]) and shutil.which(words[index]):
+            return "a line break"
     return ""
 
 
-def _unquote(word: str) -> str:
-    return "".join(shlex.split(word))
+def _name_operator(bare: str, words: Sequence[str], index: int) -> str:
+    """Name an operator that stands alone, or at a word's edge and before a program."""
+    if _REDIRECTION.fullmatch(bare) and (bare[-1] not in "<>" or _separates_commands(words, index)):
+        return "a redirection"
+    for found in _OPERATOR.finditer(bare):
+        before, after = bare[: found.start()], bare[found.end() :]
+        if before and after:
+            continue
+        if before or after:
+            is_operator = bool(shutil.which(after or "".join(words[index + 1 : index + 2])))
+        else:
+            is_operator = _separates_commands(words, index)
+        if is_operator:
+            return "a pipe" if found[0] == "|" else "an operator"
+    return ""
 
 
-def _escape_wildcards(quoted: re.Match[str]) -> str:
-    return glob.escape(_unquote(quoted[0]))
-
-
-def _is_left_unexpanded(quoted: str, earlier: Sequence[str]) -> bool:
-    """Whether double quotes hold an expansion that the program will not perform either.
-
-    :param earlier: the words before them, without directories.
-    """
-    if any(map(_INTERPRETER.fullmatch, earlier)) and _SCRIPT_OPTION.fullmatch(earlier[-1]):
+def _separates_commands(words: Sequence[str], index: int) -> bool:
+    """Whether an operator is no argument, as it is in ``cut -d ; -f 2`` or after find's -exec."""
+    if index + 1 == len(words) or words[index + 1].startswith(("-", ")")):
         return False
-    text = re.sub(r"\\.", "", quoted)
-    if re.search(r"\$\{?STRONGBOX_", text):
-        return True
-    if any(map(_HAS_OWN_VARIABLES.fullmatch, earlier)):
-        return False
-    # Neither "pa$word" nor the JMESPath filter "[?Name==`kafka`]" is meant as an expansion.
-    if re.search(r"\$[({]|(?<![\w$])\$[A-Z][A-Z0-9_]+\b|^(?!.*\[\?).*`.+`", text):
-        return True
-    return any(name in os.environ for name in re.findall(r"\$([A-Za-z]\w+)", text))
+    return not _TAKES_SEPARATOR.search(" ".join(words[:index]))
+
+
+def _name_expansion(written: str, words: Sequence[str], index: int) -> str:
+    """Name an expansion that the program will not perform either."""
+    text = re.sub(
+        _QUOTED, lambda it: re.sub(r"\\.", "%", it[0][1:-1]) if it[0][0] == '"' else "%", written
+    )
+    if _SUBSTITUTION.match(text) and not _SCRIPT_OPTION.fullmatch(words[index - 1]):
+        return "a command substitution"
+    if _OWN_VARIABLE.search(text) and not _may_be_script(words, index):
+        return "a variable"
+    # The variable's name would become the secret.
+    if PurePath(words[0]).name in ("echo", "printf") and (
+        re.fullmatch(r"(?:\$[A-Z][A-Z0-9_]+|\$[{(].+[})])+", text)
+        or (text.startswith("$") and text[1:] in os.environ)
+    ):
+        return "a variable"
+    return ""
+
+
+def _may_be_script(words: Sequence[str], index: int) -> bool:
+    return len(words[index].split()) > 1 or bool(_SCRIPT_OPTION.fullmatch(words[index - 1]))
+
+
+def _names_program(programs: re.Pattern[str], words: Sequence[str]) -> bool:
+    return any(programs.fullmatch(PurePath(word).name) for word in words)
+
+
+def _hide_quoted(text: str) -> str:
+    return re.sub(_QUOTED, "%", text, flags=re.DOTALL)

@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import os
 import re
-import signal
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
+from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.error_secrets import mask_error_secrets
 from strongbox.operator_io.secret_source import find_command_problem
 from strongbox.operator_io.text import escape_unprintable
 
 _LONGEST = 1024 * 1024  # bytes; more than any certificate chain
 _MAX_REASON_LENGTH = 300  # characters
-_KILLED_S = 5  # time for a killed command to exit
 _COLOUR = re.compile(r"\x1b\[[0-9;]*[A-Za-z]")
 # The output of `set -x` and `curl -v`, which may have any secret, and the frames of stack traces.
 _TRACE = re.compile(r'\++ |[<>] |at \S+\(|\.\.\. \d+ more|File ".*", line \d')
@@ -41,27 +40,16 @@ def run_unattended(
 ) -> int:
     """Run a command and return its exit code. A timeout or interrupt kills its children too.
 
-    The streams are files, because a pipe can fill up, or be held open by a process that the command
-    leaves behind.
-
     :raises subprocess.TimeoutExpired: after *timeout_s*.
     :raises ValueError: if the command needs a shell.
     """
     if problem := find_command_problem(command):
         raise ValueError(f"it {problem}")
     # In its own session the command has no terminal to prompt on, and can be killed as a group.
-    process = subprocess.Popen(
+    return run_until_exit(
         command, stdin=stdin, stdout=stdout, stderr=stderr, env={**os.environ, **variables},
-        start_new_session=True,
-    )  # fmt: skip
-    try:
-        return process.wait(timeout_s)
-    finally:
-        if process.returncode is None:
-            # Processes of another user, as with sudo, may survive, and are not waited for.
-            with suppress(OSError, subprocess.TimeoutExpired):
-                os.killpg(process.pid, signal.SIGKILL)
-                process.wait(_KILLED_S)
+        timeout=timeout_s, start_new_session=True,
+    ).returncode  # fmt: skip
 
 
 def read_command_output(file: IO[bytes]) -> bytes:

@@ -7,17 +7,16 @@ import hashlib
 import ipaddress
 import re
 import secrets
-import select
 import shlex
 import shutil
 import subprocess
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from strongbox.operator_io._child_process import OutputLimitError, is_hangup_ignored, run_until_exit
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.runtime.ssh.config import (
@@ -165,25 +164,20 @@ class SshTarget:
     def _run_ssh(self, options: Sequence[str], stdin: str) -> str:
         words = [word for option in (*_OPTIONS, *options) for word in ("-o", option)]
         self.resolve()  # reports a missing ssh, or a broken configuration
-        with self._write_config() as file, subprocess.Popen(
-            ["ssh", "-F", file, *words, *self._list_destination_words(), "sh"], bufsize=0,
-            executable=shutil.which("ssh"), env=make_proxy_environment(file),
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-        ) as ssh:  # fmt: skip
-            assert ssh.stdin and ssh.stdout
-            output, deadline = b"", time.monotonic() + _LIMIT_S
-            try:
-                with suppress(BrokenPipeError):
-                    ssh.stdin.write(stdin.encode())
-                ssh.stdin.close()
-                while select.select([ssh.stdout], [], [], max(deadline - time.monotonic(), 0))[0]:
-                    if not (chunk := ssh.stdout.read(1 << 16)):
-                        return output.decode(errors="replace")
-                    if len(output := output + chunk) > _MAX_BYTES:
-                        return "it prints more than 1 MiB"
-                return f"it did not answer within {_LIMIT_S} s"
-            finally:
-                ssh.kill()
+        try:
+            with self._write_config() as file:
+                # Under nohup, ssh can end its proxy only in its own session. Otherwise, that proxy
+                # may need the terminal.
+                return run_until_exit(
+                    ["ssh", "-F", file, *words, *self._list_destination_words(), "sh"],
+                    executable=shutil.which("ssh"), env=make_proxy_environment(file),
+                    stdin=stdin.encode(), stderr=subprocess.STDOUT, timeout=_LIMIT_S,
+                    max_bytes=_MAX_BYTES, start_new_session=is_hangup_ignored(),
+                ).stdout.decode(errors="replace")  # fmt: skip
+        except OutputLimitError:
+            return "it prints more than 1 MiB"
+        except subprocess.TimeoutExpired:
+            return f"it did not answer within {_LIMIT_S} s"
 
     def _explain_failure(self, output: str) -> OperatorError:
         with self._write_config() as file:

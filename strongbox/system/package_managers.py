@@ -15,6 +15,8 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
+from strongbox.operator_io._child_process import run_until_exit
+
 _LIMIT_S = 600
 
 
@@ -369,13 +371,13 @@ def run_package_tool(*words: str, aborted: str = "") -> str:
 
     :param aborted: output that marks a declined prompt, which is no failure.
     """
-    done = subprocess.run(
-        words, text=True, check=False, timeout=_LIMIT_S,
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=os.environ | {"LC_ALL": "C"},
-    )  # fmt: skip
-    if done.returncode and not (aborted and aborted in done.stdout):
-        sys.exit("\n".join(done.stdout.splitlines()[-3:]))
-    return done.stdout
+    done = run_until_exit(
+        words, stderr=subprocess.STDOUT, timeout=_LIMIT_S, env=os.environ | {"LC_ALL": "C"}
+    )
+    output = re.sub(r"\r\n?", "\n", done.stdout.decode(errors="replace"))
+    if done.returncode and not (aborted and aborted in output):
+        sys.exit("\n".join(output.splitlines()[-3:]))
+    return output
 
 
 Manager = Apt | Dnf

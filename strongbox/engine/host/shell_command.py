@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import subprocess
 from dataclasses import dataclass
+
+from strongbox.operator_io._child_process import run_until_exit
 
 
 @dataclass(frozen=True)
@@ -14,9 +15,7 @@ class ShellResult:
 
 
 def run_shell(command: str, stdin: str) -> ShellResult:
-    done = subprocess.run(
-        ["sh", "-c", f"export LC_ALL=C.UTF-8 LANGUAGE=; {command}"],
-        input=stdin.encode(), capture_output=True, check=False,
-    )  # fmt: skip
+    script = f"export LC_ALL=C.UTF-8 LANGUAGE=; {command}"
+    done = run_until_exit(["sh", "-c", script], stdin=stdin.encode())
     stdout, stderr = (data.decode(errors="replace") for data in (done.stdout, done.stderr))
     return ShellResult(done.returncode, stdout, stderr)

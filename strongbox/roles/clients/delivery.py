@@ -22,6 +22,7 @@ from strongbox.operator_io import atomic_write, unattended_command
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.mask_secrets import MASK
 from strongbox.operator_io.secret_source import find_command_problem
+from strongbox.operator_io.shell_syntax import suggest_shell
 from strongbox.roles.clients.client_bundle import LIBRDKAFKA, PASSWORD, ClientCertIssuer
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from strongbox.roles.tls.expiry_report import report_client_certificates
@@ -171,11 +172,11 @@ def _run_delivery_command(declared: ClientDelivery, client: ClientIdentity, bund
             reason = getattr(error, "strerror", None) or str(error)
             return (
                 f"cannot be run ({reason}): it must be executable, and a script needs a #! line "
-                "and Unix line ends"
+                f"and Unix line ends{suggest_shell(declared.command)}"
             )
         if not code:
             return ""
         text = read_masked(errors)
         reason = unattended_command.find_last_error_line(text, read_masked(output))
     hint = unattended_command.suggest_unix_line_ends(declared.command, text)
-    return f"failed with exit code {code}: {reason!r}{hint}"
+    return f"failed with exit code {code}: {reason!r}{hint or suggest_shell(declared.command)}"

@@ -12,7 +12,9 @@ from pathlib import Path
 
 from pydantic import BaseModel, Field, ValidationError
 
+from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.secret_source import find_command_problem
+from strongbox.operator_io.shell_syntax import suggest_shell
 from strongbox.operator_io.unattended_command import find_last_error_line
 from strongbox.roles.evidence.host.host_state import Jar
 from strongbox.roles.evidence.sbom import render_sbom
@@ -107,10 +109,8 @@ class LibraryScanner:
             file = Path(folder) / "sbom.cdx.json"  # some scanners tell the format by the name
             file.write_text(sbom)
             try:
-                result = subprocess.run(
-                    [word.replace("{sbom}", str(file)) for word in self.command],
-                    stdin=subprocess.DEVNULL, capture_output=True, timeout=_TIMEOUT_S, check=False,
-                )  # fmt: skip
+                command = [word.replace("{sbom}", str(file)) for word in self.command]
+                result = run_until_exit(command, timeout=_TIMEOUT_S)
             except subprocess.TimeoutExpired:
                 return [], f"{program} took more than {_TIMEOUT_S} s: run it by hand to see why"
             except OSError as error:
@@ -121,7 +121,7 @@ class LibraryScanner:
             found = []
             problem = f"{program} printed no CycloneDX JSON: add the option for that format"
         if result.returncode and not (found and result.returncode in _FINDING_EXIT_CODES):
-            reason = find_last_error_line(result.stderr)
+            reason = find_last_error_line(result.stderr) + suggest_shell(self.command)
             problem = (
                 f"{program} failed with exit code {result.returncode} ({reason})"
                 ": run it by hand on a report's sbom.json"

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import escape_unprintable
 
@@ -151,10 +152,8 @@ class ReportSigning:
 
 def _run_ssh_keygen(*words: str | Path, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     try:
-        return subprocess.run(
-            ["ssh-keygen", "-q", "-n", NAMESPACE, *map(str, words)],
-            input=stdin, capture_output=True, check=False, timeout=_TIMEOUT_S,
-        )  # fmt: skip
+        command = ["ssh-keygen", "-q", "-n", NAMESPACE, *map(str, words)]
+        return run_until_exit(command, stdin=stdin, timeout=_TIMEOUT_S)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise SigningError(
             f"ssh-keygen, which signs and verifies reports, failed ({error}): it needs OpenSSH 8.9 "

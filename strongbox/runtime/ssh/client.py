@@ -10,7 +10,6 @@ import os
 import re
 import signal
 import socket
-import subprocess
 from base64 import b64decode
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -30,6 +29,7 @@ from pyinfra.connectors.ssh_util import load_key_with_certificate
 from pyinfra.connectors.sshuserclient import client as ssh_client
 
 from strongbox.engine import pyinfra_patches
+from strongbox.operator_io._child_process import start_child
 from strongbox.runtime.ssh import algorithms
 from strongbox.runtime.ssh.config import (
     DEFAULT_IDENTITY_FILES,
@@ -370,9 +370,8 @@ def _connect_through_proxy(
         with _LOGIN_SLOTS:
             with theirs:
                 # In its own session, the command has no terminal on which to prompt.
-                program = subprocess.Popen(
-                    f"exec {command}",
-                    shell=True,
+                program = start_child(
+                    ["/bin/sh", "-c", f"exec {command}"],
                     stdin=child_fd,
                     stdout=child_fd,
                     stderr=errors,

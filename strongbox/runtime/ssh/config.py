@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 
 from paramiko import SSHException
 
+from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.text import decode_text
 from strongbox.runtime.ssh import algorithms
 
@@ -77,21 +78,15 @@ class ResolvedSshConfig:
         """
         options = [*(("-l", user) if user else ()), *(("-p", str(port)) if port else ())]
         try:
-            process = subprocess.run(
-                ["ssh", "-G", "-F", file, *options, "--", hostname],
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                errors="surrogateescape",
-                check=False,
-            )
+            process = run_until_exit(["ssh", "-G", "-F", file, *options, "--", hostname])
         except OSError:
             raise SshConfigError("ssh is not installed on this machine") from None
         if process.returncode:
-            raise SshConfigError(f"ssh rejects its configuration: {process.stderr.strip()}")
+            reason = os.fsdecode(process.stderr).replace("\r\n", "\n").strip()
+            raise SshConfigError(f"ssh rejects its configuration: {reason}")
         self._file, self._hostname = file, hostname
         self._said: dict[str, list[str]] = defaultdict(list)
-        for line in process.stdout.splitlines():
+        for line in os.fsdecode(process.stdout).splitlines():
             key, _, value = line.partition(" ")
             self._said[key].append(value)
 
@@ -211,10 +206,7 @@ def list_hops(command: str, environment: Mapping[str, str] | None = None) -> Ite
 def _run_ssh_g(
     program: str, words: Sequence[str], environment: Mapping[str, str] | None = None
 ) -> dict[str, str]:
-    output = subprocess.run(
-        [program, "-G", *words], stdin=subprocess.DEVNULL, capture_output=True, text=True,
-        errors="surrogateescape", env=environment, check=False,
-    ).stdout  # fmt: skip
+    output = os.fsdecode(run_until_exit([program, "-G", *words], env=environment).stdout)
     return dict(re.findall(r"^(\w+) (.*)$", output, re.M))
 
 
@@ -264,11 +256,10 @@ def explain_failed_negotiation(command: str, errors: str, environment: Mapping[s
         words = [re.sub("^-q", "-", word) for word in words if word != "-q"]
         options = ("LogLevel=DEBUG2", "PreferredAuthentications=none", "ControlPath=none")
         try:
-            log = subprocess.run(
+            log = run_until_exit(
                 [program, *(f"-o{option}" for option in options), *words], env=environment,
-                stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace",
-                timeout=_PROBE_TIMEOUT_S, start_new_session=True, check=False,
-            ).stderr  # fmt: skip
+                timeout=_PROBE_TIMEOUT_S, start_new_session=True,
+            ).stderr.decode(errors="replace").replace("\r\n", "\n")  # fmt: skip
         except subprocess.TimeoutExpired:
             return ""
         if not (proposal := _PROPOSAL.search(log.partition("peer server KEXINIT proposal")[2])):

@@ -32,7 +32,7 @@ _WRAPPERS = {"stdbuf", "timeout", "setpriv", "systemd-run", "xargs", "unshare", 
 _RUNNERS = {
     "run", "Popen", "check_output", "command_stdout", "run_command_for_error",
     "run_package_tool", "run_command", "_run_inspection_command", "run_host_script",
-    "run_script_checked",
+    "run_script_checked", "run_until_exit",
 }  # fmt: skip
 _OPERATOR_ONLY = (
     "cli/", "compat/", "inventory/", "operator_io/git.py", "project/", "version.py",

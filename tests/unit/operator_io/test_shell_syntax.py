@@ -41,34 +41,29 @@ def folder(tmp_path, monkeypatch):
     ("text", "kind"),
     [
         ("mkdir -p made && cat key.txt", "an operator"),
-        ("mkdir made;cat key.txt", "an operator"),
+        ("mkdir made; cat key.txt", "an operator"),
         ("false || cat key.txt", "an operator"),
         ("cat key.txt & wait", "an operator"),
         ("(cat key.txt)", "an operator"),
-        ("cat key.txt|head -n 1", "a pipe"),
+        ("cat key.txt | head -n 1", "a pipe"),
         ("cat <key.txt", "a redirection"),
-        ("cat key.txt 2>/dev/null", "a redirection"),
+        ("cat key.txt 2> made", "a redirection"),
+        ("cat key.txt |head", "a pipe"),
+        ("mkdir made&& cat key.txt", "an operator"),
+        ("cat key.txt$STRONGBOX_CLIENT", "a variable"),
+        ("basename $(cat key.txt)", "a command substitution"),
         ("cat <(echo canary)", "a redirection"),
         ("echo $WORD", "a variable"),
         ("echo ${UNSET:-canary}", "a variable"),
-        ("echo $'canary'", "a variable"),
-        ('echo "$WORD"', "in double quotes"),
-        ('echo "$word_too"', "in double quotes"),
-        ('echo "canary$STRONGBOX_CLIENT"', "in double quotes"),
-        ('echo "$(cat key.txt)"', "in double quotes"),
-        ('echo "`cat key.txt`"', "in double quotes"),
-        ("sh -c 'echo $0' \"$WORD\"", "in double quotes"),
+        ('echo "$WORD"', "a variable"),
+        ('echo "$word_too"', "a variable"),
+        ('echo "canary$STRONGBOX_CLIENT"', "a variable"),
+        ('echo "$(cat key.txt)"', "a command substitution"),
+        ('echo "`cat key.txt`"', "a command substitution"),
         ("echo $(cat key.txt)", "a command substitution"),
         ("echo `cat key.txt`", "a command substitution"),
-        ("cat ~/key.txt", "a ~"),
-        ("cat *.txt", "a wildcard"),
-        ("cat 'key'.t?t", "a wildcard"),
-        ("cat [k]ey.txt", "a wildcard"),
-        ("printf %s {can,ary}", "a list in braces"),
-        ("echo canary # for the CA", "a comment"),
         ("TOKEN=canary printenv TOKEN", "an assignment"),
         ("mkdir made\ncat key.txt", "a line break"),
-        ("cat \\\n  -u key.txt", "a line break"),
         ("exec cat key.txt", "a built-in command"),
     ],
 )
@@ -98,10 +93,59 @@ def test_shell_syntax_is_refused_with_a_form_that_works(folder, text, kind):
         'ssh keys.test "cat $HOME/key"',
         'awk "{print $NF}" key.txt',
         "search index=* {id} sbom:{sbom}",
+        "cat R&D/ca a;b a|b a<b a>b a$b a(1) a`b ~a #a",
+        "cat /mnt/c$/ca $RECYCLE.BIN/ca",
+        "echo pa$word",
+        "echo '$WORD'",
+        "pass show '&&' a '|' b",
+        "curl https://vault.test/key?raw&$select=value;v=1&a[]=2",
+        "sql Server=db;Database=keys; secret-of-kafka",
+        "aws lambda invoke --qualifier $LATEST --query {a:A,b:B} --cli-input-json file://~/in",
+        "gpg -r <ops@example.test> --homedir ~/.gnupg -d ca.gpg",
+        "search {id} count >=1",
+        "cut -d | -f 2 key.txt",
+        "cut -f 2 -d ; key.txt",
+        "find . -name *.txt -exec cat {} ;",
+        "find . ( -name a ) -exec cat {} ; -quit",
+        "ssh -i ~/.ssh/id keys.test cd $HOME && cat <key | head -n 1",
+        'flock lock -c "cp $STRONGBOX_BUNDLE/* $(pwd)"',
+        'doppler run --command "echo $WORD"',
+        "sudo -i cat $HOME/key",
+        "pass show\n  kafka/ca",
+        "sudo -u keys\n  cat key.txt",
+        "./print-key 2>/dev/null # a | b",
     ],
 )
 def test_quoted_and_plain_arguments_reach_the_program(folder, text):
     assert parse_command_setting(text) == tuple(shlex.split(text))
+
+
+@pytest.mark.parametrize("text", ["cat ~/key.txt", "cat $HOME/key.txt", "cat *.txt", "~/print-key"])
+def test_failed_command_that_may_expect_a_shell_gets_a_hint(folder, text):
+    with pytest.raises(SecretError, match="it runs without a shell: if it needs one"):
+        run_secret_command(parse_command_setting(text), "passphrase")
+
+
+def test_refusal_says_to_quote_what_a_shell_would_misread(folder):
+    Path("R&D").write_text("canary")
+    assert "single quotes in COMMAND" in find_command_problem(
+        parse_command_setting("cat R&D | cat")
+    )
+    for command in ("cat R&D", ["sh", "-ec", "cat 'R&D' | cat"]):
+        assert run_secret_command(parse_command_setting(command), "passphrase") == b"canary"
+
+
+def test_local_bundle_is_not_left_to_a_remote_shell():
+    text = "ssh app.test mkdir app && scp -r $STRONGBOX_BUNDLE/ app.test:app"
+    assert "a variable" in find_command_problem(parse_command_setting(text))
+
+
+@pytest.mark.parametrize(
+    "words",
+    [("flock", "lock", "-c", "cp $STRONGBOX_BUNDLE/* app"), ("get", "--separator", "||", "a")],
+)
+def test_list_with_a_script_or_a_separator_is_accepted(words):
+    assert parse_command_setting(words) == words
 
 
 def test_words_of_a_list_reach_the_program(folder):

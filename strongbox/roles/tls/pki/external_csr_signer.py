@@ -14,6 +14,7 @@ from tempfile import TemporaryFile
 from strongbox.operator_io.error_secrets import mask_error_secrets
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import find_command_problem
+from strongbox.operator_io.shell_syntax import suggest_shell
 from strongbox.operator_io.unattended_command import (
     find_last_error_line,
     read_command_output,
@@ -78,7 +79,7 @@ def _sign_with_command(
             if code:
                 text = read_command_output(errors)
                 reason = find_last_error_line(text, read_command_output(output))
-                reason += suggest_unix_line_ends(command, text)
+                reason += suggest_unix_line_ends(command, text) or suggest_shell(command)
                 raise SignerError(
                     f"the signer command {program} failed with exit code {code}: "
                     f"{reason} (to see its full output, run {_SETTING}.command "
@@ -87,7 +88,7 @@ def _sign_with_command(
             return read_command_output(output)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or "cannot be run"
-        reason += suggest_unix_line_ends(command, b"")
+        reason += suggest_unix_line_ends(command, b"") or suggest_shell(command)
         raise SignerError(
             f"{program}: {reason}: set {_SETTING}.command to an executable on this machine"
         ) from None
