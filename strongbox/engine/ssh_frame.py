@@ -25,10 +25,12 @@ STEP_VARIABLE = "STRONGBOX_STEP"
 _MAX_BYTES, _LINE_COST = MAX_REPLY_BYTES * 3 // 2, 100
 _MAX_NOISE_BYTES = 1 << 20
 _CHUNK, _TICK_S = 1 << 18, 1.0
-# stderr follows stdout on the same stream, as a login script may redirect either.
+# stderr follows stdout on the same stream, as a login script may redirect either. sed stops at
+# the exit status, as a daemon that the command has started may keep stderr open.
 _FRAME = (
     f'c=${STEP_VARIABLE}; unset {STEP_VARIABLE}; exec 3>&1; echo "$0<"; '
-    'e=$(sh -c "$c" 2>&1 >&3 3>&-{stdin}); s=$?; printf "%s\\n" "$0>$s" "$e" "$0."; {linger}exit $s'
+    'e=$({{ sh -c "$c" 2>&1 >&3 3>&-{stdin}; echo "$0>$?"; }} | sed "/$0>/q"); s=${{e##*"$0>"}}; '
+    'printf "%s\\n" "$0>$s" "${{e%"$0>"*}}" "$0."; {linger}exit $s'
 )
 # Messages are parsed, so they must not be translated.
 _LOCALE = ("LC_ALL=C.UTF-8", "LANGUAGE=")
@@ -152,7 +154,9 @@ class FramedCommand:
         while self.read_line() is not None:
             pass
         lines = [*iter(self._read_raw_line, f"{self._token}.".encode())]
-        return [] if lines == [b""] else lines
+        while lines and not lines[-1]:
+            lines.pop()
+        return lines
 
     def close(self) -> None:
         if self.channel is not None:

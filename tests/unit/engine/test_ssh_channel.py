@@ -13,6 +13,7 @@ from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.engine.run_options import SessionError
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
+from tests.support.execution.daemon import Daemon
 from tests.support.hosts.ssh_host import SshHost
 from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, repeat
 
@@ -80,6 +81,14 @@ def test_output_of_a_login_scripts_background_job_does_not_corrupt_a_call(connec
         login="for i in $(seq 300); do echo 'tls: tick'; sleep .002; done &", sudo=PLAIN
     )
     assert host_call(repeat, "x", 10**6).run_on(server.host) == "x" * 10**6
+
+
+@pytest.mark.parametrize("options", [{}, {"_stdin": "unread"}])
+def test_step_does_not_wait_for_a_daemon_that_it_starts(connect, tmp_path, options):
+    with Daemon(tmp_path) as daemon:
+        script = f"{daemon.start}; echo a; printf 'b>0' >&2; exit 3"
+        assert run(connect(), script, **options) == (False, ["a"], ["b>0"])
+        assert daemon.is_running()
 
 
 def test_upload_works_with_login_script_output_and_does_not_use_sudo(connect):
@@ -202,7 +211,11 @@ def test_sudo_that_allows_only_some_commands_is_quoted_without_the_command(conne
         ("cat /dev/zero", "the reply is larger than 32 MiB"),
         ("yes", "the reply is larger than 32 MiB"),
         ('/usr/bin/python3 "$@" | sed -u 4q', "the reply is incomplete|Broken"),
-        ("kill -9 $(ps -o ppid= $(ps -o ppid= $PPID))", "the reply is incomplete: the connection"),
+        ("kill -9 $(ps -o ppid= $(ps -o ppid= $PPID))", "the reply is incomplete"),
+        (
+            "kill -9 $(ps -o ppid= $(ps -o ppid= $(ps -o ppid= $(ps -o ppid= $PPID))))",
+            "the reply is incomplete: the connection",
+        ),
     ],
 )
 def test_invalid_reply_from_a_host_gives_a_one_line_error(connect, python, message):
