@@ -92,7 +92,7 @@ def revoke_certificates(
     :raises RevokeError: after the change, if a host that is not skipped may still accept them.
     """
     typed, now = [*map(parse_serial, serials)], datetime.datetime.now(datetime.UTC)
-    with open_inventory_connections(inventory) as hosts:
+    with open_inventory_connections(inventory, is_essential=True) as hosts:
         cluster = hosts.cluster
         skipped = resolve_skipped_hosts(cluster, skip_hosts)
         client = _find_client(cluster, principal, now)

@@ -28,7 +28,9 @@ from strongbox.cli.common import (
     print_json,
     replace_inventory_placeholder,
 )
+from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.loader import read_cluster_and_inventory
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import count_with_noun
 from strongbox.operator_io.uncommitted import remind_to_commit
@@ -49,12 +51,14 @@ from strongbox.roles.tls.pki.issued_client_certs import (
     DeliveryState,
     load_issued_cert_records,
     load_superseded_certificates,
+    skipping_damaged_records,
 )
 from strongbox.roles.tls.pki.revoked_certificates import (
     is_certificate_revoked,
     load_revoked_certificates,
 )
 from strongbox.roles.tls.pki.trust_anchor import SIGN, locate_anchor
+from strongbox.runtime.process_secrets import remove_passphrase_from_env
 
 
 @click.group()
@@ -234,7 +238,7 @@ def renew(
             f"--{given[0]} is for one client: leave it out with {'--all' if is_all else '--due'}"
         )
     refuse_operator_with_listener(options["operator"], options["listener"])
-    cluster = load_cluster_for_cli(inventory)
+    cluster = _load_for_due_renewal(inventory) if is_due else load_cluster_for_cli(inventory)
     settings = cluster.any_host.tls
     if passphrase_file:
         source = {"passphrase_file": passphrase_file, "passphrase_command": None}
@@ -242,7 +246,9 @@ def renew(
     options["keyring"] = CaKeyring.from_settings(settings)
     _end_with_commit_reminder(cluster)
     if is_due:
-        _renew_due(cluster, inventory, options)
+        failures: list[str] = []
+        with skipping_damaged_records(failures.append):
+            _renew_due(cluster, inventory, options, failures)
     elif name is None:
         _renew_all(cluster, inventory, options)
     else:
@@ -268,6 +274,16 @@ def forget(inventory: str, name: str, operator: bool, listener: str) -> None:
     cluster = load_cluster_for_cli(inventory)
     _end_with_commit_reminder(cluster)
     forget_client(cluster, name, operator, listener)
+
+
+def _load_for_due_renewal(inventory: str) -> Cluster:
+    """Return the cluster despite invalid settings on which no renewal depends."""
+    try:
+        return load_cluster_for_cli(inventory)
+    except SettingsError:
+        cluster = read_cluster_and_inventory(inventory, is_essential=True)[0]
+    remove_passphrase_from_env(cluster)
+    return cluster
 
 
 def _list_revoked(cluster: Cluster) -> frozenset[str]:
@@ -354,14 +370,17 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
     _renew_each(cluster, inventory, selected, options, failures)
 
 
-def _renew_due(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
+def _renew_due(
+    cluster: Cluster, inventory: str, options: dict[str, Any], failures: list[str]
+) -> None:
     remove_abandoned_staging_folders()
     settings, revoked = cluster.any_host.tls, _list_revoked(cluster)
     issuer = replace(
         ClientCertIssuer.from_settings(settings, cluster.name), keyring=options["keyring"]
     )
     records = {it.bundle_name: it for it in load_issued_cert_records(cluster.ca_folder)}
-    renewable, failures = _separate_own_keys(cluster, issuer, settings.renew_fraction)
+    renewable, refusals = _separate_own_keys(cluster, issuer, settings.renew_fraction)
+    failures += refusals
     failures += [
         f"{name}: is in tls_client_delivery, but not in `strongbox clients list`: create its first "
         f"bundle with `strongbox clients issue {name}`, or correct or remove the entry"

@@ -95,7 +95,7 @@ def revoke_host_certificates(
     """
     # Before the hosts are read: a run that begins afterwards issues later certificates.
     now = datetime.datetime.now(datetime.UTC)
-    with open_inventory_connections(inventory) as hosts:
+    with open_inventory_connections(inventory, is_essential=True) as hosts:
         cluster = hosts.cluster
         skipped = resolve_skipped_hosts(cluster, skip_hosts)
         if is_connector:

@@ -116,7 +116,7 @@ def revoke_principal(
 
     :param skip_hosts: hosts that need not confirm, besides those in the setting of that name.
     """
-    with open_inventory_connections(inventory) as hosts:
+    with open_inventory_connections(inventory, is_essential=True) as hosts:
         skipped = resolve_skipped_hosts(hosts.cluster, skip_hosts)
         found = _look_up_principal(hosts.cluster, name, operator)
         brokers = _rank_brokers(hosts, skipped)

@@ -13,6 +13,7 @@ from strongbox.cli.common import (
 )
 from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.roles.access.revocation_list import FILE
+from strongbox.roles.tls.pki.issued_client_certs import skipping_damaged_records
 
 
 @click.command()
@@ -66,6 +67,9 @@ def revoke(
       strongbox revoke -i inventories/prod.py --host kafka4.example.com
     """
     skipped = ",".join(skip_hosts).replace(",", " ").split()
+    click.get_current_context().with_resource(
+        skipping_damaged_records(_warn, needed=name.removesuffix(OPERATOR_SUFFIX))
+    )
     if host or connector:
         if lift:
             raise CliError(
@@ -105,6 +109,10 @@ def revoke(
         skip_hosts=skipped,
     ):  # fmt: skip
         click.echo(replace_inventory_placeholder(line))
+
+
+def _warn(text: str) -> None:
+    click.echo(f"warning: {text}", err=True)
 
 
 def _block_or_unblock_name(

@@ -18,6 +18,7 @@ from pyinfra import host
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
+from strongbox.engine.run_options import is_essential_run
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
@@ -41,8 +42,9 @@ from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.host_context import CONNECT, CONTROLLER, KAFKA, ZOOKEEPER
+from strongbox.wiring.stale_folder import record_commit_of_renewal
 
-NEEDS = DeployNeeds(no_limit=True)
+NEEDS = DeployNeeds(no_limit=True, is_essential=lambda data: data.get("rotate", "due") == "due")
 
 
 def rotate_certs() -> None:
@@ -51,6 +53,12 @@ def rotate_certs() -> None:
     if not all(map(is_host_in_limit, hosts.hosts)):
         raise host_error("a rotation works on all hosts, so --limit and --exclude cannot be used")
     revoked = sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
+    if is_essential_run():
+        hosts = rotation.leave_out_unrenewable_hosts(hosts, revoked.removed)
+        if host.name not in hosts.hosts:
+            return
+        if rotation.applies_settings(host_site.certificates):
+            record_commit_of_renewal(cluster)
     if hosts.is_expiry_recovery:
         _replace_expired_certificates(host_site, hosts)
     else:

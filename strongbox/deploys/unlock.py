@@ -17,12 +17,14 @@ from pyinfra import host, logger
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import barrier
+from strongbox.engine.operations import barrier, host_error
+from strongbox.engine.run_options import is_folder_outdated
 from strongbox.roles.common.deploy import install_packages_and_accounts
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.kafka import deploy as kafka
+from strongbox.roles.tls.pki.revoked_hosts import list_own_subjects
 from strongbox.roles.tls.revocation_sync import sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.snapshot_restore import (
@@ -41,7 +43,7 @@ from strongbox.wiring.missed_work import advise_on_missed_work, prefetch_missed_
 from strongbox.wiring.replaced_hosts import find_replaced_hosts
 from strongbox.wiring.restored_quorums import list_restored_quorums
 
-NEEDS = DeployNeeds()
+NEEDS = DeployNeeds(is_essential=lambda data: not data.get("volumes_snapshot_confirm"))
 
 
 def unlock(*, reports_missed_work: bool = True) -> None:
@@ -80,7 +82,13 @@ def unlock(*, reports_missed_work: bool = True) -> None:
     reports_missed_work &= not (host_site.is_idle or not_installed or awaits_wipe)
     if reports_missed_work:
         prefetch_missed_work(host_site)
-    sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
+    revoked = sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
+    subjects = list_own_subjects(cluster.name, host_site.node.common.hostname)
+    if is_folder_outdated() and revoked.removed.issuperset(subjects):
+        raise host_error(
+            "was removed and revoked, so it gets no keys: run `git pull`, or add --data "
+            f"skip_hosts={host.name}. Nothing was changed"
+        )
     volumes.unlock_volumes(host_site.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     if not_installed or awaits_wipe:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,7 +11,7 @@ from strongbox.system.archive_spec import ArchiveNeed
 
 @dataclass(frozen=True, kw_only=True)
 class DeployNeeds:
-    """The functions among these take the declared cluster.
+    """The ``find_`` functions take the declared cluster.
 
     :param name: set from the deploy's module; empty for an operator's own deploy.
     :param archive: what it needs of Kafka's archive and plugins, which a fresh clone lacks.
@@ -27,6 +27,8 @@ class DeployNeeds:
     :param removes_brokers: it accepts ``move_off``, also for brokers that are unreachable.
     :param no_dry_run: what it does that has no dry run, if so.
     :param no_limit: it refuses ``--limit`` and ``--exclude``.
+    :param is_essential: returns, for a host's data, whether the cluster needs this run to stay up.
+        Such a run goes on despite problems that do not make it harmful.
     """
 
     name: str = ""
@@ -43,6 +45,7 @@ class DeployNeeds:
     removes_brokers: bool = False
     no_dry_run: str = ""
     no_limit: bool = False
+    is_essential: Callable[[Mapping[str, Any]], bool] = lambda _: False
 
 
 #: The needs of ``site``, which are also assumed of an operator's own deploy.

@@ -25,3 +25,8 @@ def add_next_step(text: str) -> None:
         logger.warning(text)
     elif text not in steps:
         steps.append(text)
+
+
+def fail_at_end(text: str) -> None:
+    """Let the run do its other work, then end with this error and exit code 1, also if dry."""
+    state.strongbox_failures.append(text)  # type: ignore[attr-defined]

@@ -28,6 +28,7 @@ class RunOptions:
     ``absent`` are the hosts that are down and left out. ``deploys`` are those that it runs.
     ``after_locking`` is called once, however the deploy begins, and may refuse the run.
     ``inventory`` is its path, which the hosts' greenlets cannot get from click.
+    ``is_essential`` holds if it does for all its deploys: see `DeployNeeds`.
     """
 
     dry: bool = False
@@ -36,6 +37,7 @@ class RunOptions:
     deploys: tuple[DeployNeeds, ...] = ()
     after_locking: Callable[[], None] = lambda: None
     inventory: str = field(default_factory=_read_inventory_argument)
+    is_essential: bool = False
 
 
 def get_run_options() -> RunOptions:
@@ -54,6 +56,20 @@ def get_run_options() -> RunOptions:
             "roles`"
         )
     return run_options
+
+
+def is_essential_run() -> bool:
+    """Return `RunOptions.is_essential`; False outside a cluster's deploy."""
+    return getattr(getattr(state, "strongbox_options", None), "is_essential", False)
+
+
+def mark_folder_outdated() -> None:
+    """Record that this run goes on although the hosts may have newer settings than the folder."""
+    state.strongbox_outdated = True  # type: ignore[attr-defined]
+
+
+def is_folder_outdated() -> bool:
+    return getattr(state, "strongbox_outdated", False)
 
 
 def is_on_command_line(setting: str) -> bool:

@@ -168,7 +168,7 @@ class Cluster:
 
     :param nodes: each host with its main service, which on a shared host is the broker.
     :param migration: the phase that its hosts have reached in a migration from ZooKeeper to KRaft.
-    :param lost: unreachable hosts that this run removes.
+    :param lost: unreachable hosts that this run removes, or leaves out by itself.
     :param left: the takeover is complete, and nothing remains of the old cluster.
     :param skips_hosts: False to ignore ``skip_hosts``, for work that tries every host and reports
         those that are down.

@@ -10,6 +10,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import click
+
 from strongbox.engine.pyinfra_patches import speed_up_inventory_loading
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import ROLES, Cluster, RawInventoryHost, build_cluster
@@ -19,18 +21,27 @@ from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS, SERVICES
 from strongbox.inventory.shared_hosts import ENTRIES, find_conflicting_data, select_services
 from strongbox.inventory.stored_confirmations import read_host_data
-from strongbox.operator_io.text import abbreviate, decode_text
+from strongbox.operator_io.text import abbreviate, decode_text, escape_controls
 
 WRONG_FOLDER_HINT = "there is no config.py here: run this in the cluster folder"
 # Names that Ansible and other tools give to folders of settings, and to the files in them.
 _FOLDER = re.compile(r"(group|host)s?[_-]?(data|vars?)", re.IGNORECASE)
 _FILE = re.compile(r"[\w-]+(\.ya?ml|\.json|\.toml|\.ini|\.py(\.txt)?)?", re.IGNORECASE)
+# The prefixes of the settings on which no unlock, renewal or revocation depends.
+_UNRELATED = (
+    "access_",
+    "evidence_",
+    "patch_",
+    *(f"{it.settings.prefix}_config" for it in SERVICES),
+)
 
 
-def cluster_from_inventory(inventory: Any, path: str) -> Cluster:
+def cluster_from_inventory(inventory: Any, path: str, *, is_essential: bool = False) -> Cluster:
     """Validate a loaded pyinfra inventory, and return the cluster that it declares.
 
     :param path: the inventory's file.
+    :param is_essential: for an unlock, renewal or revocation: only warn of invalid settings on
+        which it does not depend, and leave them out.
     :raises SettingsError: with one line for each problem.
     """
     from pyinfra.api.connectors import get_all_connectors
@@ -55,7 +66,25 @@ def cluster_from_inventory(inventory: Any, path: str) -> Cluster:
     # --limit narrows what is done, never what is checked: a role needs to know all hosts.
     hosts = {host.name: RawInventoryHost(host.groups, read_host_data(host)) for host in inventory}
     hosts = {name: _drop_inherited_pcrs(inventory, name, it) for name, it in hosts.items()}
-    return expand_host_names(build_cluster(hosts, keys))
+    try:
+        return expand_host_names(build_cluster(hosts, keys))
+    except SettingsError as error:
+        if not is_essential:
+            raise
+        problems = error
+    try:
+        cluster = build_cluster({name: _drop_unrelated(it) for name, it in hosts.items()}, keys)
+    except SettingsError:
+        raise problems from None
+    cluster = expand_host_names(cluster)
+    for line in str(problems).splitlines():
+        click.echo(f"warning: {escape_controls(line)}", err=True)
+    return cluster
+
+
+def _drop_unrelated(host: RawInventoryHost) -> RawInventoryHost:
+    data = {key: it for key, it in host.data.items() if not key.startswith(_UNRELATED)}
+    return RawInventoryHost(host.groups, data)
 
 
 def _drop_inherited_pcrs(inventory: Any, name: str, host: RawInventoryHost) -> RawInventoryHost:
@@ -207,7 +236,9 @@ def read_cluster(path: str) -> Cluster:
     return read_cluster_and_inventory(path)[0]
 
 
-def read_cluster_and_inventory(path: str, config: Any = None) -> tuple[Cluster, Any]:
+def read_cluster_and_inventory(
+    path: str, config: Any = None, *, is_essential: bool = False
+) -> tuple[Cluster, Any]:
     """Read an inventory file, and return both the validated cluster and pyinfra's inventory.
 
     :param config: pyinfra's configuration, which an inventory may change.
@@ -235,7 +266,7 @@ def read_cluster_and_inventory(path: str, config: Any = None) -> tuple[Cluster, 
             raise SettingsError(str(error)) from None
         with ctx_inventory.use(inventory):
             try:
-                cluster = cluster_from_inventory(inventory, path)
+                cluster = cluster_from_inventory(inventory, path, is_essential=is_essential)
             except SettingsError as error:
                 if uses_single_roles(inventory):
                     raise SingleRolesError(str(error), inventory) from None

@@ -164,12 +164,13 @@ def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:
 
 @contextmanager
 def open_inventory_connections(
-    path: str, connect_s: int | None = None
+    path: str, connect_s: int | None = None, *, is_essential: bool = False
 ) -> Iterator[HostConnections]:
     """Yield connections to the hosts of an inventory file, with the SSH settings of the folder's
     config.py.
 
     :param connect_s: how long a host may take to accept a connection, in place of config.py's.
+    :param is_essential: as for `cluster_from_inventory`.
     :raises SettingsError: if the inventory is refused.
     """
     if not Path("config.py").is_file():
@@ -178,7 +179,7 @@ def open_inventory_connections(
     with ctx_state.use(state), ctx_config.use(config):
         pyinfra_cli.exec_file("config.py")
         config.CONNECT_TIMEOUT = connect_s or config.CONNECT_TIMEOUT
-        cluster, inventory = read_cluster_and_inventory(path, config)
+        cluster, inventory = read_cluster_and_inventory(path, config, is_essential=is_essential)
         remove_passphrase_from_env(cluster)
         state.init(inventory, config)
         apply_bastion_setting(inventory)

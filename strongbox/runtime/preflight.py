@@ -20,7 +20,7 @@ from pyinfra.connectors.ssh import SSHConnector
 
 from strongbox.engine import host_identity, pyinfra_patches
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.next_steps import collect_next_steps
+from strongbox.engine.next_steps import collect_next_steps, fail_at_end
 from strongbox.engine.pyinfra_patches import Function
 from strongbox.engine.run_options import RunOptions
 from strongbox.engine.settings import SettingsError
@@ -29,8 +29,12 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS
-from strongbox.inventory.skipped_hosts import find_reasons_not_to_skip, format_skip_advice
-from strongbox.inventory.stored_confirmations import describe_stored_confirmations
+from strongbox.inventory.skipped_hosts import (
+    find_reasons_not_to_skip,
+    format_return_step,
+    format_skip_advice,
+)
+from strongbox.inventory.stored_confirmations import describe_stored_confirmations, read_host_data
 from strongbox.operator_io.interrupts import exit_on_interrupt
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
@@ -91,12 +95,16 @@ def install_pyinfra_hooks() -> None:
         )
         steps = collect_next_steps(state)
         at_exit.callback(_print_next_steps, state, steps)
+        state.strongbox_failures = []
+        context.call_on_close(partial(_exit_for_failures, state.strongbox_failures))
         context.call_on_close(at_exit.close)
         deploys = deploys_on_command_line.load_deploy_needs(operations)
         client.apply_bastion_setting(state.inventory)
         state.strongbox_options = None  # tells `get_run_options` that config.py was read
         if any(it.name for it in deploys) or not state.inventory.groups.keys().isdisjoint(GROUPS):
             _validate_options_and_inventory(state, deploys)
+            if state.strongbox_options.is_essential:
+                _leave_out_unreachable_hosts(state, reporter)
         if reporter and state.should_raise_failed_hosts:
             state.should_raise_failed_hosts = reporter.wrap_failure_prompt(
                 state.should_raise_failed_hosts
@@ -149,6 +157,36 @@ def _print_next_steps(state: Any, steps: Sequence[str]) -> None:
         print_message(rewrite_commands(text), "yellow")
 
 
+def _exit_for_failures(failures: Sequence[str]) -> None:
+    """Print the errors of `fail_at_end`, and fail a run that would exit with 0."""
+    if failures:
+        print_message(rewrite_commands("\n    ".join(["incomplete:", *failures])), "red")
+        ending = sys.exception()
+        if ending is None or (isinstance(ending, SystemExit) and not ending.code):
+            sys.exit(1)
+
+
+def _leave_out_unreachable_hosts(state: Any, told: run_reporter.RunReporter | None) -> None:
+    """Connect, and skip the hosts that are down, if Kafka can run on the others."""
+    cluster, options = state.strongbox_cluster, state.strongbox_options
+    hosts = [it for it in state.inventory if it.name not in options.absent]
+    state.pool.map(lambda it: it.connect(), hosts)
+    if not (down := [it for it in hosts if not it.connected]):
+        return
+    cluster = replace(cluster, lost=frozenset(it.name for it in down))
+    absent = cluster.excluded_down_hosts
+    selected = [it for it in hosts if it.connected and state.is_host_in_limit(it)]
+    if not selected or find_reasons_not_to_skip(cluster, [DeployNeeds(kafka=True)], absent):
+        raise _make_unreachable_error(state, down, told)
+    state.strongbox_cluster, state.limit_hosts = cluster, selected
+    state.strongbox_options = replace(options, absent=absent)
+    for name in sorted(cluster.lost):
+        cause = "".join(f" ({it})" for it in told.causes.get(name, ())) if told else ""
+        fail_at_end(f"{name} cannot be reached{cause}, and was left out")
+    fail_at_end(format_skip_advice(cluster, options.deploys, ()).removeprefix(". "))
+    fail_at_end(format_return_step(cluster.lost))
+
+
 def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) -> None:
     """Validate the options and the inventory, and store the declared cluster in pyinfra's `state`.
 
@@ -189,9 +227,14 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         state.config.CONNECT_TIMEOUT = min(state.config.CONNECT_TIMEOUT, _REPORTING_CONNECT_S)
     elif deploys_on_command_line.is_deploy_invocation(params["operations"]):
         state.should_raise_failed_hosts = None
+    is_essential = all(
+        it.is_essential(read_host_data(host)) for it in deploys for host in state.inventory
+    )
     cluster, problems = None, []
     try:
-        cluster = cluster_from_inventory(state.inventory, params["inventory"])
+        cluster = cluster_from_inventory(
+            state.inventory, params["inventory"], is_essential=is_essential
+        )
     except SettingsError as error:
         problems += str(error).splitlines()
     problems += find_lax_host_key_checking(state.inventory)
@@ -205,9 +248,14 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         remove_passphrase_from_env(cluster)
         need = _find_archive_need(params["operations"], deploys, bool(params.get("dry")))
         setting_problems = archive_problems(cluster, need) + plugin_problems(cluster, need)
-        setting_problems += redaction_rule_problems(cluster) + authentication_problems(cluster)
+        setting_problems += authentication_problems(cluster)
         setting_problems += [] if need is ArchiveNeed.NOTHING else siem_file_problems(cluster)
-        problems += map(cluster.restore_former_keys_in_message, setting_problems)
+        for line in map(cluster.restore_former_keys_in_message, setting_problems):
+            if is_essential:  # it writes no configuration
+                logger.warning(line)
+            else:
+                problems.append(line)
+        problems += redaction_rule_problems(cluster)  # they also mask the log of a failed start
         problems += _find_skipped_host_problems(cluster, state, deploys)
         problems += _find_enrollment_problems(cluster, state, reports_down_hosts)
         problems += [problem for it in deploys for problem in it.find_problems(cluster)]
@@ -220,7 +268,8 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
     for line in describe_stored_confirmations(state.inventory):
         logger.warning(line)
     is_unlock = [it.name for it in deploys] == ["unlock"]
-    keep_secrets_out_of_git(cluster, state.inventory, only_warn=reports_down_hosts or is_unlock)
+    only_warn = reports_down_hosts or is_unlock or is_essential
+    keep_secrets_out_of_git(cluster, state.inventory, only_warn)
     if any(it.removes_brokers for it in deploys):
         cluster = replace(
             cluster, lost=_find_unreachable_leaving_hosts(state, cluster.any_host.move.off)
@@ -232,6 +281,7 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         absent=cluster.excluded_down_hosts,
         deploys=tuple(deploys),
         after_locking=partial(announce_or_refuse_skipping, cluster),
+        is_essential=is_essential,
     )
     if cluster.excluded_down_hosts:
         state.limit_hosts = [

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 import socket
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from functools import cached_property, partial
@@ -36,6 +37,7 @@ _PATTERNS = {
     "authorship": "[0-9a-f]{16}",
     "committed": "[0-9]{1,12}",
     "edited_in": "([0-9a-f]{16})?",
+    "edits_bind": "(yes)?",
 }
 _LOG = ("log", "--no-show-signature", "--format=%H %T %ct %at %ae %s")
 
@@ -48,6 +50,8 @@ class _Commit:
     :param authorship: a digest of its author, date and subject, which survive a rebase.
     :param committed: the time, in seconds since 1970.
     :param edited_in: identifies the clone, if that had uncommitted settings on top of the commit.
+    :param edits_bind: whether those edits stop other clones. Not in the record of a renewal or of
+        release 638c391c, as a timer's clone has uncommitted edits for good.
     """
 
     commit: str
@@ -55,6 +59,7 @@ class _Commit:
     authorship: str
     committed: str
     edited_in: str = ""
+    edits_bind: str = "yes"
 
     def is_older_than(self, other: _Commit) -> bool:
         return int(self.committed) < int(other.committed)
@@ -64,6 +69,12 @@ class _Commit:
         if self.is_older_than(other):  # the other amends it, or reverts to it
             return False
         return self.tree == other.tree or self.authorship == other.authorship
+
+
+def _parse_record(record: dict[str, str]) -> _Commit | None:
+    if not all(re.fullmatch(it, record.get(key, "")) for key, it in _PATTERNS.items()):
+        return None
+    return _Commit(**{key: record.get(key, "") for key in _PATTERNS})
 
 
 @dataclass
@@ -85,11 +96,10 @@ class Clone:
 
     def describe_missing(self, record: dict[str, str]) -> str:
         """Return what a host with this record has and the clone lacks; empty if nothing."""
-        if not all(re.fullmatch(it, record.get(key, "")) for key, it in _PATTERNS.items()):
+        if not (last := _parse_record(record)):
             return ""
-        last = _Commit(**{key: record.get(key, "") for key in _PATTERNS})
         if last.commit == self.head.commit:
-            if last.edited_in in ("", self._id):
+            if last.edited_in in ("", self._id) or not last.edits_bind:
                 return ""
             return "was last changed with settings that another clone has not committed"
         try:
@@ -102,6 +112,22 @@ class Clone:
             return ""
         return f"was last changed from commit {last.commit[:12]}, which this branch does not have"
 
+    def has_commit_of(self, record: dict[str, str]) -> bool:
+        """Return whether the clone is known to be no older than a record, and may replace it."""
+        if not (last := _parse_record(record)) or last.commit == self.head.commit:
+            return True
+        if self.is_shallow and not self.head.is_older_than(last):
+            return True
+        with suppress(GitError):  # `describe_missing` warns of it
+            return any(it.stands_for(last) for it in self._history)
+        return False
+
+    def has_settings_of(self, record: dict[str, str]) -> bool:
+        """Return whether the clone is known to lack nothing that a host with this record has."""
+        if (last := _parse_record(record)) and last.tree == self.head.tree:
+            return last.edited_in in ("", self._id)
+        return self.has_commit_of(record)
+
     def format_record(self) -> str:
         record = asdict(self.head) | {"edited_in": self._id if self.has_edits else ""}
         return "".join(f"{key}={value}\n" for key, value in record.items())
@@ -112,9 +138,13 @@ def find_clone() -> Clone | None:
     return once_per_run("clone", lambda: _inspect_folder(Path.cwd().resolve()))
 
 
-def _inspect_folder(folder: Path) -> Clone | None:
+def is_in_git(folder: Path) -> bool:
     # The history of strongbox's own clone, in which the lab runs, is not that of a cluster.
-    if not find_work_tree(folder) or folder == _SOURCE:
+    return bool(find_work_tree(folder)) and folder != _SOURCE
+
+
+def _inspect_folder(folder: Path) -> Clone | None:
+    if not is_in_git(folder):
         return None
     try:
         has_commit = run_git(folder, "rev-parse", "--verify", "--quiet", "HEAD", ok=(0, 1))
@@ -151,24 +181,25 @@ def make_commit_probe() -> HostQuery[dict[str, str]]:
     return make_properties_probe(_FILE, [*_PATTERNS])
 
 
-def record_commit(clone: Clone, is_forced: bool = False) -> None:
-    """Have the run's hosts record the clone's commit, once the run has changed any of them.
+def record_commit(clone: Clone, names: Collection[str], is_forced: bool = False) -> None:
+    """Have the named hosts record the clone's commit, once the run has changed any host.
 
     :param is_forced: also if it changes nothing.
     """
     if not get_run_options().dry:
-        state.add_callback_handler(_Recorder(clone, is_forced))  # type: ignore[no-untyped-call]
+        state.add_callback_handler(_Recorder(clone, names, is_forced))  # type: ignore[no-untyped-call]
 
 
 class _Recorder(BaseStateCallback):
-    def __init__(self, clone: Clone, is_forced: bool) -> None:
+    def __init__(self, clone: Clone, names: Collection[str], is_forced: bool) -> None:
+        self._names = names
         self._record, self._is_forced, self._is_done = clone.format_record(), is_forced, False
 
     def operation_end(self, of: Any, operation: str) -> None:  # type: ignore[override]
         if self._is_done or not (self._is_forced or hosts_changed_by_operation(of, operation)):
             return
         self._is_done = True
-        hosts = [it for it in of.active_hosts if of.is_host_in_limit(it)]
+        hosts = [it for it in of.active_hosts if of.is_host_in_limit(it) and it.name in self._names]
         Pool(of.config.PARALLEL or None).map(self._write, hosts)
 
     def _write(self, host: Any) -> None:

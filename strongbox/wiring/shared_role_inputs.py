@@ -9,6 +9,7 @@ from functools import cache, lru_cache, partial
 from pathlib import Path
 from typing import Any
 
+from strongbox.engine.run_options import is_essential_run
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.inventory.service_catalog import UNITS
@@ -329,6 +330,8 @@ def load_external_issuers(file: str) -> external_ca.Chain:
     try:
         return external_ca.read_external_client_cas(file)
     except ExternalCaError as error:
+        if is_essential_run():  # it has warned, and only compares the configuration
+            return ()
         raise SettingsError(f"kafka_listeners: {error}") from None
 
 

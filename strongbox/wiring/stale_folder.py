@@ -3,13 +3,17 @@
 Such a folder also has outdated settings: a run would wrap keys for an operator who was removed. The
 evidence is the hosts' truststores, the pins of their LUKS headers, and the commit that they have
 recorded. What cannot be read shows nothing here, and stops the deploys that would change it.
+
+Unlocking, a routine renewal and a test of the keys apply no settings from such a folder, so they
+stop only if it lacks the keys that they use.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -26,10 +30,10 @@ from strongbox.engine.fact_cache import (
 )
 from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import is_host_in_limit, once_per_run
-from strongbox.engine.run_options import get_run_options
+from strongbox.engine.run_options import get_run_options, is_folder_outdated, mark_folder_outdated
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import count_with_noun
+from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.custody.new_holders import describe_new_holders
 from strongbox.roles.custody.protocol import CustodyError, WrappedKey
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
@@ -42,27 +46,42 @@ from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
-from strongbox.wiring._deployed_commit import find_clone, make_commit_probe, record_commit
+from strongbox.wiring._deployed_commit import (
+    find_clone,
+    is_in_git,
+    make_commit_probe,
+    record_commit,
+)
 from strongbox.wiring.host_context import HostContext, get_host_context
 
 T = TypeVar("T")
 CONFIRM = "custody_stale_confirm"
 _PULL = "this folder is out of date: run `git pull`, or get the newest copy"
+_UNPROVEN = "{} may have settings that this folder lacks: see `strongbox help team`"
 _SHOWN_HOSTS = 3
+
+
+class _Newer(Enum):
+    """What a host has and the folder lacks."""
+
+    KEYS = auto()
+    CAS = auto()
+    COMMIT = auto()
 
 
 @dataclass
 class _Comparison:
     """One host, compared with the folder.
 
-    :param ahead: what the host has and the folder lacks.
+    :param ahead: a line on each kind of thing that the host has and the folder lacks.
     :param wrapped: how the keys of its volumes are wrapped.
-    :param has_other_commit: it was last changed from a commit that the folder lacks.
+    :param record: its deployed commit; None if that was not read.
     """
 
-    ahead: list[str] = field(default_factory=list)
+    ahead: dict[_Newer, str] = field(default_factory=dict)
     wrapped: list[WrappedKey] = field(default_factory=list)
-    has_other_commit: bool = False
+    name: str = ""
+    record: dict[str, str] | None = None
 
 
 def require_current_folder(cluster: Cluster, prefetch_all: bool = False) -> None:
@@ -75,18 +94,48 @@ def require_current_folder(cluster: Cluster, prefetch_all: bool = False) -> None
     """
     results = _compare_all_hosts(cluster, get_run_options().absent, prefetch_all)
     volumes = get_host_context(cluster, host.name).volumes
-    once_per_run("stale folder", lambda: _refuse_or_warn(volumes, results))
-    once_per_run("commit recorder", lambda: _record_commit(results))
+    harmless = _select_harmless()
+    once_per_run("stale folder", lambda: _refuse_or_warn(volumes, results, harmless))
+    if not harmless:
+        once_per_run("commit recorder", lambda: _record_commit(results))
+
+
+def _select_harmless() -> set[_Newer]:
+    """Return what this run's folder may lack."""
+    options, harmless = get_run_options(), {"try_keys": {_Newer.COMMIT}}
+    if options.is_essential:
+        harmless["unlock"] = {_Newer.COMMIT, _Newer.CAS}
+        harmless["rotate_certs"] = {_Newer.COMMIT, _Newer.KEYS}
+    each = [harmless.get(it.name, set()) for it in options.deploys]
+    return set.intersection(*each) if each else set()
 
 
 def _record_commit(results: list[_Comparison]) -> None:
     if not (clone := find_clone()):
         return
-    if not any(result.has_other_commit for result in results):
-        record_commit(clone)
+    records = {it.name: it.record for it in results if it.record is not None}
+    is_site = any(it.name == "site" for it in get_run_options().deploys)
+    if not any(_Newer.COMMIT in it.ahead for it in results):
+        names = [name for name, it in records.items() if clone.has_commit_of(it)]
+        record_commit(clone, names, is_forced=is_site and any(map(_may_be_ahead, results)))
     # After a confirmation, only a run that applies the settings makes the folder the newest.
-    elif any(it.name == "site" for it in get_run_options().deploys):
-        record_commit(clone, is_forced=True)
+    elif is_site:
+        record_commit(clone, [it.name for it in results], is_forced=True)
+
+
+def record_commit_of_renewal(cluster: Cluster) -> None:
+    """Record the commit of a routine renewal that also applies settings, such as new SANs."""
+    if is_folder_outdated() or not (clone := find_clone()):
+        return
+    results = _compare_all_hosts(cluster, get_run_options().absent, False)
+    names = [
+        it.name
+        for it in results
+        if it.record is not None and clone.has_commit_of(it.record)
+        if not (it.record.get("commit") == clone.head.commit and it.record.get("edited_in"))
+    ]
+    renewer = replace(clone, head=replace(clone.head, edits_bind=""))
+    once_per_run("commit recorder", lambda: record_commit(renewer, names))
 
 
 def warn_of_stale_folder(cluster: Cluster, unreachable: Collection[str]) -> None:
@@ -115,31 +164,49 @@ def require_current_key_backups(
     _refuse_or_warn(volumes, [_compare_volumes(volumes, host.name), *others])
 
 
-def _refuse_or_warn(volumes: VolumesHost, results: list[_Comparison]) -> None:
+def _refuse_or_warn(
+    volumes: VolumesHost, results: list[_Comparison], harmless: Collection[_Newer] = ()
+) -> None:
     """:param volumes: those of any host, for the cluster's name and custody."""
-    if lines := _list_evidence(results):
-        # In group_data, the confirmation would hold for every clone and for good.
-        command_line = inventory.get_override_data()  # type: ignore[no-untyped-call]
-        if command_line.get(CONFIRM) != volumes.cluster:
-            advice = (
-                "Nothing was changed on any host. Only if no newer copy is left, or to unlock "
-                f"volumes in an emergency, add --data {CONFIRM}={volumes.cluster}: see `strongbox "
-                "help team`"
+    # In group_data, the confirmation would hold for every clone and for good.
+    command_line = inventory.get_override_data()  # type: ignore[no-untyped-call]
+    lines = _list_evidence(results)
+    if command_line.get(CONFIRM) == volumes.cluster:
+        if lines:
+            logger.warning("\n    ".join(["continuing from a folder that is out of date", *lines]))
+    elif harmful := _list_evidence(results, harmless):
+        advice = (
+            "Nothing was changed on any host. Only if no newer copy is left, or to unlock "
+            f"volumes in an emergency, add --data {CONFIRM}={volumes.cluster}: see `strongbox "
+            "help team`"
+        )
+        if not _list_evidence(results, [_Newer.COMMIT]):
+            advice += (
+                ". To roll back, or if the history was rewritten, add it to one run of "
+                "deploys/site.py"
             )
-            if all(len(result.ahead) == result.has_other_commit for result in results):
-                advice += (
-                    ". To roll back, or if the history was rewritten, add it to one run of "
-                    "deploys/site.py"
-                )
-            raise OperationError("\n    ".join([_PULL, *lines, advice]))
-        logger.warning("\n    ".join(["continuing from a folder that is out of date", *lines]))
+        raise OperationError("\n    ".join([_PULL, *harmful, advice]))
+    elif lines or (unproven := [it.name for it in results if _may_be_ahead(it)]):
+        lines = [_PULL, *lines] if lines else [_UNPROVEN.format(abbreviate(unproven))]
+        if harmless:
+            mark_folder_outdated()
+            lines.append("This run goes on, and applies no settings")
+        logger.warning("\n    ".join(lines))
     if wrapped := [key for result in results for key in result.wrapped]:
         for line in describe_new_holders(volumes.custody(), wrapped):
             once_per_run(line, partial(logger.warning, line))
 
 
-def _list_evidence(results: list[_Comparison]) -> list[str]:
-    lines = [result.ahead[0] for result in results if result.ahead]
+def _may_be_ahead(result: _Comparison) -> bool:
+    if not result.record:
+        return False
+    clone = find_clone()
+    return not (clone and clone.has_settings_of(result.record))
+
+
+def _list_evidence(results: list[_Comparison], ignored: Collection[_Newer] = ()) -> list[str]:
+    of_hosts = ([line for kind, line in it.ahead.items() if kind not in ignored] for it in results)
+    lines = [found[0] for found in of_hosts if found]
     more = len(lines) - _SHOWN_HOSTS
     return lines[:_SHOWN_HOSTS] + (
         [f"and {count_with_noun(more, 'more host')}"] if more > 0 else []
@@ -168,16 +235,17 @@ def _compare_host(here: HostContext, prefetch_all: bool) -> _Comparison:
     volumes = [make_volumes_probe(here.volumes)] if here.volumes.luks_volumes else []
     with ctx_host.use(inventory.get_host(here.name)):
         register_prefetch_queries(*(here.host_queries if prefetch_all else [*volumes, stores]))
-        if clone := find_clone():
+        if has_git := is_in_git(Path.cwd().resolve()):
             add_to_next_prefetch(make_commit_probe())
-    result = _compare_volumes(here.volumes, here.name)
+    result = replace(_compare_volumes(here.volumes, here.name), name=here.name)
     if report := _query(stores, here.name):
         with suppress(OperatorError):
-            result.ahead += _find_newer_cas(here, report)
-    record = _query(make_commit_probe(), here.name) if clone else None
-    if clone and record and (missing := clone.describe_missing(record)):
-        result.ahead.append(f"{here.name} {missing}")
-        result.has_other_commit = True
+            if line := next(_find_newer_cas(here, report), ""):
+                result.ahead[_Newer.CAS] = line
+    result.record = _query(make_commit_probe(), here.name) if has_git else None
+    clone = find_clone()
+    if clone and result.record and (missing := clone.describe_missing(result.record)):
+        result.ahead[_Newer.COMMIT] = f"{here.name} {missing}"
     return result
 
 
@@ -193,8 +261,8 @@ def _compare_observed(volumes: VolumesHost, observed: ObservedVolumes) -> _Compa
         with suppress(OperatorError, CustodyError):
             header, records = observed.get_disk(volume.volume).header, volumes.key_backup_store
             if missing := describe_missing_backup(volume, header, records):
-                folder = volumes.records_dir
-                result.ahead.append(f"{volume.name} has {missing}, which is not in {folder}")
+                line = f"{volume.name} has {missing}, which is not in {volumes.records_dir}"
+                result.ahead.setdefault(_Newer.KEYS, line)
             result.wrapped += list_wrapped_keys(volume, header, records)
     return result
 

@@ -2,7 +2,7 @@
 
 import datetime
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cryptography import x509
@@ -13,6 +13,7 @@ from strongbox.inventory.cluster import RawInventoryHost, build_cluster
 from strongbox.roles.tls.host.clock_probe import ClockReading
 from strongbox.roles.tls.host.keystore_probe import HostStoresReport, StoreReport
 from strongbox.roles.tls.host.openssl_calls import HandshakeReport
+from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.operations import MODE
 from strongbox.roles.tls.pki import issued_client_certs, keystores, private_keys
 from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, client, operator
@@ -40,6 +41,7 @@ class Recorded:
     authorities: ClusterCas = field(init=False)
     leaves: dict[tuple[str, str], IssuedLeaf] = field(default_factory=dict)
     shown: dict[tuple[str, int], x509.Certificate | None] = field(default_factory=dict)
+    revocations: tuple[str, ...] = ()
     fleet: RotationHosts = field(init=False)
     hosts: dict[str, HostCertificates] = field(init=False)
 
@@ -126,7 +128,10 @@ class Recorded:
             there[base] = StoreReport(
                 True, _pem(made.certificate), public.decode(), True, _pem(trusted)
             )
-        return answer(HostStoresReport(there, files, [*there]))
+        report = HostStoresReport(there, files, [*there])
+        if self.revocations:
+            report = replace(report, revocations=HostRevocations(self.revocations))
+        return answer(report)
 
     def _ports(self, host):
         shown = [self.shown.get((host, item.port)) for _, item in self.hosts[host].listeners]

@@ -82,6 +82,14 @@ def test_refused_revocation_records_nothing(recorded, revoke, words, reason):
     assert not revoked_certificates.load_revoked_certificates(recorded.authorities.folder)
 
 
+def test_invalid_acls_and_another_clients_damaged_record_stop_no_revocation(recorded, revoke):
+    (recorded.authorities.folder / "issued/client-shop.pem").write_text("damaged")
+    recorded.inventory.everywhere(access_acls={"shop": {"typo": []}})
+    warnings = ("access_acls", "client-shop.pem")
+    ended(revoke("orders", "--serial", "a1"), 0, "revoked: certificate a1", *warnings)
+    assert "not in the list" not in ended(revoke("shop", "--superseded"), 1, "client-shop.pem")
+
+
 def test_another_clients_serial_and_an_outdated_clone_are_named(recorded, revoke):
     serial = f"{_get_record(recorded).certificate.serial_number:x}"
     recorded.give("shop")

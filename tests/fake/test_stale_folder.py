@@ -13,8 +13,8 @@ from tests.unit.tls_support import make_cluster
 PULL = "this folder is out of date: run `git pull`"
 # Without these, a deploy is refused before it connects.
 SETTINGS = {"prove": ("evidence_prove=payments", "evidence_allow_crashes=true")}
-# migrate-to-kraft needs another inventory, and verify only warns.
-EXCEPTIONS = {"migrate-to-kraft", "verify"}
+# migrate-to-kraft needs another inventory, and the others only warn.
+EXCEPTIONS = {"migrate-to-kraft", "unlock", "verify"}
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def test_every_deploy_refuses_a_stale_folder_and_advises_git_pull(name, recorded
     ended(result, 1, PULL, "kafka3: ", "which is not in the CA directory", "Nothing was changed")
 
 
-@pytest.mark.parametrize("name", ["site", "unlock", "rotate_volume_keys"])
+@pytest.mark.parametrize("name", ["site", "rotate_certs", "rotate_volume_keys"])
 def test_deploy_copied_from_an_earlier_release_also_refuses_a_stale_folder(name, recorded, pyinfra):
     copy = str(PROJECT / f"tests/data/released/deploys/{name}.py")
     ended(pyinfra(recorded.inventory, copy, "-y"), 1, PULL)
@@ -57,7 +57,7 @@ def test_skipped_host_is_not_checked_for_a_newer_ca(recorded, pyinfra):
 
 def test_folder_without_its_ca_directory_is_refused_as_stale(recorded, pyinfra):
     shutil.rmtree(recorded.folder)
-    ended(pyinfra(recorded.inventory, "deploys/unlock.py", "-y"), 1, PULL, "and 3 more hosts")
+    ended(pyinfra(recorded.inventory, "deploys/access.py", "-y"), 1, PULL, "and 3 more hosts")
 
 
 def test_custody_stale_confirm_lets_a_deploy_run_but_not_undo_a_ca_rotation(recorded, pyinfra):

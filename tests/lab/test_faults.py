@@ -241,7 +241,7 @@ def test_unlock_can_skip_an_unreachable_host_and_start_the_others(cluster: Clust
         drift = said(cluster.drift())
         assert "could not check for drift" in drift and "kafka3" in drift
         assert "--data skip_hosts=kafka3" in said(cluster.pyinfra("-y", deploy=UNLOCK))
-        assert cluster.active("kafka1") == "inactive"
+        assert cluster.active("kafka1") == "active"
         refused = said(cluster.pyinfra("-y", *without, deploy="deploys/move_partitions.py"))
         assert "volumes_without: deploys/move_partitions.py needs all hosts" in refused
         opened = cluster.pyinfra("-y", *without, deploy=UNLOCK)

@@ -249,7 +249,8 @@ def test_outdated_git_clone_does_not_wrap_volume_keys_for_a_removed_operator(tea
         }
         options = [word for item in data.get(name, ()) for word in ("--data", item)]
         result = second.deploy(name.replace("-", "_"), *options, inventory=inventory)
-        ended(result, 1, PULL, "has the recovery key of epoch 2")
+        said = ended(result, 1, PULL, "has the recovery key of epoch 2")
+        assert ("This run goes on" in said) == (name == "rotate-certs")  # the hosts lack keystores
     ended(second.rotate_as_own_project(volume), 1, PULL)
     assert fetch_luks_header(local, volume.keys) == header
     assert not git(second.folder, "status", "--porcelain")

@@ -15,7 +15,9 @@ from pyinfra import logger
 from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
+from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.tls._outdated_folder import keep_deployed_settings
 from strongbox.roles.tls.ca_chain import describe_trusted_superior, is_cross_certificate
 from strongbox.roles.tls.clock_offset import get_clock_offset
 from strongbox.roles.tls.facts import (
@@ -120,14 +122,18 @@ def plan_host_keystore_actions(
     for (hostname, ca), time in get_missed_renewals(certificates, now).items():
         if hostname == certificates.hostname:
             cutoffs[ca] = max(time, cutoffs.get(ca, time))
-    desired = build_desired_stores(certificates, now, cutoffs).items()
+    desired = build_desired_stores(certificates, now, cutoffs)
+    if is_folder_outdated():
+        desired = {
+            base: keep_deployed_settings(seen.stores[base], it, now) for base, it in desired.items()
+        }
     decisions = {
         base: decide_keystore_action(
             seen.stores[base],
             desired_store,
             _validity_check_time(seen.stores[base].leaf_certificate),
         )
-        for base, desired_store in desired
+        for base, desired_store in desired.items()
     }
     return HostStorePlan(seen, replace_revoked_certificates(certificates, decisions, now))
 

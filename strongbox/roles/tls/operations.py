@@ -150,7 +150,7 @@ def _authenticate_newly_trusted_cas(
     changed during the run.
     """
     for base, decision in reading.decisions.items():
-        if certificates.stores[base].issuers:
+        if certificates.stores[base].issuers and decision.is_truststore_outdated:
             trusted_issuers.require_listed(
                 certificates, base, decision.wanted.trusted, decision.seen.trusted
             )

@@ -84,6 +84,8 @@ class RevocationPlan:
         and for hosts that have revoked a host which the trust anchor has not.
     :param ignored: a line for each CRL that no listener needs.
     :param anchored: the entries from the trust anchor, which the folder's list must not get.
+    :param removed: the subjects of the hosts and connectors that, according to a host, were removed
+        and revoked, which the trust anchor does not know.
     """
 
     scope: RevocationScope
@@ -96,6 +98,7 @@ class RevocationPlan:
     stale: list[str] = field(default_factory=list)
     ignored: list[str] = field(default_factory=list)
     anchored: set[RevocationEntry] = field(default_factory=set)
+    removed: set[str] = field(default_factory=set)
 
     def plan_host(
         self, name: str, seen: HostRevocations
@@ -171,6 +174,21 @@ def plan_revocations(
     return plan
 
 
+def withhold_unenforced_crls(plan: RevocationPlan, seen: Mapping[str, HostRevocations]) -> None:
+    """Take out the CRLs of which most brokers have no edition, for a folder that is out of date.
+
+    That of a CA which has left ``issuers`` would admit its clients again, through its root.
+    """
+    brokers = [seen[it] for it in seen.keys() & plan.scope.brokers]
+    for key in sorted(plan.crls):
+        if 2 * sum(key in it.crls or it.is_damaged for it in brokers) < len(brokers):
+            del plan.crls[key]
+            plan.problems.append(
+                f"a CRL of {key.split()[0]} is new to the brokers, and is not deployed from a "
+                "folder that may be out of date: run `git pull`, or deploys/site.py"
+            )
+
+
 def _add_anchored_entries(plan: RevocationPlan) -> None:
     anchor, latest = plan.scope.anchor, (plan.now + BACKDATED).timestamp()
     if anchor is None:
@@ -194,12 +212,13 @@ def _report_unanchored_entries(plan: RevocationPlan, seen: Mapping[str, HostRevo
     for name in sorted(seen.keys() & plan.scope.hosts):
         parsed = {*filter(None, map(parse_revocation_entry, seen[name].entries))}
         if unknown := {
-            it.subject
+            it
             for it in parsed - plan.entries
             if plan.scope.is_of_host(it) and not 0 < it.before <= cutoffs.get(it.subject, 0)
         }:
             names.append(name)
-            subjects |= unknown
+            subjects |= {it.subject for it in unknown}
+            plan.removed |= {it.subject for it in unknown if it.kept == (revoked_hosts.NO_SERIAL,)}
     if names:
         plan.stale.append(
             f"{min(subjects)} is revoked on {abbreviate(names)}, but not in this folder, so other "

@@ -22,6 +22,7 @@ from strongbox.engine.operations import (
     once_per_run,
     report_change,
 )
+from strongbox.engine.run_options import is_folder_outdated
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.host.revocation_file import HostRevocations, extend_host_revocations
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
@@ -31,6 +32,7 @@ from strongbox.roles.tls.revocation_plan import (
     RevocationScope,
     describe_unenforced_revocations,
     plan_revocations,
+    withhold_unenforced_crls,
 )
 from strongbox.roles.tls.store_specs import HostCertificates
 
@@ -40,7 +42,10 @@ def get_revocation_plan(scope: RevocationScope, certificates: HostCertificates) 
 
     def make_plan() -> RevocationPlan:
         seen = {it.name: _read(it) for it in certificates.all_hosts() if it.name in scope.hosts}
-        return plan_revocations(scope, seen, get_renewal_reference_time())
+        plan = plan_revocations(scope, seen, get_renewal_reference_time())
+        if is_folder_outdated():
+            withhold_unenforced_crls(plan, seen)
+        return plan
 
     return once_per_run("revoked certificates", make_plan)
 
@@ -89,6 +94,8 @@ def remove_crls_of_former_cas(plan: RevocationPlan, certificates: HostCertificat
     """Remove the current host's CRLs of CAs that have left a listener's ``issuers``. With its CRL,
     such a CA's clients would keep their access through its root.
     """
+    if is_folder_outdated():  # the CA may be newer than the folder
+        return
     listeners = {key.split()[0] for key in plan.crls}
     undeclared = plan.list_undeclared_crls(_read(certificates))
     _remove_crls([key for key in undeclared if key.split()[0] in listeners])

@@ -69,6 +69,14 @@ def test_only_due_bundles_with_a_delivery_are_renewed(site, monkeypatch):
     assert read_ca_directory() == files
 
 
+def test_damaged_record_stops_no_other_renewal(site):
+    run(site, "issue", "a")
+    (CA / "issued/client-b.pem").write_text("damaged")
+    site.write(tls_client_delivery={"a": entry()})
+    output = renew_due(site, code=1)
+    assert "client-b.pem" in output and "1 bundle renewed" in output and delivered_serial("a")
+
+
 def test_command_gets_no_passphrase_and_no_bundle_is_left(site):
     site.write(tls_client_delivery={"billing/PARTNERS": entry()})
     run(site, "issue", "billing", "--listener", "PARTNERS")

@@ -6,7 +6,9 @@ import subprocess
 
 import pytest
 
-from strongbox.wiring import _deployed_commit
+from strongbox.engine.deploy_needs import DeployNeeds
+from strongbox.engine.run_options import RunOptions
+from strongbox.wiring import _deployed_commit, stale_folder
 
 _CLOCK = itertools.count(1_800_000_000, 60)
 MISSING = "which this branch does not have"
@@ -133,3 +135,59 @@ def test_failure_of_git_is_a_warning(ann, monkeypatch, caplog):
     monkeypatch.setenv("PATH", "")
     assert _deployed_commit._inspect_folder(ann) is None
     assert "could not check that this clone has the last deployed commit" in caplog.text
+
+
+@pytest.fixture
+def written(monkeypatch):
+    """Return a function that gives the records which a run from a folder writes, by host."""
+
+    def run(folder, is_renewal=False, **records):
+        results = [stale_folder._Comparison(name=name, record=it) for name, it in records.items()]
+        new = {}
+
+        def record(clone, names, is_forced=False):
+            lines = clone.format_record().splitlines()
+            new.update({name: dict(line.split("=") for line in lines) for name in names})
+
+        for name, stand_in in {
+            "find_clone": lambda: _deployed_commit._inspect_folder(folder),
+            "get_run_options": RunOptions,
+            "once_per_run": lambda _, compute: compute(),
+            "_compare_all_hosts": lambda *_: results,
+            "record_commit": record,
+        }.items():
+            monkeypatch.setattr(stale_folder, name, stand_in)
+        if is_renewal:
+            stale_folder.record_commit_of_renewal(None)
+        else:
+            stale_folder._record_commit(results)
+        return new
+
+    return run
+
+
+@pytest.mark.parametrize("is_renewal", [False, True])
+def test_newer_or_unread_record_is_not_replaced(ann, bob, written, is_renewal):
+    commit(ann, "all.py", "2")
+    git(ann, "revert", "--no-edit", "HEAD")
+    assert not lacks(bob, deploy(ann))
+    assert [*written(bob, is_renewal, newer=deploy(ann), unread=None, new={})] == ["new"]
+
+
+def test_edits_that_a_renewal_applies_stop_nobody_but_are_noticed(ann, bob, written):
+    (ann / "all.py").write_text("2")
+    record = written(ann, True, host=deploy(bob))["host"]
+    assert not lacks(bob, record)
+    assert not _deployed_commit._inspect_folder(bob).has_settings_of(record)
+    assert not written(ann, True, host=deploy(ann))
+
+
+@pytest.mark.parametrize(
+    ("names", "harmless"),
+    [("unlock", "CAS COMMIT"), ("rotate_certs", "COMMIT KEYS"), ("unlock site", "")],
+)
+def test_run_may_lack_only_what_it_does_not_use(monkeypatch, names, harmless):
+    deploys = tuple(DeployNeeds(name=it) for it in names.split())
+    options = RunOptions(deploys=deploys, is_essential=True)
+    monkeypatch.setattr(stale_folder, "get_run_options", lambda: options)
+    assert sorted(it.name for it in stale_folder._select_harmless()) == harmless.split()

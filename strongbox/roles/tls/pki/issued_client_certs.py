@@ -21,10 +21,12 @@ import datetime
 import difflib
 import os
 import re
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from functools import cache
 from pathlib import Path
 
 from cryptography import x509
@@ -50,6 +52,7 @@ _CODEC = re.compile(r"[a-z0-9]*")
 _OPTION_LINE = re.compile(
     r"^(out|location|days|compression|mechanism|delivery|key): *(.+?) *$", re.MULTILINE
 )
+_SKIPPING: ContextVar[tuple[Callable[[str], object], str] | None] = ContextVar("skip", default=None)
 
 
 class IssuedRecordError(OperatorError):
@@ -245,7 +248,7 @@ def load_superseded_certificates(folder: Path, now: datetime.datetime) -> list[C
     They include those of forgotten clients. Their `trusts` and `told` are empty.
     """
     current = {it.certificate for it in load_issued_cert_records(folder)}
-    kept = (_read_issued_cert_record(*found) for found in _find_superseded_files(folder))
+    kept = _read_records(_find_superseded_files(folder))
     return sorted(
         (it for it in kept if it.certificate not in current and not it.is_expired(now)),
         key=lambda it: (it.certificate.not_valid_before_utc, it.certificate.not_valid_after_utc),
@@ -312,11 +315,31 @@ def delete_issued_cert_records(
 def load_issued_cert_records(folder: Path) -> Sequence[ClientIdentity]:
     _reject_linked_folders(folder)
     paths = sorted((folder / FOLDER).glob("[!.]*.pem"))
-    return [
-        _read_issued_cert_record(path, match)
-        for path in paths
-        if (match := _FILE.fullmatch(path.name))
-    ]
+    return [*_read_records((it, match) for it in paths if (match := _FILE.fullmatch(it.name)))]
+
+
+@contextmanager
+def skipping_damaged_records(warn: Callable[[str], object], needed: str = "") -> Iterator[None]:
+    """Leave damaged records out of the lists, so that one client does not stop work for another.
+
+    :param needed: the name of a client whose damaged records are still errors.
+    """
+    token = _SKIPPING.set((cache(warn), needed))
+    try:
+        yield
+    finally:
+        _SKIPPING.reset(token)
+
+
+def _read_records(files: Iterable[tuple[Path, re.Match[str]]]) -> Iterator[ClientIdentity]:
+    for path, name in files:
+        try:
+            yield _read_issued_cert_record(path, name)
+        except IssuedRecordError as error:
+            warn, needed = _SKIPPING.get() or (None, "")
+            if not warn or name[2] == needed:
+                raise
+            warn(str(error))
 
 
 def _read_issued_cert_record(path: Path, name: re.Match[str]) -> ClientIdentity:

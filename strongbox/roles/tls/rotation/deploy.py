@@ -8,14 +8,19 @@ machine.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence, Set
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 from pyinfra import host, logger, state
+from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import barrier, once_per_run
+from strongbox.engine.run_options import is_folder_outdated
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.tls._outdated_folder import describe_change_beyond_renewal
 from strongbox.roles.tls.csr import fail_on_unsigned_csrs
 from strongbox.roles.tls.deploy import (
     preload_ca_private_keys,
@@ -23,10 +28,13 @@ from strongbox.roles.tls.deploy import (
     require_ca_dir_matches_host,
 )
 from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
+from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.keystore_planning import (
     CertificateError,
     HostStorePlan,
+    build_desired_stores,
     get_cached_keystore_plan,
+    get_keystores_at_run_start,
     get_renewal_reference_time,
     plan_host_keystore_actions,
 )
@@ -65,6 +73,8 @@ from strongbox.roles.tls.trust_anchor_update import (
     update_trust_anchor,
 )
 
+_PULL = "run `git pull` or, if this folder is the newest, deploys/site.py"
+
 
 @dataclass(frozen=True)
 class RotationPlan:
@@ -94,6 +104,108 @@ class RotationPlan:
         return self.writes[step].__contains__
 
 
+def leave_out_unrenewable_hosts(fleet: RotationHosts, removed: Collection[str]) -> RotationHosts:
+    """Return the hosts of a routine renewal, without those that would stop it for all. The run
+    then fails at its end. Call on every host.
+
+    :param removed: as in `RevocationPlan`.
+    """
+
+    def try_host(check: Callable[[RotationHosts, str], object], name: str) -> str:
+        try:
+            check(fleet, name)
+        except (OperatorError, PyinfraError) as error:
+            return re.sub(r"[.;] [Nn]othing was changed on any host$", "", str(error))
+        return ""
+
+    def select() -> RotationHosts:
+        problems = {name: text for name in fleet.hosts if (text := try_host(_read_stores, name))}
+        # If half the clocks differ, this machine's may be wrong. A new CA needs every host.
+        stops_all = 2 * len(problems) >= len(fleet.hosts) or _is_rotating_any_ca(fleet)
+        revoked = _describe_removed_hosts(fleet, removed) if is_folder_outdated() else {}
+        problems |= revoked
+        for name in sorted(fleet.hosts.keys() - problems):
+            if text := try_host(_require_renewable, name):
+                # Planning checks the others. An outdated CA directory must stop all hosts.
+                require_ca_dir_matches_host(fleet.hosts[name], _read_stores(fleet, name))
+                problems[name] = text
+        hosts = {name: it for name, it in fleet.hosts.items() if name not in problems}
+        if stops_all or not hosts:
+            if revoked:
+                raise CertificateError("\n".join(problems.values()))
+            return fleet  # planning refuses it for any other problem
+        for text in sorted(problems.values()):
+            fail_at_end(f"not renewed: {text}")
+        absent = {**fleet.absent, **{name: fleet.hosts[name] for name in problems}}
+        return replace(fleet, hosts=hosts, absent=absent)
+
+    try_host(_require_renewable, host.name)  # hosts do this in parallel
+    return once_per_run("renewable hosts", select)
+
+
+def _read_stores(fleet: RotationHosts, name: str) -> Mapping[str, ObservedStore]:
+    return get_keystores_at_run_start(fleet.hosts[name]).stores
+
+
+def _describe_removed_hosts(fleet: RotationHosts, removed: Collection[str]) -> dict[str, str]:
+    """A revocation does not cover a certificate that is issued later."""
+    return {
+        name: f"{name}: {subject} was revoked, but this folder still declares it: run `git pull`"
+        for name, item in fleet.hosts.items()
+        for store in item.stores.values()
+        if (subject := store.spec.subject.rfc4514_string()) in removed
+    }
+
+
+def _require_renewable(fleet: RotationHosts, name: str) -> None:
+    item = fleet.hosts[name]
+    _require_installed_stores(name, item)
+    reject_unusable_external_certs(item, get_cached_keystore_plan(item).decisions)
+    _require_only_renewal_if_outdated(item)
+    _require_reload_without_restart(fleet, name)
+
+
+def applies_settings(item: HostCertificates) -> bool:
+    """Return whether the run changes more in a host's stores than keys and dates."""
+    decisions = get_cached_keystore_plan(item).decisions
+    return any(map(describe_change_beyond_renewal, decisions.values()))
+
+
+def _require_only_renewal_if_outdated(item: HostCertificates) -> None:
+    for base, decision in get_cached_keystore_plan(item).decisions.items():
+        if is_folder_outdated() and (change := describe_change_beyond_renewal(decision)):
+            raise CertificateError(
+                f"{item.name}: {base}: {change}, which may be due to newer settings: {_PULL}. "
+                "Nothing was changed on any host"
+            )
+
+
+def _check_outdated_folder(fleet: RotationHosts) -> None:
+    """Refuse more than a renewal, and report a CA that the operator may have meant to distrust."""
+    if _is_rotating_any_ca(fleet):
+        raise CertificateError(
+            "a CA is being replaced, and this folder may lack hosts or clients that need the old "
+            f"one: {_PULL}. Nothing was changed on any host"
+        )
+    now = get_renewal_reference_time()
+    for name, item in fleet.hosts.items():
+        _require_only_renewal_if_outdated(item)
+        for base, wanted in build_desired_stores(item, now).items():
+            extra = {*_read_stores(fleet, name)[base].trusted} - {*wanted.trusted}
+            if any(now <= ca.not_valid_after_utc for ca in extra):
+                fail_at_end(f"{name}: {base} keeps trusting a CA that is not declared: {_PULL}")
+
+
+def _require_reload_without_restart(fleet: RotationHosts, name: str) -> None:
+    if fleet.former(name):
+        fix = "run deploys/site.py first, which does a rolling restart"
+        raise CertificateError(
+            f"{name}: Kafka was started by an older strongbox release or with other settings, and "
+            f"would need a restart for new certificates: {_PULL if is_folder_outdated() else fix}. "
+            "Nothing was changed on any host"
+        )
+
+
 def plan_cert_rotation(fleet: RotationHosts) -> RotationPlan:
     """Read all hosts' stores and return the rotation's plan. Print its changes, and whatever blocks
     it, once per run.
@@ -101,12 +213,7 @@ def plan_cert_rotation(fleet: RotationHosts) -> RotationPlan:
     # All hosts read their own stores in parallel; then one of them combines the results.
     get_cached_keystore_plan(fleet.hosts[host.name])
     plan = once_per_run("rotation", lambda: _build_and_print_plan(fleet))
-    if fleet.former(host.name):
-        raise CertificateError(
-            f"{host.name}: Kafka was started by an older strongbox release or with other "
-            "settings, and would need a restart for new certificates: run deploys/site.py first, "
-            "which does a rolling restart. Nothing was changed on any host"
-        )
+    _require_reload_without_restart(fleet, host.name)
     return plan
 
 
@@ -119,7 +226,10 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
         name: get_cached_keystore_plan(item).seen.stores for name, item in fleet.hosts.items()
     }
     for name, item in fleet.hosts.items():
+        require_ca_dir_matches_host(item, observed[name])
         _require_installed_stores(name, item)
+    if is_folder_outdated():
+        _check_outdated_folder(fleet)
     if fleet.absent and _is_rotating_any_ca(fleet):
         _check_ca_rotation_can_skip_hosts(fleet)
     decisions = _decide_for_each_store(fleet)
@@ -141,9 +251,8 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
 
 
 def _require_installed_stores(name: str, item: HostCertificates) -> None:
-    """Refuse a host that lacks a keystore, or whose certificates are from other CAs."""
+    """Refuse a host that lacks a keystore."""
     observed = get_cached_keystore_plan(item).seen.stores
-    require_ca_dir_matches_host(item, observed)
     units = {*map(item.get_owner, item.list_service_stores())}
     if not all(
         any(observed[base].keystore for base in item.list_service_stores(unit))
@@ -153,8 +262,9 @@ def _require_installed_stores(name: str, item: HostCertificates) -> None:
     elif missing := ", ".join(base for base in item.pem if not observed[base].keystore):
         missing = f"no {missing} yet"
     if missing:
+        fix = "run deploys/site.py first, which creates the keystores"
         raise CertificateError(
-            f"{name}: has {missing}: run deploys/site.py first, which creates the keystores. "
+            f"{name}: has {missing}: {_PULL if is_folder_outdated() else fix}. "
             "If its volumes are locked, run deploys/unlock.py, or skip it: --data "
             f"skip_hosts={name}. Nothing was changed on any host"
         )

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
+from strongbox.engine.run_options import is_essential_run
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
@@ -122,6 +123,8 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
         used = dict(authorities.generations)
         used.pop(CaName.ZOOKEEPER, None)
         authorities = replace(authorities, generations=used)
+    if is_essential_run() and not any(map(authorities.is_rotating, authorities.generations)):
+        return authorities, []  # nothing waits for a client, so a damaged record stops nothing
     issued = issued_client_certs.load_issued_cert_records(authorities.folder)
     cut_off = {
         issued_client_certs.get_client_by_principal(issued, name).principal

@@ -18,7 +18,11 @@ from strongbox.roles.tls.host.revocation_file import (
     read_host_revocations,
 )
 from strongbox.roles.tls.pki import certificate_profiles, external_crls, revoked_certificates
-from strongbox.roles.tls.revocation_plan import RevocationScope, plan_revocations
+from strongbox.roles.tls.revocation_plan import (
+    RevocationScope,
+    plan_revocations,
+    withhold_unenforced_crls,
+)
 from tests.support.pki.crls import DAY, NOW, CrlIssuer
 from tests.unit.roles.kafka.operations_support import NAMES, Run
 from tests.unit.tls_support import CLUSTER, make_cluster
@@ -272,3 +276,18 @@ def test_renewal_fails_if_a_service_does_not_enforce_its_list(site, monkeypatch)
     finish(seen)
     with pytest.raises(OperationError, match="b: kafka is starting, or runs the classes"):
         finish(replace(seen, silent=("kafka",)))
+
+
+def test_outdated_folder_updates_a_crl_but_neither_adds_nor_removes_one(site, monkeypatch):
+    site.crl.write_bytes(CA.crl(1))
+    enforced = read_host_revocations(str(site.host))
+    for seen, is_sent in ((HostRevocations(), False), (enforced, True)):
+        plan = plan_revocations(site.scope, {"b": seen}, NOW)
+        withhold_unenforced_crls(plan, {"b": seen})
+        assert bool(plan.plan_host("b", seen)[0]) is is_sent is not bool(plan.problems)
+    newer, removed = replace(enforced, crls={"BANK newer": None}), []
+    monkeypatch.setattr(revocation_sync, "_read", lambda _: newer)
+    monkeypatch.setattr(revocation_sync, "_remove_crls", removed.extend)
+    monkeypatch.setattr(revocation_sync, "is_folder_outdated", lambda: True)
+    revocation_sync.remove_crls_of_former_cas(plan, None)
+    assert not removed

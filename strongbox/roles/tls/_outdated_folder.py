@@ -1,0 +1,63 @@
+"""Decides what a routine renewal may do from a folder that lacks the newest settings. Pure.
+
+It extends what a host has, and applies no setting. The SANs, key type and lifetime are taken from
+the host's certificate only if that is unexpired, has the declared subject, and was signed by the
+issuing CA.
+"""
+
+from __future__ import annotations
+
+import datetime
+from dataclasses import replace
+
+from cryptography import x509
+
+from strongbox.roles.tls.keystore_diff import (
+    DesiredStore,
+    ObservedStore,
+    StoreChangeReason,
+    find_extension,
+    is_issued_by,
+    list_undeclared_sans,
+)
+from strongbox.roles.tls.pki.private_keys import detect_key_type
+from strongbox.roles.tls.plan import StoreDecision
+
+_NO_SETTING = {
+    StoreChangeReason.DUE,
+    StoreChangeReason.FORCED,
+    StoreChangeReason.EXPIRED,
+    StoreChangeReason.SIGNED,
+    StoreChangeReason.LEFT_OVER,
+}
+
+
+def keep_deployed_settings(
+    seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
+) -> DesiredStore:
+    """Return the desired state, with the host's truststore and what its certificate proves."""
+    wanted, leaf = replace(wanted, trusted=seen.trusted or wanted.trusted), seen.leaf_certificate
+    if wanted.external or not (leaf and is_issued_by(leaf, wanted.issuer)):
+        return wanted
+    if leaf.subject != wanted.spec.subject or now > leaf.not_valid_after_utc:
+        return wanted
+    sans = find_extension(leaf, x509.SubjectAlternativeName) or ()
+    spec = replace(
+        wanted.spec,
+        dns_names=tuple(str(it.value) for it in sans),
+        addresses=(),
+        legacy_names=(),
+        key_type=detect_key_type(leaf.public_key()) or wanted.spec.key_type,
+    )
+    days = max(1, (leaf.not_valid_after_utc - leaf.not_valid_before_utc).days)
+    return replace(wanted, spec=spec, lifetime=min(wanted.lifetime, datetime.timedelta(days=days)))
+
+
+def describe_change_beyond_renewal(decision: StoreDecision) -> str:
+    """Return what a decision changes besides the key and the dates; empty if nothing."""
+    changes = [str(it) for it in decision.findings if it.reason not in _NO_SETTING]
+    wanted, leaf = decision.wanted, decision.current_certificate
+    is_replaced = wanted.external and (decision.issue or decision.request)
+    if is_replaced and leaf and list_undeclared_sans(leaf, wanted.spec):
+        changes.append("it has SANs that are not declared")
+    return ", ".join(changes)

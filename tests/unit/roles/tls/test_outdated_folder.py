@@ -1,0 +1,37 @@
+"""What a renewal from an outdated folder takes from a host's certificate."""
+
+from dataclasses import replace
+
+import pytest
+
+from strongbox.roles.tls._outdated_folder import keep_deployed_settings
+from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
+from strongbox.roles.tls.pki.certificate_profiles import broker_internal
+from strongbox.roles.tls.pki.private_keys import KeyType
+from tests.support.pki.signing_ca import DAY
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, make_cluster
+
+DECLARED = replace(broker_internal(CLUSTER, "kafka1", ["10.0.0.1"]), key_type=KeyType("rsa-3072"))
+DEPLOYED = broker_internal(CLUSTER, "kafka1", ["10.0.0.2", "::2"])
+
+
+def _renew(spec=DEPLOYED, age=80, is_foreign=False):
+    cas, keyring = make_cluster(NOW)
+    issuer = cas.generations[spec.authority][0]
+    leaf = keyring.issue_certificate(spec, issuer, 90 * DAY, NOW).certificate
+    ca = make_cluster(NOW - DAY)[0].generations[spec.authority][0] if is_foreign else issuer
+    wanted = DesiredStore(DECLARED, ca.certificate, (), (), YEAR, 0.3)
+    return keep_deployed_settings(ObservedStore(True, (leaf,)), wanted, NOW + age * DAY)
+
+
+def test_sans_key_type_and_a_shorter_lifetime_are_kept():
+    wanted = _renew()
+    assert wanted.spec.subject_alt_names == DEPLOYED.subject_alt_names
+    assert (wanted.spec.key_type, wanted.lifetime) == (DEPLOYED.key_type, 90 * DAY)
+
+
+@pytest.mark.parametrize(
+    "shown", [{"is_foreign": True}, {"age": 91}, {"spec": broker_internal(CLUSTER, "kafka2")}]
+)
+def test_foreign_expired_or_another_hosts_certificate_supplies_nothing(shown):
+    assert _renew(**shown).spec == DECLARED
