@@ -9,10 +9,13 @@ from pathlib import Path
 import pytest
 
 from lab.state import USER
+from strongbox.roles.tls.pki.certificate_profiles import find_matching_sans
 from tests.scenarios import decommission_support as decommission
+from tests.scenarios import team_support as team
 from tests.scenarios.kmip_support import declare_kmip, kmip, remove_kmip_settings
 from tests.scenarios.kraft_support import wait_until_healthy
 from tests.scenarios.vault_support import declare_boot_unlock, in_lab, openbao
+from tests.support.cluster.git_clones import commit_all
 from tests.support.disks import at_rest
 from tests.support.disks.volume_declarations import DISK
 from tests.support.execution.speed import until
@@ -24,6 +27,7 @@ from tests.support.verification.verify_runs import answers, check, read_newest
 __all__ = ["in_lab", "kmip", "openbao"]
 HOST, FQDN = "kafka1", "kafka1.lab.test"
 DEVICE, VOLUME = f"{DISK}main", f"{FQDN}/main"
+ALIAS, RECORD = "kafka.lab.test", "cat /etc/strongbox/deployed-commit"
 
 
 def _disk_image(cluster):
@@ -61,6 +65,26 @@ def test_install(cluster):
     _declare_volumes(cluster, "main", "data1")
     cluster.declare(custody_try_days=30)
     cluster.install()
+
+
+def test_timer_renews_from_a_clone_that_never_pulls(cluster):
+    """The folder stays in Git from here on."""
+    team.share_folder(cluster)
+    team.renew_by_timer(cluster, HOST)
+    cluster.declare(tls_extra_names=[ALIAS])
+    commit = commit_all(cluster.folder, "Add a name")
+    cluster.deploy("site")
+    assert find_matching_sans(team.renew_by_timer(cluster, HOST), [ALIAS])
+    assert commit in cluster.ssh(HOST, RECORD)
+
+
+def test_outdated_clone_unlocks_but_does_not_deploy(cluster):
+    record = cluster.ssh(HOST, RECORD)
+    cluster.tool("reboot", HOST)
+    with team.in_clone(cluster, "colleague"):
+        assert "this folder is out of date" in cluster.deploy("unlock")
+        assert "which this branch does not have" in cluster.refused("site")
+    assert cluster.ssh(HOST, RECORD) == record
 
 
 def test_deviations_and_untested_keys_are_reported(cluster):
