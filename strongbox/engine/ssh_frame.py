@@ -25,11 +25,12 @@ STEP_VARIABLE = "STRONGBOX_STEP"
 _MAX_BYTES, _LINE_COST = MAX_REPLY_BYTES * 3 // 2, 100
 _MAX_NOISE_BYTES = 1 << 20
 _CHUNK, _TICK_S = 1 << 18, 1.0
-# stderr follows stdout on the same stream, as a login script may redirect either. sed stops at
-# the exit status, as a daemon that the command has started may keep stderr open.
+# stderr follows stdout on the same stream, as a login script may redirect either. It is read only
+# up to the exit status, as a daemon that the command has started may keep stderr open.
 _FRAME = (
     f'c=${STEP_VARIABLE}; unset {STEP_VARIABLE}; exec 3>&1; echo "$0<"; '
-    'e=$({{ sh -c "$c" 2>&1 >&3 3>&-{stdin}; echo "$0>$?"; }} | sed "/$0>/q"); s=${{e##*"$0>"}}; '
+    'e=$({{ sh -c "$c" 2>&1 >&3 3>&-{stdin}; echo "$0>$?"; }} | while IFS= read -r l; do '
+    'printf "%s\\n" "$l"; case $l in (*"$0>"*) break; esac; done); s=${{e##*"$0>"}}; '
     'printf "%s\\n" "$0>$s" "${{e%"$0>"*}}" "$0."; {linger}exit $s'
 )
 # Messages are parsed, so they must not be translated.
