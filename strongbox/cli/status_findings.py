@@ -73,7 +73,7 @@ class HostStatus:
     :param outdated_stores: how keystores and truststores differ from the folder, each as a
         description and, if a deploy must wait for that, what to do first.
     :param has_data: the service has data on the host, as far as its volumes are open.
-    :param has_faulty_store: an outdated store is unusable, or trusts a CA that it should not.
+    :param has_faulty_store: an outdated store is unusable, or may have been tampered with.
     """
 
     name: str

@@ -252,10 +252,7 @@ def _compare_stores(
 
 def _add_outdated_stores(host: HostStatus, stores: Mapping[str, StoreDecision]) -> HostStatus:
     lines = [(f"keystore {name} is outdated: {it}", it.waits) for name, it in stores.items()]
-    is_faulty = any(
-        not it.is_current_store_usable or {*it.seen.trusted} - {*it.wanted.trusted}
-        for it in stores.values()
-    )
+    is_faulty = any(it.shows_fault for it in stores.values())
     return replace(host, outdated_stores=lines, has_faulty_store=is_faulty)
 
 

@@ -213,6 +213,12 @@ def test_missing_truststore_and_undeclared_trusted_ca_are_warnings(hosts, status
     ] * 2
 
 
+def test_another_hosts_certificate_is_a_warning(hosts, status):
+    stores = json.loads(hosts._stores("@fake/kafka2")[0])["answer"]["stores"]
+    hosts.differences["kafka1"]["stores"] = {"stores": stores}
+    assert {(it["id"], it["severity"]) for it in status()} == {("certificate.outdated", "warning")}
+
+
 # Recorded replies do not change. Here, kafka1 and kafka2 reload late, and kafka3 and zk1 never.
 _RELOADING = """
 from dataclasses import replace

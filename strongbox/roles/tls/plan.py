@@ -46,6 +46,12 @@ _UNUSABLE = {
     StoreChangeReason.NOT_YET_VALID,
     StoreChangeReason.TRUST_MISSING,
 }
+# With any of these, the certificate does not belong in the store.
+_MISPLACED = {
+    StoreChangeReason.SUBJECT_CHANGED,
+    StoreChangeReason.UNTRUSTED,
+    StoreChangeReason.IS_CA,
+}
 
 
 @dataclass(frozen=True)
@@ -125,6 +131,16 @@ class StoreDecision:
             )
         )
         return self.issue and (dropped or not self.is_current_store_usable)
+
+    @property
+    def shows_fault(self) -> bool:
+        """Whether the store is unusable, or it or its CSR may have been tampered with."""
+        return bool(
+            self.refused
+            or self.needs_immediate_reissue
+            or self.change_reasons & (_UNUSABLE | _MISPLACED)
+            or {*self.seen.trusted} - {*self.wanted.trusted}
+        )
 
     @property
     def change_reasons(self) -> frozenset[StoreChangeReason]:

@@ -70,7 +70,7 @@ def decided(root, host, now):
 def test_leaf_with_ca_privileges_is_refused_and_replaced(tmp_path, extensions, power):
     root, host, now = signed(tmp_path, extensions=extensions)
     decision = decided(root, host, now)
-    assert decision.refused and not decision.issue
+    assert decision.refused and decision.shows_fault and not decision.issue
     assert f"it is a CA certificate ({power}; have the CA revoke it" in decision.waits
     with pytest.raises(ExternalCaError, match="TLS server profile"):
         ExternalCaExchange(FOLDER, "kafka1", (root,)).verify_chain((host,), now)
