@@ -132,7 +132,8 @@ def _name_expansion(written: str, words: Sequence[str], index: int) -> str:
     # The variable's name would become the secret.
     if PurePath(words[0]).name in ("echo", "printf") and (
         re.fullmatch(r"(?:\$[A-Z][A-Z0-9_]+|\$[{(].+[})])+", text)
-        or (text.startswith("$") and text[1:] in os.environ)
+        or re.search(r"\$\{[A-Za-z_]\w*\}", text)
+        or any(name in os.environ for name in re.findall(r"\$([A-Za-z]\w*)", text))
     ):
         return "a variable"
     return ""

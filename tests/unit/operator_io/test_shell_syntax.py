@@ -54,6 +54,8 @@ def folder(tmp_path, monkeypatch):
         ("basename $(cat key.txt)", "a command substitution"),
         ("cat <(echo canary)", "a redirection"),
         ("echo $WORD", "a variable"),
+        ("echo can${UNSET}ary", "a variable"),
+        (r'printf "$WORD\n"', "a variable"),
         ("echo ${UNSET:-canary}", "a variable"),
         ('echo "$WORD"', "a variable"),
         ('echo "$word_too"', "a variable"),
