@@ -111,4 +111,7 @@ def unlock(*, reports_missed_work: bool = True) -> None:
 
 
 def _brokers_have_data(here: HostContext) -> bool:
+    """Count a broker that is locked, or that the run has left out by itself, as having data."""
+    if here.cluster.lost.intersection(here.cluster.brokers):
+        return True
     return kafka.has_any_data(here.brokers) or any(map(here.had_locked_volume, here.brokers))

@@ -29,6 +29,7 @@ class DeployNeeds:
     :param no_limit: it refuses ``--limit`` and ``--exclude``.
     :param is_essential: returns, for a host's data, whether the cluster needs this run to stay up.
         Such a run goes on despite problems that do not make it harmful.
+    :param has_own_steps: set if the operator's file may do more than call it.
     """
 
     name: str = ""
@@ -46,6 +47,7 @@ class DeployNeeds:
     no_dry_run: str = ""
     no_limit: bool = False
     is_essential: Callable[[Mapping[str, Any]], bool] = lambda _: False
+    has_own_steps: bool = False
 
 
 #: The needs of ``site``, which are also assumed of an operator's own deploy.

@@ -7,6 +7,7 @@ in a cluster's folder. `runtime.copied_deploys` recognises copies of a deploy's 
 from __future__ import annotations
 
 import ast
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from importlib.util import find_spec, module_from_spec
@@ -20,7 +21,24 @@ PACKAGE = "strongbox.deploys"
 
 def load_deploy_needs(operations: Sequence[str]) -> list[DeployNeeds]:
     """Return the needs of each deploy that pyinfra's `operations` arguments run."""
-    return [replace(_load_needs(name), name=name) for name in identify_deploys(operations)]
+    names = identify_deploys(operations)
+    has_steps = any(names) and any(_has_own_steps(it) for it in operations if it.endswith(".py"))
+    return [replace(_load_needs(name), name=name, has_own_steps=has_steps) for name in names]
+
+
+def _has_own_steps(path: str) -> bool:
+    """Return whether a file imports more than whole deploys and the standard library."""
+    return not all(
+        name.startswith(PACKAGE) or name.partition(".")[0] in sys.stdlib_module_names
+        for name in _list_imported_names(_parse_file(path))
+    )
+
+
+def _parse_file(path: str) -> ast.AST:
+    try:
+        return ast.parse(Path(path).read_bytes())
+    except (OSError, SyntaxError, ValueError):
+        return ast.parse("")  # pyinfra reports the error
 
 
 def _load_needs(name: str) -> DeployNeeds:
@@ -64,10 +82,7 @@ def parse_deploy_name(operations: Sequence[str]) -> str:
 
 def _find_deploys_in_file(path: str) -> list[str]:
     """Return the names of the strongbox deploys that a Python file calls or is a copy of."""
-    try:
-        tree = ast.parse(Path(path).read_bytes())
-    except (OSError, SyntaxError, ValueError):
-        return []  # pyinfra reports the error
+    tree = _parse_file(path)
     imported = set(_list_imported_names(tree))
     if not any(name.partition(".")[0] in ("strongbox", "roles") for name in imported):
         return []

@@ -227,7 +227,7 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         state.config.CONNECT_TIMEOUT = min(state.config.CONNECT_TIMEOUT, _REPORTING_CONNECT_S)
     elif deploys_on_command_line.is_deploy_invocation(params["operations"]):
         state.should_raise_failed_hosts = None
-    is_essential = all(
+    is_essential = not any(it.has_own_steps for it in deploys) and all(
         it.is_essential(read_host_data(host)) for it in deploys for host in state.inventory
     )
     cluster, problems = None, []

@@ -106,7 +106,7 @@ def _select_harmless() -> set[_Newer]:
     if options.is_essential:
         harmless["unlock"] = {_Newer.COMMIT, _Newer.CAS}
         harmless["rotate_certs"] = {_Newer.COMMIT, _Newer.KEYS}
-    each = [harmless.get(it.name, set()) for it in options.deploys]
+    each = [set() if it.has_own_steps else harmless.get(it.name, set()) for it in options.deploys]
     return set.intersection(*each) if each else set()
 
 

@@ -1,5 +1,6 @@
 """What stops `unlock` and a routine renewal, and what does not, in a folder that is in Git."""
 
+import re
 import shutil
 import time
 
@@ -50,6 +51,13 @@ class _Site:
     def run(self, deploy, *words, mode="--dry", **more):
         path = str(PROJECT / f"deploys/{deploy}.py")
         return self.pyinfra(self.inventory, path, mode, *words, cwd=self.folder, **more)
+
+    def run_with_own_step(self, deploy):
+        (self.folder / "own.py").write_text(
+            f"from pyinfra.operations import server\nfrom strongbox.deploys import {deploy}\n"
+            f"{deploy}()\nserver.shell('true')\n"
+        )
+        return self.pyinfra(self.inventory, "own.py", "--dry", cwd=self.folder)
 
 
 @pytest.fixture
@@ -201,3 +209,44 @@ def test_bundles_are_checked_for_renewal_despite_an_unrelated_setting(site):
     command = ("-m", "strongbox", "clients", "renew", "--due", "-i")
     result = site.pyinfra(site.inventory, before=command, cwd=site.folder)
     ended(result, 0, "evidence_typo", "0 bundles renewed")
+
+
+@pytest.mark.parametrize("deploy", ["unlock", "try_keys"])
+def test_own_deploy_with_more_steps_is_refused_from_an_older_clone(site, deploy):
+    site.has_record(NEWER)
+    ended(site.run_with_own_step(deploy), 1, "from commit aaaa", "Nothing was changed")
+
+
+def test_own_deploy_with_more_steps_gets_no_defaults_for_its_settings(site):
+    site.inventory.everywhere(evidence_typo=1)
+    ended(site.run_with_own_step("unlock"), 1, "no host was contacted", "evidence_typo")
+
+
+def test_empty_ensemble_is_not_started_while_a_broker_is_unreachable(site):
+    empty = answer({"has_data": False})
+    site.reply({"server_probe.probe_zookeeper": empty, "broker_probe.probe_broker": empty})
+    site.inventory.move("kafka1", **DEAD)
+    ended(site.run("unlock"), 1, "would know none of their topics")
+
+
+@pytest.mark.parametrize("is_revoked", [False, True], ids=["deleted", "revoked"])
+def test_worker_is_renewed_without_a_connector_that_is_gone(inventory, make_site, is_revoked):
+    inventory.groups["connect"] = [("@fake/connect1", {"common_hostname": "connect1.fake.test"})]
+    inventory.everywhere(kafka_archive=str(inventory.archive), kafka_archive_sha512="0" * 128)
+    inventory.everywhere(connectors={"gone": {"class": "a.Sink", "consumes": ["orders"]}})
+    site = make_site()
+    stores = site.hosts.hosts["@fake/connect1"].stores
+    for base in stores:
+        site.hosts.issue("@fake/connect1", base, 90 * DAY, 80 * DAY)
+    (gone,) = (base for base in stores if base.endswith("-gone"))
+    if is_revoked:
+        subject = stores[gone].spec.subject.rfc4514_string()
+        entry = RevocationEntry(subject, "", int(NOW.timestamp()), (NO_SERIAL,))
+        site.hosts.revocations = (str(entry),)
+    else:
+        del site.hosts.leaves["@fake/connect1", gone]
+    site.hosts.record()
+    site.reply(STOPPED | {".probe_worker": answer({})})
+    site.has_record(NEWER)
+    output = ended(site.run("rotate_certs"), 1, "not renewed: @fake/connect1")
+    assert re.findall(r"issue +@fake/connect1 +(\S+)", output) == ["kafka", "rest"]

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -27,7 +28,11 @@ from strongbox.roles.tls.deploy import (
     reject_unusable_external_certs,
     require_ca_dir_matches_host,
 )
-from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
+from strongbox.roles.tls.facts import (
+    ObservedHostStores,
+    fetch_keystores_uncached,
+    fetch_port_handshakes,
+)
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.keystore_planning import (
     CertificateError,
@@ -110,37 +115,73 @@ def leave_out_unrenewable_hosts(fleet: RotationHosts, removed: Collection[str]) 
 
     :param removed: as in `RevocationPlan`.
     """
+    _try_host(_require_renewable, fleet, host.name)  # hosts do this in parallel
+    return once_per_run("renewable hosts", partial(_select_renewable, fleet, removed))
 
-    def try_host(check: Callable[[RotationHosts, str], object], name: str) -> str:
-        try:
-            check(fleet, name)
-        except (OperatorError, PyinfraError) as error:
-            return re.sub(r"[.;] [Nn]othing was changed on any host$", "", str(error))
-        return ""
 
-    def select() -> RotationHosts:
-        problems = {name: text for name in fleet.hosts if (text := try_host(_read_stores, name))}
-        # If half the clocks differ, this machine's may be wrong. A new CA needs every host.
-        stops_all = 2 * len(problems) >= len(fleet.hosts) or _is_rotating_any_ca(fleet)
-        revoked = _describe_removed_hosts(fleet, removed) if is_folder_outdated() else {}
-        problems |= revoked
-        for name in sorted(fleet.hosts.keys() - problems):
-            if text := try_host(_require_renewable, name):
-                # Planning checks the others. An outdated CA directory must stop all hosts.
-                require_ca_dir_matches_host(fleet.hosts[name], _read_stores(fleet, name))
-                problems[name] = text
-        hosts = {name: it for name, it in fleet.hosts.items() if name not in problems}
-        if stops_all or not hosts:
-            if revoked:
-                raise CertificateError("\n".join(problems.values()))
-            return fleet  # planning refuses it for any other problem
-        for text in sorted(problems.values()):
-            fail_at_end(f"not renewed: {text}")
-        absent = {**fleet.absent, **{name: fleet.hosts[name] for name in problems}}
-        return replace(fleet, hosts=hosts, absent=absent)
+def _try_host(
+    check: Callable[[RotationHosts, str], object], fleet: RotationHosts, name: str
+) -> str:
+    try:
+        check(fleet, name)
+    except (OperatorError, PyinfraError) as error:
+        return re.sub(r"[.;] [Nn]othing was changed on any host$", "", str(error))
+    return ""
 
-    try_host(_require_renewable, host.name)  # hosts do this in parallel
-    return once_per_run("renewable hosts", select)
+
+def _select_renewable(fleet: RotationHosts, removed: Collection[str]) -> RotationHosts:
+    problems = {it: text for it in fleet.hosts if (text := _try_host(_read_stores, fleet, it))}
+    # If half the clocks differ, this machine's may be wrong. A new CA needs every host.
+    stops_all = 2 * len(problems) >= len(fleet.hosts) or _is_rotating_any_ca(fleet)
+    stores, revoked = dict[StoreRef, str](), {}
+    if is_folder_outdated():
+        for name in fleet.hosts.keys() - problems:
+            with suppress(OperatorError, PyinfraError):  # the whole host is left out below
+                stores |= _describe_unrenewable_stores(fleet, name, removed)
+        fleet = replace(fleet, untouched=frozenset(stores))
+        revoked = _describe_removed_hosts(fleet, removed)
+    problems |= revoked
+    for name in sorted(fleet.hosts.keys() - problems):
+        if text := _try_host(_require_renewable, fleet, name):
+            # Planning checks the others. An outdated CA directory must stop all hosts.
+            require_ca_dir_matches_host(fleet.hosts[name], _read_stores(fleet, name))
+            problems[name] = text
+    hosts = {name: it for name, it in fleet.hosts.items() if name not in problems}
+    if stops_all or not hosts:
+        if revoked:
+            raise CertificateError("\n".join(problems.values()))
+        return fleet  # planning refuses it for any other problem
+    of_stores = (text for (name, _), text in stores.items() if name in hosts)
+    for text in sorted([*problems.values(), *of_stores]):
+        fail_at_end(f"not renewed: {text}")
+    absent = {**fleet.absent, **{name: fleet.hosts[name] for name in problems}}
+    return replace(fleet, hosts=hosts, absent=absent)
+
+
+def _describe_unrenewable_stores(
+    fleet: RotationHosts, name: str, removed: Collection[str]
+) -> dict[StoreRef, str]:
+    """Return the stores of connectors and client listeners that an outdated folder must leave
+    alone, if the host's other stores can be reloaded regardless.
+    """
+    found = {}
+    for base, decision in get_cached_keystore_plan(fleet.hosts[name]).decisions.items():
+        spec = fleet.hosts[name].stores[base].spec
+        is_revoked = spec.subject.rfc4514_string() in removed
+        change = "it was revoked" if is_revoked else describe_change_beyond_renewal(decision)
+        if change and spec.authority is CaName.CLIENTS:
+            found[name, base] = f"{name}: {base}: {change}: {_PULL}"
+    return found if found and fleet.service(name).has_current_keystores else {}
+
+
+def _omit_untouched(fleet: RotationHosts, name: str, plan: HostStorePlan) -> HostStorePlan:
+    kept = {base: it for base, it in plan.decisions.items() if (name, base) not in fleet.untouched}
+    return replace(plan, decisions=kept)
+
+
+def _plan_stores(fleet: RotationHosts, name: str, seen: ObservedHostStores) -> HostStorePlan:
+    plan = plan_host_keystore_actions(fleet.hosts[name], seen, fleet.renew_if_issued_before_by_ca())
+    return _omit_untouched(fleet, name, plan)
 
 
 def _read_stores(fleet: RotationHosts, name: str) -> Mapping[str, ObservedStore]:
@@ -152,7 +193,8 @@ def _describe_removed_hosts(fleet: RotationHosts, removed: Collection[str]) -> d
     return {
         name: f"{name}: {subject} was revoked, but this folder still declares it: run `git pull`"
         for name, item in fleet.hosts.items()
-        for store in item.stores.values()
+        for base, store in item.stores.items()
+        if (name, base) not in fleet.untouched
         if (subject := store.spec.subject.rfc4514_string()) in removed
     }
 
@@ -161,7 +203,7 @@ def _require_renewable(fleet: RotationHosts, name: str) -> None:
     item = fleet.hosts[name]
     _require_installed_stores(name, item)
     reject_unusable_external_certs(item, get_cached_keystore_plan(item).decisions)
-    _require_only_renewal_if_outdated(item)
+    _require_only_renewal_if_outdated(fleet, item)
     _require_reload_without_restart(fleet, name)
 
 
@@ -171,8 +213,9 @@ def applies_settings(item: HostCertificates) -> bool:
     return any(map(describe_change_beyond_renewal, decisions.values()))
 
 
-def _require_only_renewal_if_outdated(item: HostCertificates) -> None:
-    for base, decision in get_cached_keystore_plan(item).decisions.items():
+def _require_only_renewal_if_outdated(fleet: RotationHosts, item: HostCertificates) -> None:
+    plan = _omit_untouched(fleet, item.name, get_cached_keystore_plan(item))
+    for base, decision in plan.decisions.items():
         if is_folder_outdated() and (change := describe_change_beyond_renewal(decision)):
             raise CertificateError(
                 f"{item.name}: {base}: {change}, which may be due to newer settings: {_PULL}. "
@@ -189,7 +232,7 @@ def _check_outdated_folder(fleet: RotationHosts) -> None:
         )
     now = get_renewal_reference_time()
     for name, item in fleet.hosts.items():
-        _require_only_renewal_if_outdated(item)
+        _require_only_renewal_if_outdated(fleet, item)
         for base, wanted in build_desired_stores(item, now).items():
             extra = {*_read_stores(fleet, name)[base].trusted} - {*wanted.trusted}
             if any(now <= ca.not_valid_after_utc for ca in extra):
@@ -273,9 +316,7 @@ def _require_installed_stores(name: str, item: HostCertificates) -> None:
 def _decide_for_each_store(fleet: RotationHosts) -> dict[StoreRef, StoreDecision]:
     decisions: dict[StoreRef, StoreDecision] = {}
     for name, item in fleet.hosts.items():
-        host_decisions = plan_host_keystore_actions(
-            item, get_cached_keystore_plan(item).seen, fleet.renew_if_issued_before_by_ca()
-        ).decisions
+        host_decisions = _plan_stores(fleet, name, get_cached_keystore_plan(item).seen).decisions
         reject_unusable_external_certs(item, host_decisions)
         decisions |= {(name, base): decision for base, decision in host_decisions.items()}
     return decisions
@@ -293,10 +334,13 @@ def _forecast_each_ca(
         if decision.needs_immediate_reissue
         or (decision.is_truststore_outdated and decision.wanted.trusts_external_cas)
     }
-    return {
-        name: simulate_ca_rotation(item, renew, name in announces, trust_updates)
-        for name, item in ca_states.items()
-    }
+    forecasts = {}
+    for name, item in ca_states.items():
+        decided = replace(
+            item, stores={at: it for at, it in item.stores.items() if at in decisions}
+        )
+        forecasts[name] = simulate_ca_rotation(decided, renew, name in announces, trust_updates)
+    return forecasts
 
 
 def _open_ca_keys(
@@ -538,12 +582,7 @@ def _write_stores_for_step(
         name=f"TLS: {what}",
         certificates=certificates,
         read=lambda: _postpone_lost_key_renewals(
-            fleet,
-            plan_host_keystore_actions(
-                certificates,
-                fetch_keystores_uncached(certificates),
-                fleet.renew_if_issued_before_by_ca(),
-            ),
+            fleet, _plan_stores(fleet, certificates.name, fetch_keystores_uncached(certificates))
         ),
         only_trust=step is not RotationStep.ISSUE,
         foreseen=host.name in foreseen.changes[step],

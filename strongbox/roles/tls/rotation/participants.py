@@ -49,7 +49,8 @@ class RotationHosts:
     ``service`` returns the state of a host's service, including whether it has loaded its current
     keystores. ``former`` returns whether that service was started by an older release or with other
     settings, and so can load new keystores only by restarting. ``may_skip_in_ca_rotation`` is
-    whether the skipped hosts were named with ``rotate_without``.
+    whether the skipped hosts were named with ``rotate_without``. ``untouched`` are the stores that
+    the run leaves as they are.
     """
 
     hosts: Mapping[str, HostCertificates]
@@ -58,6 +59,7 @@ class RotationHosts:
     service: Callable[[str], ServiceState]
     former: Callable[[str], bool]
     may_skip_in_ca_rotation: bool = True
+    untouched: frozenset[StoreRef] = frozenset()
 
     @property
     def first(self) -> HostCertificates:
