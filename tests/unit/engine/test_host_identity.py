@@ -147,3 +147,17 @@ def test_unsafe_login_that_has_happened_gets_no_command(tmp_path, problem):
         assert not server.read("commands")
     finally:
         server.close()
+
+
+def test_pinned_host_that_presents_no_certificate_is_refused():
+    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    host = client.wrap_bio(down, up)
+    operator = ssh_channel._get_tls_context(make_identity()[0].decode()).wrap_bio(up, down, True)
+    for end in (host, operator):
+        with pytest.raises(ssl.SSLWantReadError):
+            end.do_handshake()
+    host.do_handshake()
+    with pytest.raises(ssl.SSLError, match="PEER_DID_NOT_RETURN_A_CERTIFICATE"):
+        operator.do_handshake()
