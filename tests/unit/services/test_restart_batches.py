@@ -210,3 +210,11 @@ def test_batches_are_replanned_only_if_a_new_leader_or_partition_invalidates_the
     both = (cluster.ids[first], cluster.ids[second], 99)
     new = PartitionStatus("new", 0, both[0], both, frozenset(both))
     assert not [it for it in now(partitions=[*cluster.partitions, new]) if {first, second} <= {*it}]
+
+
+def test_replanning_does_not_restart_a_host_twice():
+    placement = ReplicaPlacement({"a": set(), "b": {"c"}, "c": {"b"}})
+    assert replan_batches_if_stale([["b", "c"]], map(TurnCandidate, "abc"), placement, 3) == [
+        ["b"],
+        ["c"],
+    ]

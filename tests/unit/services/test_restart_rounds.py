@@ -49,3 +49,33 @@ def test_failed_safety_check_blocks_every_later_stop_in_the_batch(batch):
     for batch.refusal in ("a replica fell behind", ""):
         with pytest.raises(OperationError, match="fell behind"):
             batch.rounds.require_safe_to_stop(0)
+
+
+def schedule_all_at_once(monkeypatch, names, is_known=True, is_executing=True):
+    """Plan one batch of these hosts, which then come to share a partition."""
+    monkeypatch.setattr(restart_batch_executor, "state", SimpleNamespace(is_executing=is_executing))
+    servers = [*map(TurnCandidate, names), TurnCandidate("current", due=False)]
+    apart = ReplicaPlacement({server.name: set() for server in servers})
+    shared = ReplicaPlacement({name: set(names) - {name} for name in names})
+    return restart_batch_executor.BatchSchedule(
+        servers, 9, apart, lambda: shared if is_known else None, lambda _: ""
+    )
+
+
+@pytest.mark.parametrize(
+    ("options", "batches"),
+    [
+        ({}, ["a", "b", "", ""]),
+        ({"is_known": False}, ["ab", "", "", ""]),
+        ({"is_executing": False}, ["ab", "", "", ""]),
+    ],
+)
+def test_batch_is_split_once_its_hosts_are_seen_to_share_a_partition(monkeypatch, options, batches):
+    schedule = schedule_all_at_once(monkeypatch, "ab", **options)
+    assert ["".join(schedule.hosts_in_step(step)) for step in schedule.steps] == batches
+
+
+def test_run_fails_if_hosts_are_left_after_the_spare_batches(monkeypatch):
+    schedule = schedule_all_at_once(monkeypatch, "abcde")
+    with pytest.raises(OperationError, match="d, e: left out"):
+        schedule.hosts_in_step(schedule.steps[-1])

@@ -147,3 +147,21 @@ def test_log_that_was_used_since_the_comparison_is_kept(tmp_path, controller, un
     with pytest.raises(CallError, match="was started during this run"):
         delete_metadata_log(controller, seen)
     assert (tmp_path / LOG).is_dir()
+
+
+def test_broker_that_is_ahead_of_a_bare_majority_loses_its_copy():
+    assert _select_brokers(_stopped((1, 9)), _stopped((1, 5), (1, 5), None), 3) == ["host1"]
+
+
+def test_zookeeper_log_is_deleted_only_while_its_server_is_stopped(tmp_path, monkeypatch):
+    unit, copy = {"ActiveState": "active"}, MetadataCopy("zookeeper", str(tmp_path), True)
+    monkeypatch.setattr(metadata_logs, "read_unit_properties", lambda *_: unit)
+    (tmp_path / "version-2").mkdir()
+    (tmp_path / "myid").touch()
+    with pytest.raises(CallError, match="its metadata was kept"):
+        delete_metadata_log(copy, probe_metadata_log(copy))
+    assert (tmp_path / "version-2").exists()
+    unit["ActiveState"] = "inactive"
+    for _ in range(2):
+        delete_metadata_log(copy, probe_metadata_log(copy))
+        assert [path.name for path in tmp_path.iterdir()] == ["myid"]

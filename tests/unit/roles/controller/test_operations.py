@@ -355,3 +355,79 @@ def test_skipped_broker_does_not_block_a_controller_restart_but_defers_raising_m
         run.state.check_for_changes = False
         assert run.commands(NAMES[0], operations.set_min_isr, controllers=skipping) == []
     assert "is not raised to 2 while a broker is skipped" in caplog.text
+
+
+EMPTY = {name: said(name, None, running=False, data=False) for name in NAMES}
+WITH_OLD = replace(WELL, voters=[*WELL.voters, QuorumReplica(9, "ab", 1000)])
+ADOPTING = {
+    name: replace(node, quorum=replace(node.quorum, with_others=True))
+    for name, node in CONTROLLERS.items()
+}
+
+
+def refusal(known, hosts):
+    with Run(of({name: said(name, known) for name in NAMES})) as run, run.on(NAMES[0]):
+        return str(CONTROLLER.refuses(NAMES[0], hosts) or "")
+
+
+def test_lagging_broker_blocks_a_restart_but_not_the_start_of_an_empty_controller():
+    known = replace(WELL, observers=[QuorumReplica(3, "a", -1)])
+    assert "restart broker 3" in refusal(known, CONTROLLERS)
+    seen = {name: said(name, known) for name in NAMES} | {NAMES[0]: EMPTY[NAMES[0]]}
+    assert "--no-initial-controllers" in started(NAMES[0], seen, after_others=True)[0]
+
+
+def test_undeclared_voter_blocks_a_restart_except_during_a_takeover():
+    assert "not in the inventory" in refusal(WITH_OLD, CONTROLLERS)
+    assert refusal(WITH_OLD, ADOPTING) == ""
+    assert "no active controller" in refusal(None, ADOPTING)
+
+
+def test_sole_controller_restarts_without_a_leader_but_does_not_join_without_one():
+    hosts = {NAMES[0]: replace(CONTROLLERS[NAMES[0]], declared=[1001])}
+    assert refusal(None, hosts) == ""
+    with Run(of(EMPTY)) as run, pytest.raises(OperationError, match="no active controller"):
+        run.commands(
+            NAMES[0], ensure_service_started, service=CONTROLLER, hosts=hosts, after_others=True
+        )
+
+
+def test_no_cluster_is_bootstrapped_while_other_controllers_may_have_one():
+    some = {NAMES[0]: replace(CONTROLLERS[NAMES[0]], declared=[1001, 1002, 1003])}
+    with Run(of(EMPTY)) as run:
+        with pytest.raises(OperationError, match="run again with all controllers"):
+            run.commands(NAMES[0], ensure_service_started, service=CONTROLLER, hosts=some)
+        commands = run.commands(
+            NAMES[0], ensure_service_started, service=CONTROLLER, hosts=ADOPTING
+        )
+    assert "--no-initial-controllers" in commands[0]
+
+
+def test_controller_is_stopped_before_it_is_wiped_and_an_empty_one_is_left_alone():
+    running = replace(said(NAMES[0]), enabled=False)
+    for seen, programs in ((running, ["systemctl", "find"]), (EMPTY[NAMES[0]], [])):
+        with Run(of({NAMES[0]: seen})) as run:
+            commands = run.commands(
+                NAMES[0], operations.stop_and_wipe_controller, node=CONTROLLERS[NAMES[0]]
+            )
+        assert [command.split()[0] for command in commands] == programs
+
+
+def test_old_voters_are_removed_only_if_they_are_known_and_all_new_ones_vote():
+    def remove(ours=(1001, 1002, 1003), old=(9,), of_ours=False):
+        with Run(of({NAMES[0]: said(NAMES[0], WITH_OLD)})) as run:
+            return run.commands(
+                NAMES[0],
+                operations.remove_voters,
+                quorum=CONTROLLERS[NAMES[0]].quorum,
+                ours=ours,
+                old=old,
+                of_ours=of_ours,
+            )
+
+    with pytest.raises(OperationError, match="1004 are not voters yet"):
+        remove(ours=[1001, 1002, 1003, 1004])
+    with pytest.raises(OperationError, match="9 are voters, but are neither"):
+        remove(old=[8])
+    assert quorum_change(remove(old=[])[-1]) == "remove_from_voters 9"
+    assert remove(ours=[1004], of_ours=True) == []

@@ -9,6 +9,7 @@ from strongbox.roles.controller.restart_safety import (
     NodeRefusal,
     QuorumRefusalReason,
     advise_on_undeclared_voters,
+    find_departed_controllers,
     find_lagging_broker_refusal,
     find_quorum_loss_refusal,
     has_running_majority,
@@ -191,3 +192,17 @@ def test_new_quorum_is_not_bootstrapped_beside_existing_brokers_or_omitted_contr
 def test_one_omitted_controller_is_enough_to_prevent_a_new_quorum():
     refused = select_controllers_to_start_last(states("new", "new"), False, size=3)
     assert reason(refused) is QuorumRefusalReason.LEFT_OUT
+
+
+def test_only_one_controller_starts_first_and_a_running_one_counts_as_having_data():
+    empty = dict.fromkeys("abc", ServiceState(running=False, enabled=False))
+    assert select_controllers_to_start_last(empty, False, size=3) == ["b", "c"]
+    one_runs = empty | {"c": ServiceState(running=True, enabled=True)}
+    assert select_controllers_to_start_last(one_runs, False, size=5) == ["a", "b"]
+    emptied = dict.fromkeys("abc", ServiceState(running=False, enabled=True))
+    assert select_controllers_to_start_last(emptied, False) == ["b", "c"]
+    assert select_controllers_to_start_last({}, False, True) == []
+
+
+def test_no_controller_is_unregistered_without_a_leader():
+    assert find_departed_controllers(None, IDS, old=[9]) == []

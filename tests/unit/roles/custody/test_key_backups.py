@@ -417,3 +417,12 @@ def test_recovery_key_backup_is_json_with_epoch_uuid_and_context(records, folder
     data = json.loads(place(folder, "recovery-7.json").read_text())
     assert (data["epoch"], data["uuid"], data["scheme"]) == (7, UUID, "age")
     assert data["context"] == RECOVERY_CONTEXT.as_dict()
+
+
+def test_deleting_old_headers_keeps_the_recovery_keys(records):
+    for epoch in (1, 2):
+        records.save_recovery_key(CONTEXT, UUID, epoch, b"k" * 32)
+        records.save_header_backup(CONTEXT, UUID, epoch, HEADER)
+    records.delete_before_epoch(CONTEXT, 2, only="header")
+    assert [item.epoch for item in records.list_header_backups(CONTEXT)] == [2]
+    assert [item.epoch for item in records.list_recovery_keys(CONTEXT)] == [2, 1]

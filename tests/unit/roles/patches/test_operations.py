@@ -118,3 +118,8 @@ def test_reboot_wait_ends_when_the_boot_id_changes(monkeypatch, boots, is_back, 
     ]
     assert operations._reboot_and_reconnect(None, host) is is_back
     assert host.run_shell_command.call_count == asked
+
+
+@pytest.mark.parametrize("found", [{"java": True, "packages": ["openjdk"]}, {"stale": True}])
+def test_restart_without_a_reboot_is_checked_before_any_change(monkeypatch, found):
+    assert done(monkeypatch, CURRENT | found, executing=False)[0] == "check"

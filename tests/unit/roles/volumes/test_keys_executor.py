@@ -507,3 +507,17 @@ def test_recovery_keyslot_dropped_by_a_reencryption_is_added_again_with_the_same
     assert list(Reencryption(volume.life(), offline=True).run_to_completion())[-1] == FINISH
     assert set(volume.slots.values()) == set(before.values())
     assert_complete(volume)
+
+
+def test_rotation_fails_while_the_old_key_opens_another_keyslot(volume):
+    run(volume)
+    old = volume.slots[7] = volume.slots[0]
+    with pytest.raises(OperatorError, match="still opens keyslot 7"):
+        run(volume, MACHINE)
+    run(volume, kill=frozenset({7}))
+    assert old not in volume.slots.values()
+
+
+def test_keys_are_not_changed_during_a_reencryption():
+    with pytest.raises(OperatorError, match="a re-encryption is unfinished"):
+        plan.check_intact_and_not_reencrypting(("online-reencrypt-v2",), True)

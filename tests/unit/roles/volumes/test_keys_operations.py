@@ -11,7 +11,10 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedDisk
-from strongbox.roles.volumes.keys.operations import plan_volume_keys
+from strongbox.roles.volumes.keys.operations import (
+    get_keyslots_confirmed_for_removal,
+    plan_volume_keys,
+)
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import find_pending_header_writes
@@ -125,3 +128,11 @@ def test_repair_is_refused_if_both_header_copies_are_damaged(volume: SimulatedVo
     found = replace(fetch_luks_header(volume.run, volume.keys), first=None, second=None)
     with pytest.raises(OperatorError, match="damaged or missing"):
         steps(volume, found, VolumeAction.REPAIR)
+
+
+@pytest.mark.parametrize(
+    ("confirm", "slots"), [("zk1/main/5", {5}), ("zk2/main/5", set()), ("zk1/main/all", set())]
+)
+def test_keyslot_confirmation_applies_only_to_the_named_volume(volume, confirm, slots):
+    keys = Run(EMPTY).volumes(SETTINGS.model_copy(update={"keyslot_confirm": confirm}))
+    assert get_keyslots_confirmed_for_removal(volume.keys, keys) == slots

@@ -863,3 +863,39 @@ def test_disk_with_unknown_state_is_always_refused(
     if_known = getattr(plan_volume(volume, seen, OURS, VERIFIED), "reason", None)
     assert isinstance(found, VolumeRefusal)
     assert found.reason is (if_known if if_known in urgent else VolumeRefusalReason.UNREADABLE)
+
+
+@pytest.mark.parametrize(
+    ("volume", "seen", "reason"),
+    [
+        (VOLUME, replace(NEW, blkid=8), "DAMAGED_HEADER"),
+        (VOLUME, replace(NEW, partition_table="gpt"), "DAMAGED_HEADER"),
+        (VOLUME, replace(CLOSED, mounted=("/mnt",)), "MOUNTED"),
+        (VOLUME, replace(CLOSED, luks=None, uuid=""), "UNREADABLE"),
+        (VOLUME, replace(with_luks(uuid=OTHER_UUID), uuid=""), "OTHER_VOLUME"),
+        (VOLUME, replace(EMPTY, blkid=0, type="xfs", uuid=OTHER_UUID), "OTHER_VOLUME"),
+        (EBS_VOLUME, replace(EBS_EMPTY, blkid=8, type="xfs", uuid=UUID), "AMBIVALENT"),
+        (
+            EBS_VOLUME,
+            replace(EBS_EMPTY, blkid=0, type="xfs", uuid=UUID, partition_table="gpt"),
+            "PARTITION_TABLE",
+        ),
+    ],
+)
+def test_disk_that_may_hold_one_of_the_volumes_is_refused_despite_a_confirmation(
+    volume, seen, reason
+):
+    assert plan_volume(volume, seen, OURS, VERIFIED, CONFIRMED).reason.name == reason
+
+
+def test_confirmation_of_a_replacement_does_not_wipe_a_file_system():
+    seen = replace(EMPTY, blkid=0, type="xfs")
+    refusal = plan_volume(VOLUME, seen, OURS, VERIFIED, f"{CONFIRMED}@01234567")
+    assert refusal.reason is VolumeRefusalReason.FILESYSTEM
+
+
+def test_size_limits_are_inclusive_and_apply_only_to_new_disks():
+    assert (
+        steps(replace(EMPTY, size=9 << 30)) == steps(replace(EMPTY, size=11 << 30)) == steps(EMPTY)
+    )
+    assert steps(replace(CLOSED, size=20 << 30)) == steps(CLOSED)

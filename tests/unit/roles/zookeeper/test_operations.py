@@ -8,6 +8,7 @@ from pyinfra import inventory, state
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.engine.file_plan import StartAction
 from strongbox.roles.zookeeper import deploy
 from strongbox.roles.zookeeper.files import expected_start_digests
 from strongbox.roles.zookeeper.host.server_probe import ObservedZookeeper
@@ -143,3 +144,26 @@ def test_restart_that_would_lose_the_quorum_is_refused_during_planning(monkeypat
 
     monkeypatch.setattr(lifecycle.gevent, "sleep", come_into_step)
     refused({**outdated, NAMES[1]: lagging})
+
+
+def test_skipped_server_counts_as_down_and_the_leader_is_found():
+    with Run(of({name: said(name) for name in NAMES})) as run, run.on(NAMES[1]):
+        clear_fact_cache()
+        assert ZOOKEEPER.leader(ENSEMBLE) == NAMES[2]
+        assert not ZOOKEEPER.refuses(NAMES[1], ENSEMBLE)
+        present = {name: ENSEMBLE[name] for name in NAMES[1:]}
+        assert "1 would be left, 2 of 3" in ZOOKEEPER.refuses(NAMES[1], present)
+
+
+def test_server_without_a_quorum_is_restarted_unchecked_only_if_it_is_outdated():
+    looking = replace(said(NAMES[0], config="0" * 64), answer="not currently serving requests")
+    assert ZOOKEEPER.to_start(looking, False) is StartAction.WAIT
+    assert ZOOKEEPER.to_start(looking, True) is StartAction.RESTART
+    assert ZOOKEEPER.to_start(replace(looking, running=False), False) is StartAction.START
+    # A plan has listed that restart among the starts already.
+    for executing in (False, True):
+        with Run(of(dict.fromkeys(NAMES, looking)), executing=executing) as run:
+            commands = run.commands(
+                NAMES[0], lifecycle.restart_if_outdated, service=ZOOKEEPER, hosts=ENSEMBLE
+            )
+        assert bool(commands) is executing

@@ -491,3 +491,36 @@ def test_only_stopped_servers_without_data_are_selected_to_start_last(
         assert 0 < sum(has_data.values()) < majority_size(len(states))
         return
     assert all(states[name].role is ServerMode.DOWN and not has_data[name] for name in found)
+
+
+@pytest.mark.parametrize("state", [DOWN, LOOKING])
+def test_server_that_does_not_serve_may_stop_even_without_a_quorum(state):
+    assert find_quorum_risk_of_stopping({"a": state, "b": DOWN, "c": DOWN}, "a") is None
+
+
+def test_leader_may_not_stop_while_only_followers_without_a_vote_could_replace_it():
+    leader = replace(LEADER, synced_followers=1, non_voting=2)
+    states = {"a": leader, "b": DOWN, **dict.fromkeys("cde", FOLLOWER)}
+    assert find_quorum_risk_of_stopping(states, "a").reason is EnsembleRefusalReason.TOO_FEW_SYNCED
+
+
+def test_follower_with_the_leaders_member_list_counts_as_a_voter():
+    leader = replace(LEADER, synced_followers=2, non_voting=1, quorum_size=5, as_declared=True)
+    states = {"a": leader, "b": DOWN, **dict.fromkeys("cde", replace(FOLLOWER, as_declared=True))}
+    assert find_quorum_risk_of_stopping(states, "c").reason is EnsembleRefusalReason.TOO_FEW_SYNCED
+
+
+def test_new_majority_is_not_started_beside_a_leader_without_followers():
+    states = {"a": LEADER, **dict.fromkeys("bcde", DOWN)}
+    refusal = select_zookeepers_to_start_last(states, dict.fromkeys("abc", True))
+    assert refusal.reason is EnsembleRefusalReason.SECOND_QUORUM
+
+
+@pytest.mark.parametrize("states", [{"a": LEADER, "b": FOLLOWER}, {"a": SILENT, "b": SILENT}])
+def test_run_that_starts_no_server_is_not_refused(states):
+    assert select_zookeepers_to_start_last(states, {}, True, size=5) == []
+
+
+def test_empty_server_waits_while_the_followers_have_no_leader():
+    states = {"a": FOLLOWER, "b": FOLLOWER, "c": DOWN}
+    assert select_zookeepers_to_start_last(states, {"a": True, "b": True}) == ["c"]
