@@ -117,3 +117,7 @@ def test_quorum_is_checked_again_before_a_controller_is_stopped_or_deleted(
     assert command in plan(FIRST, safe)
     assert command in plan(FIRST, unsafe, executing=False)
     assert command in plan(ZOOKEEPER, None)
+
+
+def test_controller_moves_in_a_run_of_only_its_two_hosts(declare):
+    assert [*departed_services._find_problems(declare([FIRST], ids=(1, 2), excluded="new2"))] == []

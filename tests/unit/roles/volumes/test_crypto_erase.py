@@ -172,7 +172,9 @@ def test_pin_or_identical_header_proves_whose_the_backups_are_unless_one_is_newe
     assert "may be another disk's" in disk.erase()
 
 
-@pytest.mark.parametrize(("change", "erased"), [(GONE, ("sim",)), (GONE | NO_PIN, ("sim", UUID))])
+@pytest.mark.parametrize(
+    ("change", "erased"), [(GONE, ("sim",)), (GONE | NO_PIN, ("sim", UUID)), ({}, ("sim", UUID))]
+)
 def test_pin_is_kept_without_a_header_or_backup_to_compare(disk, change, erased):
     disk.store.delete_volume_backups(disk.keys.make_encryption_context(BACKUP))
     disk.change(change)
@@ -266,3 +268,8 @@ def test_erasure_that_could_not_finish_is_refused_when_it_is_planned(disk, plan_
     disk.change({"holders": ("dm-0",)})
     with pytest.raises(PyinfraError, match="is open"):
         plan_erasure()
+
+
+def test_absent_disk_matches_no_confirmation(disk):
+    with pytest.raises(OperatorError, match="not the disk of a declared volume"):
+        crypto_erase.find_volume_to_erase("sim", {disk.keys: replace(disk.header, there=False)})

@@ -521,3 +521,15 @@ def test_rotation_fails_while_the_old_key_opens_another_keyslot(volume):
 def test_keys_are_not_changed_during_a_reencryption():
     with pytest.raises(OperatorError, match="a re-encryption is unfinished"):
         plan.check_intact_and_not_reencrypting(("online-reencrypt-v2",), True)
+
+
+def test_leftover_staged_token_does_not_remove_the_unknown_keyslot_that_it_names(volume):
+    run(volume)
+    run(volume, MACHINE)
+    _, seen = volume.life().fetch_header_and_keys()
+    leftover = replace(seen.machine_key_token, id=9, slot=7, epoch=1, staged=True)
+    seen = replace(seen, keyslots=seen.keyslots | {7}, tokens=(*seen.tokens, leftover))
+    step = plan.plan_next_key_step(seen, plan.compute_target_key_epochs(seen, frozenset()))
+    assert step == plan.KeyStep(
+        plan.KeyChange.REMOVE_TOKEN, number=9, why="its key has been replaced"
+    )

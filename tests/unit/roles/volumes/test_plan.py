@@ -16,6 +16,7 @@ from strongbox.roles.volumes.luks2_header import LuksSummary
 from strongbox.roles.volumes.plan import (
     CONFIRMABLE,
     MOUNT_OPTIONS,
+    SMALLEST,
     DesiredVolume,
     VolumeAction,
     VolumeRefusal,
@@ -899,3 +900,29 @@ def test_size_limits_are_inclusive_and_apply_only_to_new_disks():
         steps(replace(EMPTY, size=9 << 30)) == steps(replace(EMPTY, size=11 << 30)) == steps(EMPTY)
     )
     assert steps(replace(CLOSED, size=20 << 30)) == steps(CLOSED)
+
+
+def pinned(seen, pin):
+    return replace(seen, header=replace(seen.header, pins={UUID: pin.to_json()}))
+
+
+def test_other_volume_key_is_a_substitution_only_with_the_volumes_uuid_and_mapping():
+    foreign = pinned(with_luks(uuid=FOREIGN_UUID), Pin("0" * 64))
+    assert plan_volume(VOLUME, foreign, OURS).reason is VolumeRefusalReason.OTHER_CLUSTER
+    authentic = replace(MOUNTED, mapping=replace(MOUNTED.mapping, has_key_of={UUID: True}))
+    assert steps(pinned(authentic, Pin("0" * 64))) == []
+
+
+def test_shared_link_is_accepted_if_a_mapping_or_ebs_id_identifies_the_disk():
+    for volume, seen in ((EBS_VOLUME, EBS_EMPTY), (VOLUME, replace(OPEN, luks=NEW.luks))):
+        assert steps(replace(seen, rivals=("vdc",)), "", volume) == steps(seen, "", volume)
+
+
+def test_pin_of_a_former_luks_volume_does_not_block_an_empty_ebs_volume():
+    seen = pinned(EBS_EMPTY, Pin("0" * 64, entries=(PinEntry(Purpose.RECOVERY, 1),)))
+    assert steps(seen, "", EBS_VOLUME) == steps(EBS_EMPTY, "", EBS_VOLUME)
+
+
+def test_disk_of_the_file_systems_smallest_size_is_formatted():
+    volume = replace(VOLUME, settings=Volume(device=DEVICE, min_gib=0.1, max_gib=1))
+    assert steps(replace(EMPTY, size=SMALLEST["xfs"]), "", volume) == steps(EMPTY)

@@ -524,3 +524,7 @@ def test_run_that_starts_no_server_is_not_refused(states):
 def test_empty_server_waits_while_the_followers_have_no_leader():
     states = {"a": FOLLOWER, "b": FOLLOWER, "c": DOWN}
     assert select_zookeepers_to_start_last(states, {"a": True, "b": True}) == ["c"]
+
+
+def test_standalone_server_is_synced():
+    assert parse_server_state("Mode: standalone\n") == ServerState(ServerMode.STANDALONE, True)
