@@ -1,5 +1,7 @@
 """Kafka's storage is formatted only on mounted volumes, and with the cluster's own ID."""
 
+import re
+
 import pytest
 
 from strongbox.engine.host.probe_helpers import CallError
@@ -12,9 +14,7 @@ from strongbox.services.host.zookeeper_migration_state import ZookeeperClient
 @pytest.fixture
 def calls(monkeypatch):
     calls = []
-    monkeypatch.setattr(
-        storage_format, "_run_storage_tool", lambda _, *words: calls.append(words) or "new\n"
-    )
+    monkeypatch.setattr(storage_format, "_run_storage_tool", lambda _, *words: calls.append(words))
     monkeypatch.setattr(storage_format, "fetch_cluster_id", lambda _: "kraft")
     monkeypatch.setattr(storage_format, "run_zookeeper_session", lambda *_: "zookeeper")
     return calls
@@ -28,8 +28,9 @@ def test_storage_is_not_formatted_while_a_volume_is_not_mounted(calls, tmp_path)
 
 @pytest.mark.parametrize(
     ("source", "cluster"),
-    [(QuorumClient(None, 1), "kraft"), (ZookeeperClient(None, ""), "zookeeper"), (None, "new")],
+    [(QuorumClient(None, 1), "kraft"), (ZookeeperClient(None, ""), "zookeeper"), (None, r"\w{22}")],
 )
 def test_only_a_new_cluster_gets_a_new_id(calls, source, cluster):
     format_storage(NodeStorage([], "kafka", "", ["/proc"], []), source)
-    assert calls[-1] == ("format", "--ignore-formatted", f"--cluster-id={cluster}")
+    (words,) = calls
+    assert re.fullmatch(f"format --ignore-formatted --cluster-id={cluster}", " ".join(words))
