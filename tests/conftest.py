@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 import time
@@ -18,6 +19,7 @@ pytest.register_assert_rewrite(
 )
 
 from lab.dist.__main__ import KAFKA_3
+from lab.state import LANE
 from tests.machine.software import jars
 from tests.support.execution.thorough import THOROUGH, examples, takes_long
 
@@ -73,9 +75,10 @@ def pytest_runtest_setup() -> None:
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """A long run fails if all its tests were skipped, so that it cannot count as passed."""
+    """A job fails if all its tests were skipped, so that it cannot count as passed."""
+    is_job = THOROUGH or LANE in os.environ
     reporter = session.config.pluginmanager.get_plugin("terminalreporter")
-    if not THOROUGH or exitstatus or not reporter or hasattr(session.config, "workerinput"):
+    if not is_job or exitstatus or not reporter or hasattr(session.config, "workerinput"):
         return
     if "skipped" in reporter.stats and "passed" not in reporter.stats:
         session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED

@@ -214,13 +214,20 @@ def test_a_shallow_clone_is_named_as_the_cause_of_a_full_selection(project):
     assert "git fetch --unshallow" in invoke(main, "--changed", "--list=1")[0].output
 
 
-@pytest.mark.parametrize(("body", "status"), [("pass", 0), ("pytest.skip()", 5)])
-def test_a_long_run_in_which_everything_is_skipped_fails(tmp_path, body, status):
+@pytest.mark.parametrize(
+    ("variable", "body", "status"),
+    [
+        ("STRONGBOX_THOROUGH", "pass", 0),
+        ("STRONGBOX_THOROUGH", "pytest.skip()", 5),
+        ("STRONGBOX_LAB_LANE", "pytest.skip()", 5),
+    ],
+)
+def test_job_in_which_everything_is_skipped_fails(tmp_path, variable, body, status):
     file = tmp_path / "test_it.py"
     file.write_text(f"import pytest\ndef test_it():\n    {body}\n")
     result = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "tests.conftest", file],
-        cwd=PROJECT, env=os.environ | {"STRONGBOX_THOROUGH": "1"}, capture_output=True, check=False,
+        cwd=PROJECT, env=os.environ | {variable: "1"}, capture_output=True, check=False,
     )  # fmt: skip
     assert result.returncode == status, result.stdout
 
