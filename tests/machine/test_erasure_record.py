@@ -87,6 +87,7 @@ def evidence(controller):
         pytest.param("ErasureLog.finish", marks=takes_long),
     ],
 )
+@takes_long
 def test_same_command_completes_the_record_of_a_killed_erasure(controller, folder, killed_in):
     key, serial = controller.volume.key(Purpose.VOLUME), controller.header().serial
     (folder / "killed.py").write_text(_KILLED.format(killed_in))

@@ -155,6 +155,7 @@ def test_forged_backup_replaces_no_header_without_a_confirmation(volume, tmp_pat
 
 
 @pytest.mark.parametrize("is_killed", [False, pytest.param(True, marks=takes_long)])
+@takes_long
 def test_keys_of_a_confirmed_backup_are_retired(volume, tmp_path, monkeypatch, is_killed):
     forge_backup(volume, tmp_path)
     shutil.rmtree(etc_of(volume.device))
@@ -266,6 +267,7 @@ def test_older_backup_is_listed_by_a_run_or_restored_with_the_printed_command(co
 
 
 @pytest.mark.parametrize("has_header", [True, False])
+@takes_long
 def test_header_is_not_restored_on_a_disk_without_data(volume, has_header):
     write_start(volume.device, bytes(LUKS_DATA_OFFSET + 4096))
     if has_header:
@@ -284,6 +286,7 @@ def test_header_is_not_restored_on_a_disk_without_data(volume, has_header):
     "root_disk", ["current", *(pytest.param(it, marks=takes_long) for it in ("new", "damaged"))]
 )
 @pytest.mark.parametrize("has_header", [True, False])
+@takes_long
 def test_erasing_a_former_disk_keeps_its_successors_keys(
     volume, disk, tmp_path, has_header, root_disk
 ):

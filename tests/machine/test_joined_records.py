@@ -140,10 +140,12 @@ def _is_fetch_joined(cluster, server, listener, protocol):
 
 
 @pytest.mark.parametrize("client", [("INTERNAL", "ssl"), ("MUTUAL", "ssl"), ("SCRAM", "sasl_ssl")])
+@takes_long
 def test_broker_joins_records_for_an_authenticated_consumer(cluster, server, client):
     until(lambda: _is_fetch_joined(cluster, server, *client), "a fetch with joined records")
 
 
+@takes_long
 def test_broker_joins_no_records_on_a_listener_without_authentication(cluster, server):
     assert not _is_fetch_joined(cluster, server, "CLIENT", "ssl")
 

@@ -112,6 +112,7 @@ def _connect_with_classical_key_exchange(hybrid, listener):
         return connection.version()
 
 
+@takes_long
 def test_hybrid_only_listener_serves_only_a_client_that_offers_ml_kem(hybrid):
     cluster, broker = hybrid
     producer, errors = Producer(cluster.client_config(broker, "CLIENT", "ssl")), []

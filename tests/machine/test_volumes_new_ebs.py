@@ -34,7 +34,7 @@ from tests.machine.volumes_devices_support import (
     tool,
     why,
 )
-from tests.support.execution.thorough import THOROUGH
+from tests.support.execution.thorough import THOROUGH, takes_long
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 EBS = "vol-0123456789abcdef0"
@@ -125,6 +125,7 @@ def test_disk_in_use_or_with_another_serial_number_is_not_zeroed(delivered):
 
 
 @pytest.mark.parametrize(("kind", "size"), [("ext4", SIZE), ("xfs", 336)])
+@takes_long
 def test_a_killed_mkfs_is_finished_by_the_next_run(delivered, tmp_path, kind, size):
     """mkfs is killed at later and later writes, until it completes."""
     made, mount = delivered(size), tmp_path / "mount"

@@ -24,7 +24,7 @@ from tests.runner.jobs import (
     run_jobs,
 )
 
-_FOLDERS = ("tests/unit", "tests/fake", "tests/machine", "tests/lab", "tests/scenarios/long")
+_FOLDERS = ("tests/unit", "tests/fake", "tests/machine", "tests/lab", "tests/scenarios")
 _NEED_LIBRARIES = {"tests/lab/test_database.py", "tests/lab/test_messages_clients.py"}
 # Not the developer's own lab, which would be removed.
 _LAB = "testx"
@@ -78,6 +78,8 @@ def _list_make_jobs(test_map: selection.LongTestMap) -> list[Job]:
 def _select_parts(test_map: selection.LongTestMap, parts: list[str]) -> list[Job]:
     checks, scenarios = suite.list_check_jobs(), [*suite.list_scenario_jobs().values()]
     if not parts:
+        # A scenario with long steps runs only once, with all its steps.
+        scenarios = [job for job in scenarios if job.command[-1] not in test_map.tests]
         return [*checks, *scenarios, *_list_file_jobs(test_map, "--only-long")]
     chosen: list[Job] = []
     files: list[str] = []

@@ -19,6 +19,7 @@ from tests.scenarios.scenario_support import Scenario
 from tests.scenarios.variants_support import VARIANTS, VariedScenario
 from tests.support.cluster import server_logs
 from tests.support.cluster.topologies import lab_beside
+from tests.support.execution.thorough import THOROUGH, takes_long
 from tests.support.manual.folder_files import assert_all_listed
 
 __all__ = ["ready"]
@@ -36,7 +37,18 @@ def _name(item):
     return item.name.removeprefix("test_")
 
 
+def _is_left_out(item):
+    """Return whether it is a long step in a short run. A skipped step would end its scenario."""
+    return (
+        not THOROUGH
+        and item.path.parent.name == "scenarios"
+        and takes_long.mark in item.own_markers
+    )
+
+
 def pytest_collection_modifyitems(config, items):
+    config.hook.pytest_deselected(items=[*filter(_is_left_out, items)])
+    items[:] = [item for item in items if not _is_left_out(item)]
     if not (wanted := config.getoption("from", None)):
         return
     names, wanted = [*map(_name, items)], wanted.removeprefix("test_")
@@ -55,7 +67,7 @@ def cluster(request, ready):
     scenario = Scenario(Lab(f"s{name[:7]}"), ready=ready)
     if variant := request.config.getoption("variant", None):  # a long test, with its job's lab
         scenario = VariedScenario(lab_beside("v"), ready=ready, variant=variant)
-    elif request.path.parent.name == "long":
+    elif THOROUGH:
         scenario = Scenario(lab_beside("l"), ready=ready)
     continued = request.config.getoption("from", None)
     if not continued:

@@ -26,6 +26,7 @@ from tests.support.cluster.run_results import nothing_lost
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
 from tests.support.monitoring.siem_host import received
 from tests.support.verification import cbom
 from tests.support.verification.verify_runs import answers, read_newest, verify
@@ -219,6 +220,7 @@ def test_replace_the_leaked_keys_of_an_application_and_an_administrator(cluster)
     assert "the cluster itself needs" in needed.stderr
 
 
+@takes_long
 def test_an_old_clone_restores_the_revocations_that_a_host_lacks(cluster):
     listed = cluster.lab.authority_dir / "lab" / revoked_certificates.FILE
     entries = sorted(listed.read_text().splitlines())
@@ -232,6 +234,7 @@ def test_an_old_clone_restores_the_revocations_that_a_host_lacks(cluster):
     assert len({*cluster.everywhere(f"cat {revocation_file.FILE}").values()}) == 1
 
 
+@takes_long
 def test_status_is_unknown_without_the_hosts_ssh_keys(cluster):
     (cluster.lab.folder / "no_hosts").touch()
     cluster.declare(ssh_known_hosts_file=str(cluster.lab.folder / "no_hosts"))
@@ -241,6 +244,7 @@ def test_status_is_unknown_without_the_hosts_ssh_keys(cluster):
     assert "KRaft: unknown" in result.stdout and "add it to known_hosts" in result.stdout
 
 
+@takes_long
 def test_follow_the_status_when_a_host_was_off_during_a_revocation(cluster, tmp_path):
     """It rejoins without a deploy, with its listeners, certificates and earlier revocations."""
     support.assert_connector_continues(cluster)
@@ -304,6 +308,7 @@ def test_verify(cluster):
     assert kinds >= {"algorithm", "certificate", "protocol", "related-crypto-material"}
 
 
+@takes_long
 def test_verify_finds_a_broker_that_the_inventory_lacks(cluster):
     cluster.declare("kafka3", kafka_broker_id=9)
     report, _ = verify(cluster, "--limit", "kafka1")
@@ -312,6 +317,7 @@ def test_verify_finds_a_broker_that_the_inventory_lacks(cluster):
     assert line.startswith("broker 3 at kafka3.lab.test:9093 is not in the inventory")
 
 
+@takes_long
 def test_add_two_brokers(cluster):
     cluster.resize(*hosts_of(KRAFT), "--workers", "1", "--brokers", "5")
     cluster.deploy("site")
@@ -320,6 +326,7 @@ def test_add_two_brokers(cluster):
     until(lambda: support.in_sync_replicas(cluster, "batched") == complete, "full ISRs", 1)
 
 
+@takes_long
 def test_restart_two_brokers_in_one_batch(cluster, tmp_path):
     """Each leads a partition, and they share none. A batch must leave three brokers running."""
     batch, before = ["kafka1", "kafka4"], cluster.pids()
@@ -335,6 +342,7 @@ def test_restart_two_brokers_in_one_batch(cluster, tmp_path):
     assert max(stops) < min(starts), "one was back before the other stopped"
 
 
+@takes_long
 def test_remove_the_two_brokers_and_revoke_one(cluster):
     brokers, hostname = cluster.brokers[:3], "kafka4.lab.test"
     records = sorted(support.records(cluster, "batched"))

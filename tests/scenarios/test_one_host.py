@@ -16,6 +16,7 @@ from lab.summary import summarize
 from tests.scenarios.scenario_support import applied_deploy
 from tests.support.cluster.run_results import changed, nothing_lost
 from tests.support.disks import at_rest
+from tests.support.execution.thorough import takes_long
 from tests.support.manual import bundle_delivery
 from tests.support.manual.tutorial import PAGE, open_shell, parse
 from tests.support.verification.verify_runs import answers, read_newest, verify
@@ -193,6 +194,7 @@ def test_verify(cluster):
     at_rest.assert_verified_after_power_cut(cluster)
 
 
+@takes_long
 def test_verify_finds_a_mount_that_only_the_broker_sees(cluster):
     """As from BindPaths=. The start guard sees only the host's mounts."""
     folder = "/srv/strongbox/kafka/tmp"

@@ -29,6 +29,7 @@ from tests.support.cluster.lab_cluster import INVENTORY
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.cluster.topologies import ZOOKEEPER, hosts_of
 from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import answers
 
 # The last one that cannot revoke a certificate, which the upgrade must make possible.
@@ -165,6 +166,7 @@ def test_the_companys_crl_blocks_its_client(cluster):
     assert cluster.pids() == before
 
 
+@takes_long
 def test_chain_to_the_company_root(cluster):
     """The chain stays through the migration, the upgrade and the reboot."""
     company.import_chains(cluster)
@@ -174,6 +176,7 @@ def test_chain_to_the_company_root(cluster):
     company.assert_siblings_are_refused(cluster)
 
 
+@takes_long
 def test_expired_chain_fails_only_verification(cluster):
     """After the restarts, a voter and the broker need new connections to the others."""
     company.store_expired_chains(cluster)
@@ -202,6 +205,7 @@ def test_migration_copies_the_metadata(cluster):
     assert list_clients_of_port(cluster, _ZOOKEEPER_PORT) == {_BROKER, _CONTROLLER}
 
 
+@takes_long
 def test_changes_during_the_migration_reach_zookeeper(cluster):
     acls = cluster.state["declared"]["all"]["access_acls"]
     cluster.declare(
@@ -273,6 +277,7 @@ def test_upgrade_kafka(cluster):
     until(lambda: read_metadata_version(cluster) == "4.4", "the new metadata.version")
 
 
+@takes_long
 def test_reboot(cluster):
     before = cluster.pids()
     cluster.tool("stop", _BROKER)  # first, as its controlled shutdown needs the controller

@@ -58,7 +58,7 @@ def test_the_map_names_the_program_of_each_long_file_that_can_be_skipped_as_a_wh
 def test_every_job_has_an_estimate_and_every_estimate_a_job(monkeypatch):
     monkeypatch.chdir(PROJECT)
     jobs = [*long._select_parts(MAP, []), *long._list_make_jobs(MAP)]
-    assert {job.name for job in jobs} == MAP.minutes.keys()
+    assert {job.name for job in jobs} | {*MAP.ci} == MAP.minutes.keys()
     assert min(MAP.minutes.values()) > 0
 
 

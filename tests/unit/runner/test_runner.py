@@ -118,6 +118,12 @@ def test_long_run_repeats_only_what_has_not_passed_on_this_commit(project):
     assert " ".join(invoke(main, "--resume=1")[1]) == everything
 
 
+def test_long_run_has_a_scenario_with_long_steps_only_once(project):
+    rule = '[[rule]]\npaths = ["x"]\ntests = ["scenarios/test_aws"]'
+    commit(project, "tests/runner/long.toml", MAP + rule)
+    assert [it for it in listed() if "aws" in it] == ["tests/scenarios/test_aws.py"]
+
+
 def test_parts_select_groups_and_names(project):
     result, started = invoke(main, "--part=lab/ checks", "--list=1")
     assert started == []

@@ -43,6 +43,10 @@ def test_install(cluster):
 def test_reboot(cluster):
     cluster.completed.add("unlock")
 
+@conftest.takes_long
+def test_long(cluster):
+    assert False
+
 @pytest.mark.no_ledger
 def test_erase(cluster):
     assert cluster.state["key"] == 1
