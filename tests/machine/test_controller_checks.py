@@ -25,9 +25,7 @@ CHECKS = (
 )
 
 
-@pytest.mark.parametrize(
-    "release", [pytest.param(KAFKA_3, marks=takes_long), KAFKA_4], ids=["3", "4"]
-)
+@pytest.mark.parametrize("release", [KAFKA_3, KAFKA_4], ids=["3", "4"])
 @takes_long
 def test_changes_to_a_running_controller_are_findings_until_they_are_undone(tmp_path, release):
     with LocalCluster(tmp_path, release) as cluster:

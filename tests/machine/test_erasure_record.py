@@ -83,8 +83,8 @@ def evidence(controller):
     "killed_in",
     [
         "KeyExecutor.run_call",
-        pytest.param("KeyBackupStore.delete_volume_backups", marks=takes_long),
-        pytest.param("ErasureLog.finish", marks=takes_long),
+        "KeyBackupStore.delete_volume_backups",
+        "ErasureLog.finish",
     ],
 )
 @takes_long

@@ -154,7 +154,7 @@ def test_forged_backup_replaces_no_header_without_a_confirmation(volume, tmp_pat
     assert not any(read_start(volume.device, MIB))
 
 
-@pytest.mark.parametrize("is_killed", [False, pytest.param(True, marks=takes_long)])
+@pytest.mark.parametrize("is_killed", [False, True])
 @takes_long
 def test_keys_of_a_confirmed_backup_are_retired(volume, tmp_path, monkeypatch, is_killed):
     forge_backup(volume, tmp_path)
@@ -282,9 +282,7 @@ def test_header_is_not_restored_on_a_disk_without_data(volume, has_header):
     recover_luks_header(confirmed(volume).life())
 
 
-@pytest.mark.parametrize(
-    "root_disk", ["current", *(pytest.param(it, marks=takes_long) for it in ("new", "damaged"))]
-)
+@pytest.mark.parametrize("root_disk", ["current", "new", "damaged"])
 @pytest.mark.parametrize("has_header", [True, False])
 @takes_long
 def test_erasing_a_former_disk_keeps_its_successors_keys(

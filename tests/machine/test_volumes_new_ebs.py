@@ -34,7 +34,7 @@ from tests.machine.volumes_devices_support import (
     tool,
     why,
 )
-from tests.support.execution.thorough import THOROUGH, takes_long
+from tests.support.execution.thorough import takes_long
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 EBS = "vol-0123456789abcdef0"
@@ -134,7 +134,7 @@ def test_a_killed_mkfs_is_finished_by_the_next_run(delivered, tmp_path, kind, si
     while (steps := plan(made, kind))[0].action is VolumeAction.MAKE_FILESYSTEM:
         assert write < 10_000
         mkfs(made, kind, under=killed_at(made, write))
-        write += 1 + write // 3 if THOROUGH else 2 * write
+        write += 1 + write // 3
     assert write > 6, "it was killed"
     assert [step.action for step in steps] == [VolumeAction.MOUNT]
     assert not needs_unlocking(steps), "deploys/site.py would refuse"

@@ -523,9 +523,7 @@ def test_old_header_written_back_to_an_erased_disk_is_refused(host):
     assert_refused(host, "is that of an erased disk")
 
 
-@pytest.mark.parametrize(
-    "attack", [copied_tokens, pytest.param(removed_recovery_keyslot, marks=takes_long)]
-)
+@pytest.mark.parametrize("attack", [copied_tokens, removed_recovery_keyslot])
 @takes_long
 def test_key_rotation_replaces_both_keys_even_if_the_header_was_edited_to_look_mid_rotation(
     host, attack
