@@ -153,7 +153,7 @@ def _describe_record(record: ClientIdentity) -> str:
 def _list_revoked_bundles(folder: Path, records: list[ClientIdentity]) -> list[str]:
     """Return the bundles that are revoked, which an earlier release has not suspended."""
     principals = revocation_list.load(folder).principals
-    entries = revoked_certificates.load_revoked_certificates(folder).values()
+    entries = revoked_certificates.list_known_revocations(folder)
     return [
         it.bundle_name
         for it in records

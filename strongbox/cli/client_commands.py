@@ -55,7 +55,7 @@ from strongbox.roles.tls.pki.issued_client_certs import (
 )
 from strongbox.roles.tls.pki.revoked_certificates import (
     is_certificate_revoked,
-    load_revoked_certificates,
+    list_known_revocations,
 )
 from strongbox.roles.tls.pki.trust_anchor import SIGN, locate_anchor
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
@@ -293,7 +293,7 @@ def _list_revoked(cluster: Cluster) -> frozenset[str]:
 def _load_revocations(cluster: Cluster) -> Callable[[ClientIdentity], bool]:
     """Return a test of whether a client's principal or its certificate is revoked."""
     principals = _list_revoked(cluster)
-    entries = load_revoked_certificates(cluster.ca_folder).values()
+    entries = list_known_revocations(cluster.ca_folder)
     return lambda it: it.principal in principals or is_certificate_revoked(it.certificate, entries)
 
 

@@ -24,6 +24,7 @@ from strongbox.services.host.service_state import NEARLY_FULL
 UNLOCK = "pyinfra INVENTORY deploys/unlock.py"
 _FULL_DISK_PAGE = "'When a disk is full' in `strongbox help outages`"
 _GROW_PAGE = "'Grow a volume' in `strongbox help volumes`"
+_PULL = "git pull"
 FULL = 99  # percent
 _CLOCK_TOLERANCE_S = 30  # as in deploys
 
@@ -157,6 +158,7 @@ class ClusterStatus:
     notes: Sequence[str] = ()
     awaits_chain: bool = False
     awaits_siem: tuple[str, str] | None = None
+    is_folder_outdated: bool = False
 
     @property
     def has_one_broker(self) -> bool:
@@ -307,6 +309,8 @@ def _once_all_are_back(status: ClusterStatus, command: str) -> str:
 
 def _advise_site(status: ClusterStatus, needs_all_hosts: bool = False) -> str:
     """Return the advice for work of ``deploys/site.py``, which refuses while a volume is closed."""
+    if status.is_folder_outdated:
+        return _PULL
     if any(host.has_closed_volume for host in status.hosts):
         return "open the volumes first, then check the status again"
     advise = _once_all_are_back if needs_all_hosts else _without_dead_hosts
@@ -602,6 +606,7 @@ def _find_unapplied_changes(status: ClusterStatus) -> Iterator[Finding]:
     for host in () if status.rotating_cas else status.hosts:
         for problem, first in host.outdated_stores:
             fix = f"{first}: {deploy}" if first else deploy
+            fix = _PULL if status.is_folder_outdated else fix
             severity = "warning" if host.has_faulty_store else "note"
             yield Finding("certificate.outdated", severity, [host.name], problem, fix)
     if status.certificates_problem:

@@ -87,6 +87,7 @@ from strongbox.services.host.service_state import RELOAD_S, ServiceState, measur
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
 from strongbox.wiring.host_context import CONTROLLER, KAFKA
+from strongbox.wiring.stale_folder import describe_newer_commit
 
 _LIMIT_S = 30
 _NO_ARCHIVE = "pending restarts were not looked for, as an archive and its digest are missing"
@@ -147,8 +148,9 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
             replace(state, broker_id=_get_broker_id(here))
             for here, state in zip(services, states, strict=True)
         ]
-        notes: list[str] = []
-        if not unfinished:  # otherwise, the hosts are in different phases
+        newer = describe_newer_commit(lambda it: hosts.query_all(observed, _as_call(it).run_on))
+        notes = [newer] if newer else []
+        if not (newer or unfinished):  # otherwise, the hosts are ahead or in different phases
             seen = (state for it in observed.values() for state in it.services.values())
             notes += status_notes.find_outdated_files(hosts, contexts, states)
             notes += status_notes.find_unfinalised_upgrade(states, seen)
@@ -220,6 +222,7 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
         certificates_problem="" if has_expired_ca else certificates_problem,
         uncommitted=_list_uncommitted_state(cluster),
         notes=notes if is_software_known else [_NO_ARCHIVE, *notes],
+        is_folder_outdated=bool(newer),
         awaits_chain=COMPANY_ROOT in awaited,
         awaits_siem=(newest.id, str(newest.path)) if SIEM in awaited else None,
     )

@@ -172,6 +172,7 @@ class Cluster:
     :param left: the takeover is complete, and nothing remains of the old cluster.
     :param skips_hosts: False to ignore ``skip_hosts``, for work that tries every host and reports
         those that are down.
+    :param omits_settings: defaults stand in for invalid settings on which this run does not depend.
     """
 
     nodes: Mapping[str, DeclaredHost]
@@ -179,6 +180,7 @@ class Cluster:
     lost: frozenset[str] = frozenset()
     left: bool = False
     skips_hosts: bool = True
+    omits_settings: bool = False
 
     @cached_property
     def service_nodes(self) -> list[DeclaredHost]:

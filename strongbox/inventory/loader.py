@@ -7,6 +7,7 @@ import os
 import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -76,7 +77,7 @@ def cluster_from_inventory(inventory: Any, path: str, *, is_essential: bool = Fa
         cluster = build_cluster({name: _drop_unrelated(it) for name, it in hosts.items()}, keys)
     except SettingsError:
         raise problems from None
-    cluster = expand_host_names(cluster)
+    cluster = replace(expand_host_names(cluster), omits_settings=True)
     for line in str(problems).splitlines():
         click.echo(f"warning: {escape_controls(line)}", err=True)
     return cluster

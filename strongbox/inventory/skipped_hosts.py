@@ -51,9 +51,15 @@ def format_skip_advice(
     return f". To skip hosts that stay down: --data skip_hosts={','.join(skipped)}"
 
 
-def format_catch_up_step(cluster: Cluster, deploys: Collection[DeployNeeds]) -> str:
+def format_catch_up_step(
+    cluster: Cluster, deploys: Collection[DeployNeeds], is_essential: bool = False
+) -> str:
     """Return the commands that bring the hosts that these deploys skipped up to date."""
-    repeated = [it.name for it in deploys if it.repeat_after_skip]
+    repeated = [
+        it.name
+        for it in deploys
+        if it.repeat_after_skip or (is_essential and it.name == "rotate_certs")
+    ]
     return format_return_step(cluster.excluded_down_hosts, *repeated)
 
 

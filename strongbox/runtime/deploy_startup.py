@@ -15,6 +15,7 @@ from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import get_path_states, once_per_run
+from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
@@ -68,7 +69,7 @@ def announce_or_refuse_skipping(cluster: Cluster) -> None:
                 "cluster's data. Nothing was changed"
             )
     logger.warning(f"skipped, and counted as down: {skipped}")
-    add_next_step(format_catch_up_step(cluster, deploys))
+    add_next_step(format_catch_up_step(cluster, deploys, is_essential_run()))
 
 
 def _has_broker_unit(name: str) -> bool:

@@ -31,7 +31,7 @@ from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.skipped_hosts import (
     find_reasons_not_to_skip,
-    format_return_step,
+    format_catch_up_step,
     format_skip_advice,
 )
 from strongbox.inventory.stored_confirmations import describe_stored_confirmations, read_host_data
@@ -184,7 +184,7 @@ def _leave_out_unreachable_hosts(state: Any, told: run_reporter.RunReporter | No
         cause = "".join(f" ({it})" for it in told.causes.get(name, ())) if told else ""
         fail_at_end(f"{name} cannot be reached{cause}, and was left out")
     fail_at_end(format_skip_advice(cluster, options.deploys, ()).removeprefix(". "))
-    fail_at_end(format_return_step(cluster.lost))
+    fail_at_end(format_catch_up_step(cluster, options.deploys, is_essential=True))
 
 
 def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) -> None:

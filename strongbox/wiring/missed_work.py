@@ -12,6 +12,7 @@ from strongbox.engine.fact_cache import get_cached_or_query, register_prefetch_q
 from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, get_path_states, make_paths_probe, require_fact
+from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
@@ -36,7 +37,12 @@ def prefetch_missed_work(here: HostContext) -> None:
 def advise_on_missed_work(here: HostContext) -> Commands:
     """Have the run end with the next step if this host is behind. Its volumes must be open."""
     if state.is_executing and (problem := _describe_missed_work(here)):
-        add_next_step(f"{problem}: pyinfra INVENTORY deploys/site.py")
+        if is_folder_outdated():
+            add_next_step(
+                "to see what hosts have missed: run `git pull`, then strongbox status INVENTORY"
+            )
+        else:
+            add_next_step(f"{problem}: pyinfra INVENTORY deploys/site.py")
     yield from ()
 
 
@@ -48,6 +54,8 @@ def _describe_missed_work(here: HostContext) -> str:
     try:
         if _has_outdated_keystores(here):
             return "replace the keystores that are out of date"
+        if here.cluster.omits_settings:  # the expected files are not the declared ones
+            return ""
         if _has_outdated_files(here) or any(map(_needs_restart, here.active_services)):
             return "apply the declared changes that hosts do not have yet"
     except UNAVAILABLE:

@@ -5,12 +5,13 @@ evidence is the hosts' truststores, the pins of their LUKS headers, and the comm
 recorded. What cannot be read shows nothing here, and stops the deploys that would change it.
 
 Unlocking, a routine renewal and a test of the keys apply no settings from such a folder, so they
-stop only if it lacks the keys that they use.
+stop only if it lacks the keys that they use. A replaced host still gets its packages and kernel
+settings, as it must have them before any key.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
@@ -149,6 +150,18 @@ def warn_of_stale_folder(cluster: Cluster, unreachable: Collection[str]) -> None
         once_per_run("stale folder warning", lambda: logger.warning(text))
 
 
+def describe_newer_commit(read: Callable[[HostQuery[dict[str, str]]], Mapping[str, object]]) -> str:
+    """Return a line if a host has a commit or edits that the clone lacks, outside a deploy.
+
+    :param read: returns each host's reply to a query, or its error.
+    """
+    if clone := find_clone():
+        for name, record in sorted(read(make_commit_probe()).items()):
+            if isinstance(record, dict) and (missing := clone.describe_missing(record)):
+                return f"{name} {missing}, so {_PULL}"
+    return ""
+
+
 def require_current_key_backups(
     volumes: VolumesHost, peers: Collection[tuple[VolumesHost, ObservedVolumes]] = ()
 ) -> None:
@@ -191,6 +204,8 @@ def _refuse_or_warn(
         if harmless:
             mark_folder_outdated()
             lines.append("This run goes on, and applies no settings")
+            if any(it.name == "unlock" for it in get_run_options().deploys):
+                lines[-1] += ", except a replaced host's packages and kernel settings"
         logger.warning("\n    ".join(lines))
     if wrapped := [key for result in results for key in result.wrapped]:
         for line in describe_new_holders(volumes.custody(), wrapped):

@@ -8,6 +8,7 @@ import pytest
 
 from strongbox.roles.tls.host.clock_probe import ClockReading
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.roles.tls.pki import revoked_certificates
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.pki.revoked_hosts import NO_SERIAL, list_own_subjects
 from strongbox.wiring import _deployed_commit
@@ -77,7 +78,8 @@ def _listener(issuers):
 @pytest.mark.parametrize("deploy", [*WORK, "try_keys"])
 def test_newer_commit_is_a_warning(site, deploy):
     site.has_record(NEWER)
-    ended(site.run(deploy), 0, "this folder is out of date", WORK.get(deploy, "goes on"))
+    output = ended(site.run(deploy), 0, "this folder is out of date", WORK.get(deploy, "goes on"))
+    assert ("except a replaced host's packages" in output) == (deploy == "unlock")
 
 
 @pytest.mark.parametrize(
@@ -160,7 +162,8 @@ def test_renewal_stops_if_this_machines_clock_may_be_wrong(site):
 @both
 def test_unreachable_host_is_left_out_unless_kafka_needs_it(site, deploy):
     site.inventory.move("zk1", **DEAD)
-    ended(site.run(deploy), 1, WORK[deploy], "zk1 cannot be reached", "was left out")
+    output = ended(site.run(deploy), 1, WORK[deploy], "zk1 cannot be reached", "was left out")
+    assert re.search(rf"when zk1 is back: .*{deploy}.py$", output, re.MULTILINE)
     site.inventory.move("zk2", **DEAD)
     ended(site.run(deploy), 1, "so nothing was changed", "skip_hosts=zk1,zk2")
 
@@ -250,3 +253,52 @@ def test_worker_is_renewed_without_a_connector_that_is_gone(inventory, make_site
     site.has_record(NEWER)
     output = ended(site.run("rotate_certs"), 1, "not renewed: @fake/connect1")
     assert re.findall(r"issue +@fake/connect1 +(\S+)", output) == ["kafka", "rest"]
+
+
+def _make_unlockable(site):
+    site.hosts.issue("@fake/kafka1", CLIENT, 90 * DAY, DAY)
+    site.hosts.record()
+    site.reply(STOPPED | {".wait_until_": answer(None)})
+
+
+def _revoke_on_hosts(site):
+    entry = RevocationEntry("CN=orders,OU=clients,O=payments", "b2")
+    site.hosts.revocations = (str(entry),)
+    _make_unlockable(site)
+    return entry
+
+
+@both
+def test_clone_knows_of_a_colleagues_revocation_and_can_pull_it(site, deploy, tmp_path):
+    entry, colleague = _revoke_on_hosts(site), tmp_path / "colleague"
+    git(tmp_path, "clone", site.folder, colleague)
+    revoked_certificates.add_revoked_certificates(colleague / "ca/payments", [entry])
+    commit_all(colleague, "Revoke a certificate")
+    output = ended(site.run(deploy, mode="-y"), 0)
+    assert git(site.folder, "status", "--porcelain", "ca") == ""
+    assert "git pull" in output
+    assert revoked_certificates.list_known_revocations(site.folder / "ca/payments") == {entry}
+    git(site.folder, "pull", "--autostash", colleague)
+
+
+def test_unlock_restores_the_list_of_revocations_without_git(site):
+    entry = _revoke_on_hosts(site)
+    shutil.rmtree(site.folder / ".git")
+    ended(site.run("unlock", mode="-y"), 0)
+    assert str(entry) in (site.folder / "ca/payments" / revoked_certificates.FILE).read_text()
+
+
+@pytest.mark.parametrize("is_outdated", [False, True], ids=["invalid setting", "outdated"])
+def test_unlock_does_not_advise_applying_what_is_not_the_declaration(site, is_outdated):
+    _make_unlockable(site)
+    site.reply({".probe_paths": answer({})})
+    if is_outdated:
+        site.has_record(NEWER)
+    else:
+        site.inventory.everywhere(access_topics=5)
+    assert "deploys/site.py" not in ended(site.run("unlock", mode="-y"), 0)
+
+
+def test_renewal_is_to_be_repeated_for_a_skipped_host(site):
+    output = ended(site.run("rotate_certs", "--data", "skip_hosts=@fake/kafka1", mode="-y"), 0)
+    assert re.search(r"is back: .*unlock.py && .*rotate_certs.py", output)

@@ -36,6 +36,7 @@ from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.fake.recorded_certificates import FAKE_KEYS, NOW, Recorded
 from tests.scenarios import status_faults_support as table
 from tests.scenarios.status_faults_support import FAULTS
+from tests.support.cluster.git_clones import commit_all, git
 from tests.support.hosts.call_replies import answer
 from tests.unit.roles.volumes.plan_support import EBS_READY
 from tests.unit.tls_support import CLUSTER
@@ -108,7 +109,7 @@ class _Hosts(Recorded):
                 ".probe_volumes": answer(parts[1]),
                 ".probe_broker": answer(parts[3]),
                 ".probe_zookeeper": answer(parts[3]),
-                ".probe_properties_file": answer({}),
+                ".probe_properties_file": answer(own.get("record", {})),
                 ".read_partition_state": answer(ReportedCluster(1, [topic], {})),
             }
 
@@ -317,6 +318,18 @@ def test_files_are_shown_until_committed(hosts, status, tmp_path, repository):
     fault = FAULTS["files to commit"]
     run(*table.select_commands(fault, table.find_finding(fault, findings)))
     assert status(0, cwd=tmp_path) == []
+
+
+def test_outdated_clone_is_told_to_pull(hosts, status, tmp_path):
+    (tmp_path / "config.py").symlink_to(PROJECT / "config.py")
+    git(tmp_path, "init")
+    commit_all(tmp_path)
+    hosts.inventory.everywhere(tls_extra_names=["former.fake.test"])
+    newer = {"commit": "a" * 40, "tree": "b" * 40, "authorship": "c" * 16, "committed": "9" * 10}
+    hosts.differences["kafka2"]["record"] = newer
+    assert {it["fix"] for it in status(0, cwd=tmp_path)} == {"git pull"}
+    (note,) = status(0, cwd=tmp_path, part="notes")
+    assert "this folder is out of date" in note and "kafka2 was last changed" in note
 
 
 def test_outdated_file_is_noted_until_the_host_has_it(hosts, status):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from pyinfra import host, inventory, logger, state
@@ -22,7 +23,8 @@ from strongbox.engine.operations import (
     once_per_run,
     report_change,
 )
-from strongbox.engine.run_options import is_folder_outdated
+from strongbox.engine.run_options import is_essential_run, is_folder_outdated
+from strongbox.operator_io.git import GitError, find_work_tree, run_git
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.host.revocation_file import HostRevocations, extend_host_revocations
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
@@ -76,10 +78,13 @@ def sync_revoked_certificates(
             )
     in_run = (it.name for it in certificates.all_hosts() if is_host_in_limit(it.name))
     if plan.unlisted and host.name == min(in_run):
+        # Nobody commits after such a run, and a changed list would stop the next `git pull`.
+        is_local = is_essential_run() and _is_tracked(scope.folder)
+        place = "a copy that Git ignores" if is_local else scope.folder / revoked_certificates.FILE
         _change(
             name="TLS: revoked certificates in the cluster folder",
-            what=f"add the hosts' entries to {scope.folder / revoked_certificates.FILE}",
-            work=_update_folder,
+            what=f"add the hosts' entries to {place}",
+            work=_update_local_copy if is_local else _update_folder,
             argument=plan,
         )
     return plan
@@ -137,6 +142,25 @@ def _update_host(state: Any, host: Any, call: HostCall[HostRevocations]) -> bool
             f"{unit} on {host.name} had not loaded the revoked certificates: check that with "
             "strongbox status INVENTORY"
         )
+    return True
+
+
+def _is_tracked(folder: Path) -> bool:
+    try:
+        return bool(find_work_tree(folder) and run_git(folder, "ls-files"))
+    except GitError:
+        return True
+
+
+def _update_local_copy(plan: RevocationPlan) -> bool:
+    try:
+        revoked_certificates.remember_revocations(plan.scope.folder, plan.unlisted)
+        add_next_step(
+            "get the revocations that the hosts have: run `git pull` or, if nobody has committed "
+            "them, deploys/site.py"
+        )
+    except revoked_certificates.RevokedCertificatesError as error:
+        add_next_step(str(error))
     return True
 
 

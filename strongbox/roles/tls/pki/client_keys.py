@@ -23,7 +23,7 @@ from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, IssuedRe
 from strongbox.roles.tls.pki.private_keys import PublicKey, spki_sha256
 from strongbox.roles.tls.pki.revoked_certificates import (
     identify_certificate,
-    load_revoked_certificates,
+    list_known_revocations,
 )
 from strongbox.roles.tls.pki.trust_anchor import TrustError
 
@@ -144,7 +144,7 @@ class ClientKeys:
             if key in trust_anchor.read_list(self.anchor, _REVOKED, principal):
                 return principal
         # Revocations by earlier releases, and those that were merged from the hosts.
-        entries = load_revoked_certificates(self.folder).values()
+        entries = list_known_revocations(self.folder)
         for it in self.list_certified(now):
             if it.key == key and (it.principal in blocked or it.is_revoked(entries)):
                 return it.principal

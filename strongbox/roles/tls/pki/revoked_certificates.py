@@ -20,6 +20,7 @@ from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW, 
 
 FILE = "revoked-certificates.txt"
 _HEADER = "# Revoked client certificates. Commit this file. Deleting a line lifts nothing.\n"
+_LOCAL = ".local"
 _MAX_MIB = 8
 # Both sides of a merge conflict count.
 _IGNORED = re.compile(r"$|#|[<=>|]{7}")
@@ -62,6 +63,28 @@ def load_revoked_certificates(folder: Path) -> dict[int, RevocationEntry | None]
     """Return the entries in a CA folder's list by line number, with None for an invalid line."""
     lines = enumerate(map(str.strip, _read_text(folder / FILE).split("\n")), 1)
     return {at: parse_revocation_entry(line) for at, line in lines if not _IGNORED.match(line)}
+
+
+def list_known_revocations(folder: Path) -> set[RevocationEntry]:
+    """Return the valid entries of the list, and those from `remember_revocations`."""
+    lists = map(load_revoked_certificates, (folder, folder / _LOCAL))
+    return {entry for it in lists for entry in it.values() if entry}
+
+
+def remember_revocations(folder: Path, entries: Iterable[RevocationEntry]) -> None:
+    """Keep the hosts' entries where Git ignores them, so that this clone renews no revoked bundle
+    before it has pulled them. They never go back to a host.
+    """
+    local = folder / _LOCAL
+    try:
+        local.mkdir(mode=0o755, exist_ok=True)
+        atomic_write.write_atomically(local / ".gitignore", b"*\n", 0o644)
+        text = "".join(sorted(f"{it}\n" for it in {*entries, *list_known_revocations(folder)}))
+        atomic_write.write_atomically(local / FILE, text.encode(), 0o644)
+    except OSError as error:
+        raise RevokedCertificatesError(
+            f"{local} cannot be written ({error.strerror}): run `git pull`"
+        ) from None
 
 
 def add_revoked_certificates(folder: Path, entries: Iterable[RevocationEntry]) -> None:

@@ -25,7 +25,7 @@ from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.pki.revoked_certificates import (
     RevokedCertificatesError,
     is_certificate_revoked,
-    load_revoked_certificates,
+    list_known_revocations,
 )
 from strongbox.roles.tls.rotation.plan import (
     COMPANY_ROOT,
@@ -134,7 +134,7 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
     }
     issued = [item for item in issued if item.principal not in cut_off]
     with suppress(RevokedCertificatesError):  # the run reports it at its end
-        revoked = load_revoked_certificates(authorities.folder).values()
+        revoked = list_known_revocations(authorities.folder)
         issued = [item for item in issued if not is_certificate_revoked(item.certificate, revoked)]
     return authorities, issued
 

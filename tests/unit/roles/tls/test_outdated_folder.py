@@ -35,3 +35,14 @@ def test_sans_key_type_and_a_shorter_lifetime_are_kept():
 )
 def test_foreign_expired_or_another_hosts_certificate_supplies_nothing(shown):
     assert _renew(**shown).spec == DECLARED
+
+
+def test_trusted_cas_are_the_hosts_unless_it_has_none():
+    declared, deployed = (
+        make_cluster(it)[0].generations[DECLARED.authority][0].certificate
+        for it in (NOW, NOW - DAY)
+    )
+    wanted = replace(DesiredStore(DECLARED, declared, (), (), YEAR, 0.3), trusted=(declared,))
+    seen = ObservedStore(trusted=(deployed,))
+    assert keep_deployed_settings(seen, wanted, NOW).trusted == (deployed,)
+    assert keep_deployed_settings(ObservedStore(), wanted, NOW).trusted == (declared,)
