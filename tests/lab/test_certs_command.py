@@ -15,6 +15,7 @@ from lab.state import PROJECT
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import nothing_lost
 from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
+from tests.support.execution.thorough import takes_long
 
 TLS = "/srv/strongbox/kafka/tls"
 # Sends a message, and after a line on standard input another over the same connection.
@@ -64,6 +65,7 @@ def test_certificate_served_on_each_port_is_compared_with_the_one_on_disk(cluste
     assert cluster.pids() == before
 
 
+@takes_long
 def test_a_revoked_client_is_refused_on_its_open_connection(
     cluster: Cluster, tmp_path: Path
 ) -> None:
