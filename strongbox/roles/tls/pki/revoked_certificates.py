@@ -14,6 +14,7 @@ from cryptography import x509
 
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.links import refuse_links
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.host.revocation_file import RevocationEntry, parse_revocation_entry
 from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW, infer_backdating
@@ -76,6 +77,7 @@ def remember_revocations(folder: Path, entries: Iterable[RevocationEntry]) -> No
     before it has pulled them. They never go back to a host.
     """
     local = folder / _LOCAL
+    refuse_links(folder, local, RevokedCertificatesError)
     try:
         local.mkdir(mode=0o755, exist_ok=True)
         atomic_write.write_atomically(local / ".gitignore", b"*\n", 0o644)

@@ -6,6 +6,7 @@ import pytest
 
 from strongbox.roles.tls._outdated_folder import keep_deployed_settings
 from strongbox.roles.tls.keystore_diff import DesiredStore, ObservedStore
+from strongbox.roles.tls.pki import revoked_certificates
 from strongbox.roles.tls.pki.certificate_profiles import broker_internal
 from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.pki.signing_ca import DAY
@@ -46,3 +47,11 @@ def test_trusted_cas_are_the_hosts_unless_it_has_none():
     seen = ObservedStore(trusted=(deployed,))
     assert keep_deployed_settings(seen, wanted, NOW).trusted == (deployed,)
     assert keep_deployed_settings(ObservedStore(), wanted, NOW).trusted == (declared,)
+
+
+def test_hosts_revocations_are_not_written_through_a_link(tmp_path):
+    (folder := tmp_path / "ca").mkdir()
+    (folder / ".local").symlink_to(tmp_path)
+    with pytest.raises(revoked_certificates.RevokedCertificatesError, match="symbolic link"):
+        revoked_certificates.remember_revocations(folder, [])
+    assert [*tmp_path.iterdir()] == [folder]
