@@ -1,5 +1,6 @@
 """What decides when certificates are renewed: the hosts' clocks, and a per-host jitter."""
 
+import re
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -113,7 +114,8 @@ def test_expired_certificate_is_reissued_together_with_the_truststore(monkeypatc
             NAMES[0], operations.write_key_and_trust_stores, read=lambda: found,
             only_trust=True, certificates=replace(HOST, stores={base: StoreSpec(spec)}),
         )  # fmt: skip
-    assert all(f"{base}{end} " in text for end, text in zip(written, commands, strict=True))
+    (command,) = commands
+    assert re.findall(rf"mv -fT \S+ {base}(\S*pem) ", command) == written
 
 
 def test_renewal_time_has_a_stable_per_host_jitter_of_up_to_a_tenth():
