@@ -205,7 +205,6 @@ def test_migration_copies_the_metadata(cluster):
     assert list_clients_of_port(cluster, _ZOOKEEPER_PORT) == {_BROKER, _CONTROLLER}
 
 
-@takes_long
 def test_changes_during_the_migration_reach_zookeeper(cluster):
     acls = cluster.state["declared"]["all"]["access_acls"]
     cluster.declare(
