@@ -105,11 +105,21 @@ def strip_cursor_sequence_numbers(cursor: str) -> str:
     return re.sub("^s=[^;]*;i=[^;]*;", "", cursor)
 
 
+def _is_earlier_in_boot(entry: Entry, cursor: str) -> bool:
+    """Return whether an entry precedes a cursor of the same boot, by the monotonic clock."""
+    pattern = r"\bb=(\w+);m=([0-9a-f]+)"
+    own = re.search(pattern, entry_field_as_text(entry, "__CURSOR"))
+    other = re.search(pattern, cursor)
+    return bool(own and other and own[1] == other[1] and int(own[2], 16) < int(other[2], 16))
+
+
 def entries_after_cursor(
     cursor: str, entries: Iterator[Entry | None], is_from_other_host: bool = False
 ) -> Iterator[Entry | None]:
     """Yield the entries after *cursor*, with a notice first if the journal does not have it."""
-    first = next(filter(None, entries), None) if cursor else None
+    # After the clock was set back, journalctl can begin with entries that were read before.
+    unread = (it for it in entries if it and not _is_earlier_in_boot(it, cursor))
+    first = next(unread, None) if cursor else None
     if first and strip_cursor_sequence_numbers(
         entry_field_as_text(first, "__CURSOR")
     ) != strip_cursor_sequence_numbers(cursor):

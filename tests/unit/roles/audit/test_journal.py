@@ -165,6 +165,19 @@ def test_journal_flush_to_disk_is_not_reported_as_a_gap():
     ]
 
 
+@pytest.mark.parametrize("has_cursor", [True, False])
+@pytest.mark.parametrize("following", ["b=5f;m=101", "b=60;m=1"])
+def test_entries_that_journalctl_repeats_after_a_clock_step_are_skipped(has_cursor, following):
+    repeated, last, new = (
+        entry("a", __CURSOR=f"s=7;i=2;{it};t=5ff;x=9c")
+        for it in ("b=5f;m=ff", "b=5f;m=100", following)
+    )
+    there = [repeated, None, repeated, *[last] * has_cursor, new]
+    *notices, found = journal_recorder.entries_after_cursor(last["__CURSOR"], iter(there))
+    assert found == new
+    assert [it.get("MESSAGE_ID") for it in notices] == ([] if has_cursor else [DROPPED])
+
+
 def test_empty_cursor_reads_the_whole_journal():
     there = [None, entry("a")]
     assert [*journal_recorder.entries_after_cursor("", iter(there))] == there
