@@ -215,7 +215,7 @@ def list_findings(status: ClusterStatus) -> list[Finding]:
 class _RestartAdvice:
     """Advises restarts by hand, which no deploy's safety check protects.
 
-    Over all findings, only one server gets the commands: the first that the cluster can spare.
+    Over all findings, only one server gets the commands: the first that is safe to stop.
 
     :param faulty: the hosts with a fault that stops their services, or soon will.
     """

@@ -33,9 +33,7 @@ from strongbox.services.restart_batches import ReplicaPlacement, divide_into_bat
 Name = TypeVar("Name", str, tuple[str, str])
 
 #: Follows advice to restart a server by hand, which may be printed for many hosts at once.
-ONE_AT_A_TIME = (
-    "one host at a time, and only if the cluster can spare it (`strongbox help restarts`)"
-)
+ONE_AT_A_TIME = "one host at a time, and only if it is safe to stop (`strongbox help restarts`)"
 
 
 @dataclass(frozen=True)
