@@ -1,6 +1,6 @@
 """A KRaft cluster on loopback with the properties and JVM options that strongbox renders.
 
-bench/tls.py uses it too.
+The broker's benchmarks use it too.
 """
 
 from __future__ import annotations
@@ -116,7 +116,8 @@ class LocalCluster(ExitStack):
         """Start a broker, without waiting for it.
 
         :param listeners: kafka_listeners, without ports.
-        :param is_stock: whether it runs Kafka's classes in place of all of strongbox's.
+        :param is_stock: whether it runs only Kafka's classes, with Kafka's defaults for flushing and
+            socket buffers.
         :param properties: these override the rendered ones.
         :param options: further JVM options.
         :param client_port: the port of CLIENT; by default, a free one.
@@ -146,6 +147,7 @@ class LocalCluster(ExitStack):
         if is_stock:
             text = text.replace("strongbox.Rights", _STOCK_AUTHORIZER)
             text = re.sub(r"(?m)^(.*=)?strongbox\..*\n", "", text)
+            text = re.sub(r"(?m)^(log\.flush\.|.*\.buffer\.bytes=).*\n", "", text)
             jvm = [word for word in command if word.startswith(("-X", "-Djava.", "-Dorg."))]
             main = ["-cp", f"{self._libs}/*", "kafka.Kafka", str(config)]
             command = [*jvm, "-Dlog4j2.level=INFO", *main]
@@ -165,9 +167,17 @@ class LocalCluster(ExitStack):
             "sasl.password": self._password,
         }  # fmt: skip
 
-    def create_topics(self, broker: LocalBroker, names: Sequence[str]) -> None:
-        """Create topics on one broker, which `APPLICATION` and ANONYMOUS may read and write."""
-        until(broker.is_started, f"the start of broker {broker.id}")
+    def create_topics(
+        self,
+        broker: LocalBroker,
+        names: Sequence[str],
+        partitions: int = 1,
+        followers: Sequence[LocalBroker] = (),
+        topic_config: Mapping[str, str] | None = None,
+    ) -> None:
+        """Create topics that one broker leads, which `APPLICATION` and ANONYMOUS may use."""
+        for replica in (broker, *followers):
+            until(replica.is_started, f"the start of broker {replica.id}")
         config = self.client_config(broker, "INTERNAL", "ssl")
         admin = AdminClient(config)
         acls = [
@@ -177,12 +187,20 @@ class LocalCluster(ExitStack):
             for user in (APPLICATION, "ANONYMOUS")
             for operation in (AclOperation.READ, AclOperation.WRITE)
         ]  # fmt: skip
-        topics = [NewTopic(name, 1, replica_assignment=[[broker.id]]) for name in names]
+        replicas = [[it.id for it in (broker, *followers)]] * partitions
+        topics = [
+            NewTopic(name, partitions, replica_assignment=replicas, config=dict(topic_config or {}))
+            for name in names
+        ]
         # In this order, a broker that leads the topics has the ACLs too.
         for create, items in ((admin.create_acls, acls), (admin.create_topics, topics)):
             for result in create(items, request_timeout=WAIT_S).values():
                 result.result()
-        ends = {TopicPartition(name, 0): OffsetSpec.latest() for name in names}
+        ends = {
+            TopicPartition(name, number): OffsetSpec.latest()
+            for name in names
+            for number in range(partitions)
+        }
 
         def is_leader() -> bool:
             client = AdminClient(config)  # a client caches "unknown topic"

@@ -25,6 +25,7 @@ public final class RightsInZookeeper extends AclAuthorizer {
     public void configure(Map<String, ?> configs) {
         super.configure(configs);
         usage.configure(configs);
+        LogFlusher.start(configs); // the authorizer is the one plugin that every broker has
     }
 
     @Override

@@ -592,8 +592,13 @@ def render_bundle_files(
     } if leaf else {}  # fmt: skip
     if chain:
         keystores[CERTIFICATE] = pki_keystores.encode_pem_certificates(chain)
-    compressed = {COMPRESSION: client.compression}
-    extra_settings = compressed | (login.java_sasl_properties(user, place) if login else {})
+    # With -1, the kernel sizes the socket buffers, as it does for librdkafka by default.
+    tuning = {
+        "send.buffer.bytes": "-1",
+        "receive.buffer.bytes": "-1",
+        COMPRESSION: client.compression,
+    }
+    extra_settings = tuning | (login.java_sasl_properties(user, place) if login else {})
     settings = _java_tls_settings(servers, place, keys) | extra_settings
     contents = {
         IGNORE: b"*\n",

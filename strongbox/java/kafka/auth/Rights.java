@@ -26,6 +26,7 @@ public final class Rights extends StandardAuthorizer {
     public void configure(Map<String, ?> configs) {
         super.configure(configs);
         usage.configure(configs);
+        LogFlusher.start(configs); // the authorizer is the one plugin that every broker has
     }
 
     @Override
