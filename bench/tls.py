@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import argparse
 import itertools
-import json
 import math
 import os
 import random
@@ -26,16 +25,14 @@ import statistics
 import subprocess
 import tempfile
 import time
-from collections import Counter
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
-from bench.figures import table
+from bench.broker_work import cpu_seconds_since, make_orders, read_cpu_ns
+from bench.figures import format_ratio, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
 from tests.machine.local_cluster_support import LocalBroker, LocalCluster
@@ -46,10 +43,7 @@ _TURN_REQUESTS = 250
 _TIMEOUT_S = 120
 # The warm-up ends when the compiler's share of each broker's CPU time is below this.
 _WARM_COMPILER_SHARE = 0.05
-# Student's t for 95%, by degrees of freedom. The last is on the safe side for more.
-_T95 = (12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26)
 _PHASES = ("Produce", "Consume")
-_WORDS = ("amber", "basil", "cedar", "dune", "ember", "fjord", "grove", "heath", "iris", "jade")
 # A flush would be charged to a later turn.
 _NO_FLUSHES = {"log.flush.scheduler.interval.ms": 2**63 - 1, "log.segment.bytes": 2**31 - 1}
 
@@ -89,46 +83,6 @@ _VARIANTS = (
 _Costs = dict[tuple[_Variant, str], float]
 
 
-@cache
-def _orders() -> list[bytes]:
-    """Return a few thousand varied orders, as JSON."""
-    made, of = [], random.Random(7)
-    for number in range(4000):
-        lines = [
-            {
-                "article": f"{of.randrange(10**8):08}", "name": of.choice(_WORDS) + " " + of.choice(_WORDS),
-                "count": of.randrange(1, 9), "price": {"amount": of.randrange(10**5) / 100, "currency": "EUR"},
-            }
-            for _ in range(8)
-        ]  # fmt: skip
-        order = {
-            "order": f"{of.getrandbits(64):016x}",
-            "customer": of.randrange(10**7),
-            "lines": lines,
-        }
-        made.append(json.dumps(order | {"number": number}).encode())
-    return made
-
-
-def _read_cpu_ns(broker: LocalBroker) -> Counter[tuple[str, bool]]:
-    """Return each thread's CPU time, by its ID and whether it is the JIT compiler's."""
-    times: Counter[tuple[str, bool]] = Counter()
-    for task in Path(f"/proc/{broker.process.pid}/task").iterdir():
-        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
-            is_compiler = "CompilerThre" in (task / "comm").read_text()
-            times[task.name, is_compiler] = int((task / "schedstat").read_text().split()[0])
-    return times
-
-
-def _cpu_seconds_since(
-    broker: LocalBroker, before: Counter[tuple[str, bool]]
-) -> tuple[float, float]:
-    """Return the CPU time of the broker's work, and that of its JIT compiler."""
-    used = _read_cpu_ns(broker) - before
-    compiler = sum(ns for (_, is_compiler), ns in used.items() if is_compiler)
-    return (used.total() - compiler) / 1e9, compiler / 1e9
-
-
 class _Workload:
     """A variant's producer and consumer, which stay connected between its turns."""
 
@@ -139,9 +93,9 @@ class _Workload:
         self._topic = _name_topic(broker, variant)
         self._offset = 0
         self._errors: list[KafkaError] = []
-        size = statistics.fmean(map(len, _orders()))
+        size = statistics.fmean(map(len, make_orders()))
         count = _TURN_REQUESTS if variant.is_small else round(mib * _MIB / size)
-        self._messages = [*itertools.islice(itertools.cycle(_orders()), count)]
+        self._messages = [*itertools.islice(itertools.cycle(make_orders()), count)]
         # Seconds per million requests are microseconds per request.
         self._units = count / 1e6 if variant.is_small else sum(map(len, self._messages)) / 2**30
         protocol = "plaintext" if variant.listener == "PLAIN" else "ssl"
@@ -169,14 +123,14 @@ class _Workload:
         del self._producer
 
     def _measure(self, phase: Callable[[], None]) -> float:
-        before = _read_cpu_ns(self.broker)
+        before = read_cpu_ns(self.broker)
         try:
             phase()
         finally:
             if (status := self.broker.process.poll()) is not None:
                 console = (self.broker.folder / "console").read_text()
                 say(f"broker {self.broker.id} ended with status {status}:\n{console[-3000:]}")
-        return _cpu_seconds_since(self.broker, before)[0] / self._units
+        return cpu_seconds_since(self.broker, before)[0] / self._units
 
     def _produce(self) -> None:
         for message in self._messages:
@@ -215,7 +169,7 @@ def _start_broker(cluster: LocalCluster, number: int, is_stock: bool) -> LocalBr
     else:
         listener, more = "UNJOINED", {"strongbox.tls.join.listeners": "INTERNAL,CLIENT"}
     return cluster.start_broker(
-        number, {listener: {}}, is_stock=is_stock, properties=_NO_FLUSHES | more
+        number, {listener: {}}, is_stock=is_stock, properties=more, kafka_config=_NO_FLUSHES
     )
 
 
@@ -224,10 +178,10 @@ def _warm_up(brokers: Sequence[LocalBroker], workloads: Sequence[_Workload], lim
     # Small requests soon make the code hot that runs once per request.
     turns = [*workloads, *[it for it in workloads if it.variant.is_small] * 8]
     while True:
-        before = [_read_cpu_ns(broker) for broker in brokers]
+        before = [read_cpu_ns(broker) for broker in brokers]
         for workload in turns:
             workload.take_turn()
-        share = max(jit / (work + jit) for work, jit in map(_cpu_seconds_since, brokers, before))
+        share = max(jit / (work + jit) for work, jit in map(cpu_seconds_since, brokers, before))
         elapsed = time.monotonic() - start
         if share < _WARM_COMPILER_SHARE or elapsed > limit_s:
             say(f"after {elapsed:.0f} s of warm-up, compilation takes {share:.0%} of the CPU time")
@@ -256,16 +210,6 @@ def _run_round(cluster: LocalCluster, number: int, mib: int, warm_up_s: int) -> 
     return costs
 
 
-def _format_ratio(ratios: Sequence[float]) -> str:
-    """Format the geometric mean, with its 95% confidence interval if there are several ratios."""
-    mean, count = statistics.geometric_mean(ratios), len(ratios)
-    if count == 1:
-        return f"{mean:.2f}"
-    error = statistics.stdev(map(math.log, ratios)) / math.sqrt(count)
-    factor = math.exp(_T95[: count - 1][-1] * error)
-    return f"{mean:.2f} ({mean / factor:.2f} to {mean * factor:.2f})"
-
-
 def _format_table(rounds: Sequence[_Costs]) -> str:
     rows = []
     for variant in _VARIANTS:
@@ -274,7 +218,7 @@ def _format_table(rounds: Sequence[_Costs]) -> str:
             cost = statistics.geometric_mean(it[variant, phase] for it in rounds)
             ratios = [it[variant, phase] / it[variant.baseline, phase] for it in rounds]
             row.append(f"{cost:.0f} µs/request" if variant.is_small else f"{cost:.2f} s/GiB")
-            row.append("1" if variant == variant.baseline else _format_ratio(ratios))
+            row.append("1" if variant == variant.baseline else format_ratio(ratios))
         rows.append(row)
     return table(["Broker", "Produce", "Against stock TLS", "Consume", "Against stock TLS"], rows)
 

@@ -1,0 +1,54 @@
+"""Messages for a local broker, and the CPU time that it spends on them."""
+
+from __future__ import annotations
+
+import json
+import random
+from collections import Counter
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+from tests.machine.local_cluster_support import LocalBroker
+
+_WORDS = ("amber", "basil", "cedar", "dune", "ember", "fjord", "grove", "heath", "iris", "jade")
+
+
+@cache
+def make_orders() -> list[bytes]:
+    """Return a few thousand varied orders, as JSON."""
+    made, of = [], random.Random(7)
+    for number in range(4000):
+        lines = [
+            {
+                "article": f"{of.randrange(10**8):08}", "name": of.choice(_WORDS) + " " + of.choice(_WORDS),
+                "count": of.randrange(1, 9), "price": {"amount": of.randrange(10**5) / 100, "currency": "EUR"},
+            }
+            for _ in range(8)
+        ]  # fmt: skip
+        order = {
+            "order": f"{of.getrandbits(64):016x}",
+            "customer": of.randrange(10**7),
+            "lines": lines,
+        }
+        made.append(json.dumps(order | {"number": number}).encode())
+    return made
+
+
+def read_cpu_ns(broker: LocalBroker) -> Counter[tuple[str, bool]]:
+    """Return each thread's CPU time, by its ID and whether it is the JIT compiler's."""
+    times: Counter[tuple[str, bool]] = Counter()
+    for task in Path(f"/proc/{broker.process.pid}/task").iterdir():
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            is_compiler = "CompilerThre" in (task / "comm").read_text()
+            times[task.name, is_compiler] = int((task / "schedstat").read_text().split()[0])
+    return times
+
+
+def cpu_seconds_since(
+    broker: LocalBroker, before: Counter[tuple[str, bool]]
+) -> tuple[float, float]:
+    """Return the CPU time of the broker's work, and that of its JIT compiler."""
+    used = read_cpu_ns(broker) - before
+    compiler = sum(ns for (_, is_compiler), ns in used.items() if is_compiler)
+    return (used.total() - compiler) / 1e9, compiler / 1e9
