@@ -45,7 +45,7 @@ class RestAccessList:
     def render_access_files(self) -> list[ManagedFile]:
         """Return the files to write: one per revocation, then the access list."""
         lines = [
-            "# Who may call the REST API. Written by strongbox: a change made here is undone.",
+            "# REST API access list. Written by strongbox: a change made here is undone.",
             *self.access_list_lines,
         ]
         return [

@@ -115,7 +115,7 @@ def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str,
     principals = ""
     logins: Mapping[str, Mapping[str, str]] = {}  # the properties of each SASL mechanism
     if item.name == "INTERNAL":
-        comment = "Brokers and operators: certificates of the cluster's own authority."
+        comment = "Brokers and operators: mutual TLS, with certificates from the cluster CA."
         protocols = ("TLSv1.3",)
         rules = [principal_mapping_rule("brokers", cluster, BROKER_PRINCIPAL)]
         # during a migration, KRaft controllers send requests to brokers in ZooKeeper mode
@@ -123,23 +123,21 @@ def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str,
             rules.append(principal_mapping_rule("controllers", cluster, CONTROLLER_PRINCIPAL))
         rules.append(principal_mapping_rule("operators", cluster, "$1@operators"))
     elif item.login:
-        comment = (
-            "Applications: passwords, of which ZooKeeper has what a broker needs to check them."
-        )
+        comment = "Applications: SASL/SCRAM over TLS."
         principals = "strongbox.PasswordNames"
         logins = {name: {"sasl.jaas.config": _SCRAM} for name in MECHANISMS.values()}
     elif item.provider:
-        comment = "Applications and people: tokens of the company's provider."
+        comment = "Applications and users: OIDC tokens (SASL/OAUTHBEARER) over TLS."
         principals = "strongbox.TokenNames"
         file = item.provider.authorities
         logins = {
             MECHANISM: item.provider.broker_properties(host.authorities(file) if file else ())
         }
     elif item.issuers:
-        comment = "Applications: certificates of authorities outside."
+        comment = "Applications: mutual TLS, with certificates from external CAs."
         principals = "strongbox.ListedNames"
     else:
-        comment = "Applications: certificates of the clients' authority."
+        comment = "Applications: TLS. Client certificates come from the clients CA."
         rules = [principal_mapping_rule("clients", cluster, "$1")]
     return {
         "name": item.name,

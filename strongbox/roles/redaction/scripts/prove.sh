@@ -1,11 +1,11 @@
 #!/bin/sh
-# Waits until the process that was just started has shown that it redacts its log, in every appender
-# of its logging, and records that: prove DIGEST LOG4J_PROPERTIES
-# systemd stops the process if this fails, and ends this with SIGTERM after the start timeout.
+# Waits until the new process has passed the redaction self-test in every log appender, and records
+# the result: prove DIGEST LOG4J_PROPERTIES
+# systemd stops the service if this script fails, and sends SIGTERM after the start timeout.
 config=$2
 refuse() { # WHY
   why=$1
-  # On a full disk it ends before it logs anything. These are the folders of its logs and the record.
+  # On a full disk, the service exits without logging. Checks the log and runtime directories.
   full=$(sed -n 's/.*=\(\/.*\/\)[^/]*$/\1/p' "$config" | sort -u |
     xargs df --output=avail,target 2>/dev/null | awk 'NR > 1 && $1 < 1024 { print $2; exit }')
   [ -z "$full" ] || why="$full is full, see \`strongbox help operations\`"

@@ -1,7 +1,7 @@
 #!/bin/sh
-# guard DIR...: exits with 0 only if every folder lies on a volume that is declared for this host, is
-# mounted where it belongs, and is encrypted: dm-crypt with AES-256-XTS and the pinned volume key, or
-# an EBS volume verified as encrypted; and if nothing else is mounted anywhere below it.
+# guard DIR...: exits with 0 only if each directory is on a declared, encrypted volume at its declared
+# mount point, and has no other mount below it. Encrypted means dm-crypt with AES-256-XTS and the
+# pinned volume key, or an EBS volume that was verified as encrypted.
 # Written by strongbox: a change made here is undone.
 set -eu
 # A child that SIGTERM ends would give 143, which a Java service's unit counts as success.
@@ -79,7 +79,7 @@ strong() { # MAJOR:MINOR
     targets=$(table "$1") && [ -n "$targets" ] || return 1
     printf '%s\n' "$targets" | while read -r _ _ target first key _; do
         case $target:$first in
-            # The key is named in the kernel's keyring by its length, or is masked in hexadecimal.
+            # The table has either a kernel keyring reference with the key's length, or a masked key.
             crypt:aes-xts-plain64) case $key in :64:*) ;; *) [ "${#key}" = 128 ] || exit 1 ;; esac ;;
             linear:*) strong "$first" || exit 1 ;;
             *) exit 1 ;;
@@ -127,7 +127,7 @@ for dir; do
     # As major(3) and minor(3). Before coreutils 9, stat has no format for them.
     number=$((number >> 8 & 0xfff)):$((number & 0xff | number >> 12 & 0xfff00))
     [ "$number" = "$mounted" ] || refuse "$dir is on another file system ($number) than $wanted: see findmnt -T $dir, and unmount that"
-    # Nor below it, where what is written would lie in that other file system.
+    # A mount below the directory would also redirect writes to another file system.
     below=$(awk -v p="$here/" 'index($5, p) == 1 { print $5; exit }' /proc/self/mountinfo)
     [ -z "$below" ] || refuse "$dir has another file system mounted below it, on $below: unmount that"
     sys=/sys/dev/block/$mounted
