@@ -65,6 +65,12 @@ FIRES = {
     "BrokerBusy": (
         15, {f"kafka_network_socketserver_networkprocessoravgidlepercent{{{OF}}}": "0.1x600"}
     ),
+    "FileDescriptorsHigh": (5, {f"strongbox_jvm_open_fds{{{OF}}}": "81x600",
+                                f"strongbox_jvm_max_fds{{{OF}}}": "100x600"}),
+    "HeapNearlyFull": (10, {f"strongbox_jvm_old_gen_live_ratio{{{OF}}}": "0.9x600"}),
+    # Only the sum of both collectors is too high.
+    "GcPausesHigh": (13, {f'strongbox_jvm_gc_pause_seconds_total{{gc="{gc}",{OF}}}': "0+5.5x600"
+                          for gc in ("young", "old")}),
     "FailedLogins": (
         11, {f'kafka_server_socket_server_metrics_failed_authentication_total{{listener="C",{OF}}}':
             "0+60x600"},
@@ -124,6 +130,30 @@ def test_each_alert_fires_after_its_configured_duration(programs: Path, tmp_path
             "input_series": [{"series": name, "values": it} for name, it in series.items()],
             "promql_expr_test": [*before, *after],
         })  # fmt: skip
+    run_rule_tests(programs, tmp_path, tests)
+
+
+@takes_long
+def test_lag_alert_ignores_only_abandoned_groups(programs: Path, tmp_path: Path) -> None:
+    """Another broker, which knows of no earlier activity, takes over after five minutes."""
+    never = -1_800_000_000  # promtool's clock starts at 0
+    lag, active = "kafka_consumergroup_lag", "strongbox_consumergroup_active_timestamp_seconds"
+    other, series = OF.replace('"b"', '"c"'), {}
+    for group, last in {"died": 0, "yesterday": -86_000, "abandoned": never}.items():
+        series[f'{active}{{consumergroup="{group}",{OF}}}'] = f"{last}x4 stale"
+        series[f'{active}{{consumergroup="{group}",{other}}}'] = f"_x5 {never}x60"
+        series[f'{lag}{{consumergroup="{group}",{other}}}'] = "_x5 2000+100x60"
+    check = {
+        "expr": 'count by (consumergroup) (ALERTS{alertstate="firing"})',
+        "eval_time": "30m",
+        "exp_samples": [{"labels": '{consumergroup="died"}', "value": 1}],
+    }
+    inputs = [{"series": name, "values": it} for name, it in series.items()]
+    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
+    run_rule_tests(programs, tmp_path, [test])
+
+
+def run_rule_tests(programs: Path, tmp_path: Path, tests: object) -> None:
     file = tmp_path / "alerts.yml"
     file.write_text(json.dumps({"rule_files": [str(TEMPLATES / "rules.yml")], "tests": tests}))
     result = subprocess.run(

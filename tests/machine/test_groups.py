@@ -1,8 +1,11 @@
-"""The lag of groups in the metrics: share groups, and a failed query."""
+"""The metrics of groups and of the JVM: share groups, abandoned groups and a failed query."""
 
+import re
 import socket
 import subprocess
 from pathlib import Path
+
+import pytest
 
 from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.kafka import supported_releases
@@ -43,6 +46,36 @@ def test_failed_lag_query_is_exported_and_logged_once(ours, tmp_path):
     assert "TimeoutException" in line
 
 
+def test_abandoned_groups_displace_neither_active_nor_just_stopped_ones(ours):
+    command = [*JAVA, "-cp", ours.classpath, PROGRAM.with_name("SelectedGroups.java")]
+    _, soon, next_day = (
+        dict(re.findall(r"group=(\w+), messages=\d+, lastActiveS=(\d+)", line))
+        for line in subprocess.check_output(command, text=True).splitlines()
+    )
+    abandoned = {f"old{number}": "0" for number in range(200, 300)}
+    assert soon == abandoned | {"stuck": "120", "assigning": "120", "died": "60"}
+    assert next_day == abandoned | {"stuck": "90000", "assigning": "90000"}
+
+
+@pytest.mark.parametrize(
+    "collector", ["G1", *(pytest.param(it, marks=takes_long) for it in ("Parallel", "Z"))]
+)
+def test_descriptors_heap_and_pauses_are_exported(ours, tmp_path, collector):
+    file = tmp_path / "kafka.prom"
+    subprocess.run(
+        ["prlimit", "--nofile=2000", JAVA[0], "-Xms256m", "-Xmx256m", f"-XX:+Use{collector}GC",
+         "-cp", ours.classpath, PROGRAM.with_name("BusyJvm.java"), file], check=True,
+    )  # fmt: skip
+
+    def total(name):
+        return sum(map(float, re.findall(rf"strongbox_jvm_{name}{{.*}} (.+)", file.read_text())))
+
+    assert 1000 < total("open_fds") < total("max_fds") == 2000
+    assert 65e6 < total("heap_used_bytes") < total("heap_max_bytes") <= 256 << 20
+    assert 0.2 < total("old_gen_live_ratio") < 0.85
+    assert total("gc_pauses_total") >= 1 and "Cycles" not in file.read_text()
+
+
 @takes_long
 def test_lag_of_a_share_group_is_measured(tmp_path):
     libs = jars(KAFKA_4)
@@ -53,4 +86,6 @@ def test_lag_of_a_share_group_is_measured(tmp_path):
             [*JAVA, "-cp", f"{classes}:{libs}/*", PROGRAM, broker.address],
             capture_output=True, text=True, check=False,
         )  # fmt: skip
-    assert said.stdout == "{sharing=2} []\n", said.stderr
+    assert said.stdout == "Query[lag={sharing=2}, positions={}, withMembers=[sharing]] []\n", (
+        said.stderr
+    )

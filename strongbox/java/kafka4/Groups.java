@@ -12,28 +12,34 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.GroupListing;
 import org.apache.kafka.clients.admin.ListGroupsOptions;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
+import org.apache.kafka.common.GroupState;
 
 /**
  * Lists consumer groups and the lag of share groups for the metrics, with Kafka 4's admin API.
  *
- * <p>An error that makes a result incomplete is added to {@code failures}.
+ * <p>An error that makes a result incomplete is added to {@code failures}, and each group that
+ * has members to {@code withMembers}.
  */
 final class Groups {
     private Groups() {}
 
     /** Returns the IDs of the groups that commit offsets: consumer groups and Streams groups. */
-    static Set<String> listCommittingGroups(Admin admin, List<Throwable> failures)
+    static Set<String> listCommittingGroups(
+            Admin admin, Set<String> withMembers, List<Throwable> failures)
             throws ExecutionException, InterruptedException {
-        Set<String> groups =
-                new HashSet<>(listGroupIds(admin, ListGroupsOptions.forConsumerGroups(), failures));
-        groups.addAll(listGroupIds(admin, ListGroupsOptions.forStreamsGroups(), failures));
+        Set<String> groups = new HashSet<>(
+                listGroupIds(admin, ListGroupsOptions.forConsumerGroups(), withMembers, failures));
+        groups.addAll(
+                listGroupIds(admin, ListGroupsOptions.forStreamsGroups(), withMembers, failures));
         return groups;
     }
 
     /** Returns the lag of each share group in messages. */
-    static Map<String, Long> fetchShareGroupLag(Admin admin, List<Throwable> failures)
+    static Map<String, Long> fetchShareGroupLag(
+            Admin admin, Set<String> withMembers, List<Throwable> failures)
             throws ExecutionException, InterruptedException {
-        Set<String> groups = listGroupIds(admin, ListGroupsOptions.forShareGroups(), failures);
+        Set<String> groups =
+                listGroupIds(admin, ListGroupsOptions.forShareGroups(), withMembers, failures);
         var offsets =
                 admin.listShareGroupOffsets(
                         groups.stream()
@@ -59,10 +65,16 @@ final class Groups {
     }
 
     private static Set<String> listGroupIds(
-            Admin admin, ListGroupsOptions options, List<Throwable> failures)
+            Admin admin, ListGroupsOptions options, Set<String> withMembers, List<Throwable> failures)
             throws ExecutionException, InterruptedException {
         var listed = admin.listGroups(options);
         failures.addAll(listed.errors().get());
+        for (var group : listed.valid().get()) {
+            var state = group.groupState().orElse(GroupState.UNKNOWN);
+            if (state != GroupState.EMPTY && state != GroupState.DEAD) {
+                withMembers.add(group.groupId());
+            }
+        }
         return listed.valid().get().stream()
                 .map(GroupListing::groupId).collect(Collectors.toSet());
     }

@@ -34,10 +34,13 @@ def test_broker_exports_every_metric_that_alerts_and_dashboards_use(
     consumer.subscribe(["measured"])
     until(lambda: consumer.poll(1), "a message")
     consumer.commit(offsets=[TopicPartition("measured", 0, 4)], asynchronous=False)
-    consumer.close()
+    abandoned = Consumer(client | {"group.id": "abandoned"})
+    abandoned.commit(offsets=[TopicPartition("measured", 0, 1)], asynchronous=False)
+    abandoned.close()
     asked = "".join((Path(monitoring_config.__file__).parent / "templates" / name).read_text()
                     for name in ("rules.yml", "dashboard.yaml"))  # fmt: skip
     names = set(re.findall(r"\bkafka_(?!connect_)\w+_\w+", asked))  # not Connect's metrics
+    names |= set(re.findall(r"strongbox_jvm_\w+", asked))
     if not THOROUGH:  # lag is measured only once a minute
         names.remove("kafka_consumergroup_lag")
     folder = Path(broker.node.metrics).parents[1]
@@ -49,9 +52,14 @@ def test_broker_exports_every_metric_that_alerts_and_dashboards_use(
             return {"lag"}
         if THOROUGH and "strongbox_consumer_lag_query_success{} 1.0" not in text:
             return {"the success of the lag query"}
+        activity = re.findall(r'active_timestamp_seconds{consumergroup="(\w+)"} (.+)', text)
+        is_active = {(group, float(time) > 0) for group, time in activity}
+        if THOROUGH and not is_active >= {("slow", True), ("abandoned", False)}:
+            return {"the activity of groups"}
         return names - found
 
     until(lambda: not missing(), "every metric")
+    consumer.close()
     assert max(len(path.read_text().splitlines()) for path in folder.rglob(MEASURED)) < 2000
 
 

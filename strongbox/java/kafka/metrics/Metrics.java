@@ -17,9 +17,11 @@ import java.nio.file.attribute.PosixFilePermissions;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Properties;
 import java.util.Set;
 import java.util.TreeMap;
@@ -72,7 +74,6 @@ public final class Metrics implements MetricsReporter {
     private static final double[] QUANTILES = {0.5, 0.99};
     private static final int WRITE_INTERVAL_S = 15;
     private static final int LAG_INTERVAL_S = 60;
-    private static final int MAX_GROUPS = 100;
 
     // Two threads: the lag query waits while a broker starts, and must not delay the writes.
     private final ScheduledExecutorService scheduler = Executors.newScheduledThreadPool(2, task -> {
@@ -81,8 +82,9 @@ public final class Metrics implements MetricsReporter {
         return thread;
     });
     private final Map<MetricName, KafkaMetric> kafkaMetrics = new ConcurrentHashMap<>();
+    private final GroupActivity activity = new GroupActivity();
     private Path file;
-    private volatile Map<String, Long> lagByGroup = Map.of();
+    private volatile List<GroupActivity.Lag> lags = List.of();
     private volatile Boolean isLagComplete; // null until the first query has ended
     private Admin admin;
 
@@ -146,8 +148,12 @@ public final class Metrics implements MetricsReporter {
                                                 value.doubleValue());
                                     }
                                 }));
-        lagByGroup.forEach((group, messages) ->
-                samples.add("kafka_consumergroup_lag", Map.of("consumergroup", group), messages));
+        for (var lag : lags) {
+            var labels = Map.of("consumergroup", lag.group());
+            samples.add("kafka_consumergroup_lag", labels, lag.messages());
+            samples.add(
+                    "strongbox_consumergroup_active_timestamp_seconds", labels, lag.lastActiveS());
+        }
         if (isLagComplete != null) {
             samples.add("strongbox_consumer_lag_query_success", Map.of(), isLagComplete ? 1 : 0);
         }
@@ -160,6 +166,9 @@ public final class Metrics implements MetricsReporter {
 
         void write(Path file) {
             collect(Map.of(), this::addCertificates);
+            collect(Map.of(), () -> JvmMetrics.addMemory(this));
+            collect(Map.of(), () -> JvmMetrics.addPauses(this));
+            collect(Map.of(), () -> JvmMetrics.addDescriptors(this));
             try {
                 Path next = file.resolveSibling("next");
                 Files.writeString(next, render());
@@ -294,12 +303,13 @@ public final class Metrics implements MetricsReporter {
             boolean hasLowestId =
                     admin.describeCluster().nodes().get().stream()
                             .noneMatch(node -> node.id() < brokerId);
-            lagByGroup = hasLowestId ? lag(admin, failures) : Map.of();
+            var query = hasLowestId ? lag(admin, failures) : GroupActivity.Query.NONE;
+            lags = activity.update(query, System.currentTimeMillis() / 1000);
         } catch (InterruptedException closing) {
             return;
         } catch (ExecutionException | IOException | RuntimeException | Error failed) {
             // An Error that escaped would cancel all later queries, and freeze the last result.
-            lagByGroup = Map.of();
+            lags = List.of();
             failures.add(0, failed);
         }
         if (!failures.isEmpty() && !Boolean.FALSE.equals(isLagComplete)) {
@@ -311,13 +321,14 @@ public final class Metrics implements MetricsReporter {
     }
 
     /**
-     * Returns the lag in messages of the groups that lag most. Partitions and groups whose offsets
-     * are unavailable are left out, and the reasons are added to {@code failures}.
+     * Returns the lag in messages and the activity of all groups. Partitions and groups whose
+     * offsets are unavailable are left out, and the reasons are added to {@code failures}.
      */
-    private static Map<String, Long> lag(Admin admin, List<Throwable> failures)
+    private static GroupActivity.Query lag(Admin admin, List<Throwable> failures)
             throws ExecutionException, InterruptedException {
+        Set<String> withMembers = new HashSet<>();
         var groups =
-                Groups.listCommittingGroups(admin, failures).stream()
+                Groups.listCommittingGroups(admin, withMembers, failures).stream()
                         .collect(
                                 Collectors.toMap(
                                         group -> group,
@@ -341,7 +352,8 @@ public final class Metrics implements MetricsReporter {
                         partitions.keySet(),
                         admin.listOffsets(partitions)::partitionResult,
                         failures);
-        Map<String, Long> lagByGroup = new HashMap<>(Groups.fetchShareGroupLag(admin, failures));
+        Map<String, Long> lagByGroup =
+                new HashMap<>(Groups.fetchShareGroupLag(admin, withMembers, failures));
         committed.forEach(
                 (group, groupOffsets) ->
                         groupOffsets.forEach(
@@ -356,9 +368,11 @@ public final class Metrics implements MetricsReporter {
                                                 Long::sum);
                                     }
                                 }));
-        return lagByGroup.entrySet().stream()
-                .sorted(Map.Entry.<String, Long>comparingByValue().reversed()).limit(MAX_GROUPS)
-                .collect(Collectors.toMap(Map.Entry::getKey, Map.Entry::getValue));
+        Map<String, Long> positions = new HashMap<>();
+        committed.forEach((group, groupOffsets) -> groupOffsets.values().stream()
+                .filter(Objects::nonNull)
+                .forEach(position -> positions.merge(group, position.offset(), Long::sum)));
+        return new GroupActivity.Query(lagByGroup, positions, withMembers);
     }
 
     /**

@@ -15,5 +15,8 @@
 - [Partition leaders, short, '{{instance}}', 'kafka_server_replicamanager_leadercount{cluster="$cluster"}']
 - [Free disk space, percentunit, '{{instance}} {{mountpoint}}', 'node_filesystem_avail_bytes{cluster="$cluster"} / node_filesystem_size_bytes']
 - [CPU usage, percentunit, '{{instance}}', '1 - avg by (instance) (rate(node_cpu_seconds_total{cluster="$cluster",mode="idle"}[5m]))']
+- [Heap usage, percentunit, '{{instance}} {{service}}', 'strongbox_jvm_heap_used_bytes{cluster="$cluster"} / strongbox_jvm_heap_max_bytes']
+- [Time in GC pauses, percentunit, '{{instance}} {{service}}', 'sum without (gc) (rate(strongbox_jvm_gc_pause_seconds_total{cluster="$cluster"}[5m]))']
+- [File descriptor usage, percentunit, '{{instance}} {{service}}', 'strongbox_jvm_open_fds{cluster="$cluster"} / strongbox_jvm_max_fds']
 - [Days until certificate renewal, d, '{{instance}}', 'min by (instance) (strongbox_certificate_renewal_timestamp_seconds{job="kafka-strongbox",cluster="$cluster"} - time()) / 86400']
 - [Failed checks, short, '{{instance}}', 'strongbox_verification_findings{cluster="$cluster"}']

@@ -84,6 +84,27 @@ groups:
     annotations:
       summary: 'The request handler or network threads of {{ $labels.service }} on {{ $labels.instance }} are less than 30% idle'
       description: Request latency rises. Reassign partitions to other brokers, or raise num.io.threads or num.network.threads in kafka_config.
+  - alert: FileDescriptorsHigh
+    expr: strongbox_jvm_open_fds{job="kafka-strongbox"} / strongbox_jvm_max_fds{job="kafka-strongbox"} > 0.8
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.service }} on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors'
+      description: The service fails when none is left. Each connection and log segment takes one. Look for a client that leaks connections, and for topics with small segments.
+  - alert: HeapNearlyFull
+    expr: strongbox_jvm_old_gen_live_ratio{job="kafka-strongbox"} > 0.85
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.service }} on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its old generation after garbage collection'
+      description: The service exits when its heap is full. Raise kafka_heap, controller_heap or connect_heap, and run deploys/site.py.
+  - alert: GcPausesHigh
+    expr: sum without (gc) (rate(strongbox_jvm_gc_pause_seconds_total{job="kafka-strongbox"}[5m])) > 0.1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.service }} on {{ $labels.instance }} spends {{ $value | humanizePercentage }} of its time in garbage collection pauses'
+      description: Request latency rises, and sessions may time out. The service's gc.log lists each pause. Raise kafka_heap, controller_heap or connect_heap, and check the host's CPU usage.
   - alert: FailedLogins
     expr: sum by (cluster, listener) (increase(kafka_server_socket_server_metrics_failed_authentication_total{job="kafka-strongbox"}[5m])) > 50
     for: 10m
@@ -188,7 +209,9 @@ groups:
       description: Their data is delayed. A worker is down, or the tasks are waiting out connect_rebalance_delay_s. deploys/site.py starts stopped workers.
   - alert: ConsumersFallBehind
     # The ranges bridge failed queries that end before ConsumerLagUnknown fires.
-    expr: last_over_time(kafka_consumergroup_lag{job="kafka-strongbox"}[7m]) > 1000 and deriv(kafka_consumergroup_lag{job="kafka-strongbox"}[7m]) > 0
+    # A group that has been inactive for a day counts as abandoned. A restarted broker has forgotten
+    # the last activity, so that comes from the history of all brokers.
+    expr: last_over_time(kafka_consumergroup_lag{job="kafka-strongbox"}[7m]) > 1000 and deriv(kafka_consumergroup_lag{job="kafka-strongbox"}[7m]) > 0 unless on (cluster, consumergroup) time() - max by (cluster, consumergroup) (max_over_time(strongbox_consumergroup_active_timestamp_seconds{job="kafka-strongbox"}[1d])) > 86400
     for: 15m
     labels: {severity: warning}
     annotations:
