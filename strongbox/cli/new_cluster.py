@@ -100,6 +100,8 @@ def create_cluster(
         project.write(staging, "premises", declaration.render_files(name, hosts, settings))
         if entries := ssh_aliases.render_ssh_entries({it: it.resolve() for it in targets}):
             (staging / ssh_aliases.FILE).write_text(entries, errors="surrogateescape")
+        with (staging / "group_data/all.py").open("a") as shared:
+            shared.write(declaration.render_sizing(hosts))
         if application:
             _declare_application(staging / "group_data/all.py", application)
         with chdir(staging):

@@ -13,6 +13,7 @@ import click
 
 from strongbox.cli.common import CliError
 from strongbox.engine.settings import validate_principal_name
+from strongbox.operator_io.text import count_with_noun
 from strongbox.project import host_names
 from strongbox.project.declaration import (
     NewHost,
@@ -170,7 +171,7 @@ class Dialog:
             is_broker = not is_controller or len(controllers) == len(surveys)
             hosts.append(
                 NewHost(name, target, hostname, address, is_controller, is_broker,
-                        survey.is_container, further_addresses=further)
+                        survey.is_container, further_addresses=further, resources=survey.resources)
             )  # fmt: skip
         _report_network(hosts, network)
         for names in ([it.name.partition(".")[0] for it in hosts], [it.name for it in hosts]):
@@ -349,6 +350,15 @@ def _list_disk_warnings(hosts: Sequence[NewHost]) -> Iterator[str]:
                 )
 
 
+def _describe_size(host: NewHost) -> str:
+    if not host.resources:
+        reason = "the container has no memory limit" if host.is_container else "its size is unknown"
+        return f"default heap and threads, as {reason}"
+    heaps = ", ".join(f"{key} {size}" for key, size in host.heaps.items())
+    cores = count_with_noun(host.resources.cores, "core")
+    return f"{host.resources.memory_mib / 1024:.1f} GiB of memory, {cores}: {heaps}"
+
+
 def format_proposal(hosts: Sequence[NewHost]) -> str:
     lines = []
     for host in hosts:
@@ -360,6 +370,7 @@ def format_proposal(hosts: Sequence[NewHost]) -> str:
             f"  {volume}: {disk.links[0]} ({disk.gib:.1f} GiB), which the first run FORMATS"
             for volume, disk in host.volumes.items()
         ] or ["  no encrypted volume"]
+        lines.append(f"  {_describe_size(host)}")
     lines += _list_disk_warnings(hosts)
     if has_one_broker(hosts):
         lines.append(f"note: {NO_REDUNDANCY}")

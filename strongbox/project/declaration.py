@@ -11,6 +11,9 @@ from strongbox.operator_io.text import count_with_noun
 from strongbox.project.host_survey import Disk
 from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
+from strongbox.services import _sizing
+from strongbox.services.host._resources import Resources
+from strongbox.services.jvm_option_validation import parse_heap_mib
 
 _PRODUCTION_REPLICAS = 3
 #: For ``--hosts``: one or three hosts with a broker and a controller each, or six dedicated ones.
@@ -55,6 +58,19 @@ class NewHost:
     disks: Sequence[Disk] = ()
     further_addresses: Sequence[str] = ()
     uses_tpm: bool = False
+    resources: Resources | None = None
+
+    @property
+    def heaps(self) -> dict[str, str]:
+        """The heap settings that fit the host; none if its size is unknown."""
+        heaps = {}
+        if self.resources and self.is_broker:
+            heaps["kafka_heap"] = _sizing.choose_broker_heap(self.resources)
+        if self.resources and self.is_controller:
+            heaps["controller_heap"] = _sizing.choose_controller_heap(
+                self.resources, self.is_broker
+            )
+        return heaps
 
     @property
     def addresses(self) -> list[str]:
@@ -141,6 +157,42 @@ def render_host_files(name: str, hosts: Sequence[NewHost]) -> dict[str, str]:
     }
 
 
+def render_sizing(hosts: Sequence[NewHost]) -> str:
+    """Return the heaps and threads for group_data/all.py, where they override no other file.
+
+    Threads are never set per host, as a host's kafka_config would replace the shared one.
+    """
+    heaps = _choose_shared_heaps(hosts)
+    if not heaps:
+        return ""
+    text = "\n# Sized for the smallest host of each role: see `strongbox help requirements`.\n"
+    if any(host.heaps.items() - heaps.items() for host in hosts):
+        text += "# Other hosts have their own heap in the inventory, which takes precedence.\n"
+    text += render_assignments(heaps)
+    if heap := heaps.get("kafka_heap"):
+        brokers = (it.resources for it in hosts if it.is_broker and it.resources)
+        threads = _sizing.choose_broker_threads(min(brokers, key=lambda it: it.cores), heap)
+        entries = "".join(f'    "{name}": {count},\n' for name, count in threads.items())
+        text += (
+            "# Add other broker properties here: a second kafka_config would replace this one.\n"
+        )
+        text += f"kafka_config = {{\n{entries}}}\n"
+    return text
+
+
+def _choose_shared_heaps(hosts: Sequence[NewHost]) -> dict[str, str]:
+    """Return the smallest heap of each role whose hosts all have a known size."""
+    roles = {
+        "controller_heap": [host for host in hosts if host.is_controller],
+        "kafka_heap": [host for host in hosts if host.is_broker],
+    }
+    return {
+        key: min((host.heaps[key] for host in members), key=parse_heap_mib)
+        for key, members in roles.items()
+        if members and all(host.resources for host in members)
+    }
+
+
 def render_assignments(settings: Mapping[str, object]) -> str:
     return "".join(f"{key} = {_render_value(value)}\n" for key, value in settings.items())
 
@@ -152,6 +204,7 @@ def _render_value(value: object) -> str:
 def _render_inventory(name: str, hosts: Sequence[NewHost]) -> Iterator[str]:
     note = f"\n\n{textwrap.fill(f'Note: {NO_REDUNDANCY}.', 100)}\n" if has_one_broker(hosts) else ""
     yield f'"""The hosts of the cluster {name}. Shared settings are in group_data/.{note}"""'
+    shared = _choose_shared_heaps(hosts)
     for group, key, first in (
         ("controllers", "controller_id", 1001),
         ("brokers", "kafka_broker_id", 1),
@@ -164,12 +217,13 @@ def _render_inventory(name: str, hosts: Sequence[NewHost]) -> Iterator[str]:
                 yield f"    ({entry}),  # its other settings are in `brokers`"
                 continue
             yield f"    (\n        {_render_value(host.name)},\n        {{"
-            yield from (f"{' ' * 12}{line}" for line in _render_host(host, {key: number}))
+            own = {key: number, **dict(sorted(host.heaps.items() - shared.items()))}
+            yield from (f"{' ' * 12}{line}" for line in _render_host(host, own))
             yield "        },\n    ),"
         yield "]"
 
 
-def _render_host(host: NewHost, identifier: Mapping[str, int]) -> Iterator[str]:
+def _render_host(host: NewHost, of_services: Mapping[str, object]) -> Iterator[str]:
     settings = {
         "ssh_hostname": host.target.name,
         "ssh_user": host.target.user,
@@ -177,7 +231,7 @@ def _render_host(host: NewHost, identifier: Mapping[str, int]) -> Iterator[str]:
         "common_hostname": host.hostname,
         "common_addresses": host.addresses,
         "common_host_identity": "tpm2" if host.uses_tpm else "",
-        **identifier,
+        **of_services,
         "volumes_unencrypted": not host.disks,
         "hardening_kernel_unprotected": host.is_container,
     }

@@ -1,4 +1,4 @@
-"""Reads a new host's name, address and disks. It uses a shell, as Python may be missing there.
+"""Reads a new host's name, address, size and disks, in shell, as Python may be missing there.
 
 The reply is untrusted: a value is kept only if it has the form of its setting, and the operator
 sees it before it is declared.
@@ -19,9 +19,9 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.volumes.host.udev_links import list_rival_devices
 from strongbox.roles.volumes.plan import SMALLEST
+from strongbox.services.host._resources import RESOURCES_SCRIPT, Resources, parse_resources
 
-SURVEY_SCRIPT = """\
-PATH=$PATH:/usr/sbin:/sbin LC_ALL=C; export LC_ALL
+_NAMES_AND_DISKS_SCRIPT = """\
 echo "name $(hostname -f || uname -n)"
 set -- ${SSH_CONNECTION:-}
 for address in ${3:-} $(hostname -I || ip -o address | awk '{print $4}'); do
@@ -29,7 +29,6 @@ for address in ${3:-} $(hostname -I || ip -o address | awk '{print $4}'); do
 done
 ip -o address | awk '$2 ~ /^(docker|br-[0-9a-f]+$|virbr|cni|podman|lx[cd]br|flannel)/ {
   split($4, parts, "/"); print "bridge", parts[1] }'
-systemd-detect-virt --container --quiet && echo container yes
 [ -c /dev/tpmrm0 ] && command -v systemd-creds >/dev/null && echo tpm yes
 for link in /dev/disk/by-id/* /dev/disk/by-path/* /dev/disk/by-partuuid/* /dev/mapper/* \
 /dev/disk/azure/resource* /dev/disk/azure/scsi*/* /dev/disk/azure/data/by-lun/* \
@@ -42,6 +41,9 @@ for device in /sys/class/block/*; do
 done
 echo disks
 lsblk --json --bytes --output NAME,KNAME,TYPE,SIZE,RO,FSTYPE,PTTYPE,MOUNTPOINT,MODEL,SERIAL,WWN"""
+SURVEY_SCRIPT = f"""\
+PATH=$PATH:/usr/sbin:/sbin LC_ALL=C; export LC_ALL
+{RESOURCES_SCRIPT}{_NAMES_AND_DISKS_SCRIPT}"""
 _LINK = re.compile(
     r"/dev/(disk/by-(id|path|partuuid)|mapper)/\w[\w.:-]{0,250}"
     r"|/dev/disk/azure/(scsi\d{1,3}/lun|data/by-lun/)\d{1,3}(-part\d{1,3})?",
@@ -123,6 +125,7 @@ class HostSurvey:
     disks: tuple[Disk, ...]
     addresses: tuple[str, ...] = ()
     has_tpm: bool = False
+    resources: Resources | None = None
 
 
 def parse_survey(name: str, output: str) -> HostSurvey:
@@ -151,6 +154,7 @@ def parse_survey(name: str, output: str) -> HostSurvey:
         tuple(dict.fromkeys(_list_disks(devices, links, udev))),
         tuple(dict.fromkeys(addresses)),
         ["tpm", "yes"] in lines and ["container", "yes"] not in lines,
+        resources=parse_resources(head),
     )
 
 

@@ -22,6 +22,7 @@ from strongbox.roles.kafka.host.partition_state import ReportedCluster, Reported
 from strongbox.roles.kafka.host.resync_disk_space import ResyncEstimate
 from strongbox.roles.patches import operations as patches
 from strongbox.roles.zookeeper.facts import ObservedZookeeper
+from strongbox.services.host._resources import Resources
 from strongbox.wiring import get_host_context
 from tests.support.hosts.call_replies import answer, problem
 
@@ -57,6 +58,8 @@ def initial(brokers):
         "new": False,
         # [name, value, is per broker] of each dynamic setting, by host.
         "dynamic": {},
+        # The memory in MiB and the cores of each broker's host.
+        "size": [4096, 2],
         # By host, what happens once it is ready: updates to this state, or "kill" to kill the run.
         "after": {},
         # In order: "ask" for each partition query, and "stop", "reboot" or "ready" with the host.
@@ -153,7 +156,8 @@ class _Cluster:
         }  # fmt: skip
         if here.broker:
             dynamic = [DynamicSetting(*item) for item in self.now["dynamic"].get(name, ())]
-            return ObservedBroker(**shared, dynamic=tuple(dynamic))
+            size = Resources(*self.now["size"])
+            return ObservedBroker(**shared, dynamic=tuple(dynamic), resources=size)
         leader = "leader\nzk_synced_followers\t2\nzk_quorum_size\t3\nzk_peer_state\tleading"
         mode = leader if name == "zk1" else "follower\nzk_peer_state\tfollowing"
         return ObservedZookeeper(**shared, answer=f"Mode: {mode} - broadcast\n")

@@ -253,3 +253,10 @@ def test_patching_stops_no_service_of_a_shared_host_unless_all_are_safe_to_stop(
     shared.state["after"] = {"kafka2": {"down": ["zk2"]}}
     ended(shared.run("-y", *REBOOT, deploy=PATCH), 1, "kafka4")
     assert shared.rounds() == shared.rounds("zk") == [[2]]
+
+
+def test_large_hosts_with_default_heaps_get_one_note_and_no_restart(cluster):
+    cluster.state |= {"size": [64_000, 16], "outdated": []}
+    output = ended(cluster.run("-y"), 0)
+    assert output.count('consider kafka_heap = "6g" and "num.network.threads": 16') == 1
+    assert cluster.rounds() == []

@@ -169,6 +169,34 @@ def test_new_with_options_creates_a_project_that_can_issue_a_client_bundle(opera
     ended(operator.new(*options), 1, "already has config.py")
 
 
+def _new_with_sizes(operator, **sizes):
+    """Return the output, the shared settings and each broker's own heaps."""
+    for name, (gib, cores) in sizes.items():
+        operator.hosts[name].answer = f"MemTotal: {gib * 10**6} kB\ncores {cores}\n{survey(name)}"
+    output = ended(operator.new(*DISKS[:6], hosts=NAMES[:3]), 0)
+    brokers = operator.inventory()[1].values()
+    own = [{key: it[key] for key in it if key.endswith("_heap")} for it in brokers]
+    return output, runpy.run_path(operator.folder / "group_data/all.py"), own
+
+
+def test_unequal_shared_hosts_get_heaps_and_threads_that_fit(operator):
+    output, shared, own = _new_with_sizes(operator, one=(64, 32), two=(16, 8), three=(16, 12))
+    assert "61.0 GiB of memory, 32 cores: kafka_heap 6g, controller_heap 1g" in output
+    assert (shared["kafka_heap"], shared["controller_heap"]) == ("4g", "1g")
+    assert own == [{"kafka_heap": "6g"}, {}, {}]
+    assert shared["kafka_config"] == {
+        "num.network.threads": 8, "num.io.threads": 16, "num.replica.fetchers": 2,
+        "num.recovery.threads.per.data.dir": 4,
+    }  # fmt: skip
+
+
+def test_host_of_unknown_size_keeps_the_default_heaps(operator):
+    output, shared, own = _new_with_sizes(operator, one=(64, 32))
+    assert output.count("default heap and threads, as its size is unknown") == 2
+    assert not shared.keys() & {"kafka_heap", "controller_heap", "kafka_config"}
+    assert own == [{"kafka_heap": "6g", "controller_heap": "1g"}, {}, {}]
+
+
 @pytest.mark.parametrize("option", [(), ("--hosts", "3")])
 def test_three_hosts_each_get_a_controller_and_a_broker(operator, option):
     disks = [word for name in NAMES[:3] for word in ("--disks", f"{name}=sdb,sdc")]

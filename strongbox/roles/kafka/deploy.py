@@ -30,11 +30,13 @@ from strongbox.roles.kafka.operations import (
     sync_scram_users,
 )
 from strongbox.roles.kafka.shell_commands import build_broker_connection
+from strongbox.services import _sizing
 from strongbox.services.broker_confirmation import (
     Confirmation,
     require_confirmations,
     select_broker_of_run,
 )
+from strongbox.services.jvm_option_validation import parse_heap_mib
 from strongbox.services.lifecycle import OfHost
 
 restart_all, has_any_data = KAFKA.restart_all, KAFKA.has_any_data
@@ -108,6 +110,8 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         _check_config_would_start(observed[host.name], brokers[host.name])
         if line := describe_lowered_record_limit(observed[host.name], brokers[host.name]):
             once_per_run(line, partial(logger.warning, line))
+        if note := _describe_undersized_defaults(observed[host.name], brokers[host.name]):
+            once_per_run("note on sizing", partial(host.log, note, logger.warning))
         _advise_on_new_client_ports(observed[host.name], brokers[host.name])
     start_stopped_brokers(brokers, stores_due, stores_usable, lambda _: False, restart_follows=True)
     once_per_run(
@@ -118,6 +122,30 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         report_dynamic_overrides(
             name="Kafka: dynamic settings to resolve by hand", node=brokers[host.name]
         )
+
+
+def _describe_undersized_defaults(seen: ObservedBroker, node: BrokerHost) -> str:
+    """Return a note if the host has room for twice the default heap or network threads; else an
+    empty string. A declared value is never questioned.
+    """
+    if not seen.resources:
+        return ""
+    heap, advice = node.settings.heap, []
+    fitting = _sizing.choose_broker_heap(seen.resources)
+    is_default = "heap" not in node.settings.model_fields_set
+    if is_default and parse_heap_mib(fitting) > parse_heap_mib(heap):
+        advice.append(f'kafka_heap = "{fitting}"')
+        heap = fitting
+    threads = _sizing.choose_broker_threads(seen.resources, heap)[_sizing.NETWORK_THREADS]
+    configured = {*node.settings.config, *(item.name for item in seen.dynamic)}
+    if _sizing.NETWORK_THREADS not in configured and threads >= 6:
+        advice.append(f'"{_sizing.NETWORK_THREADS}": {threads} in kafka_config')
+    if not advice:
+        return ""
+    return (
+        f"note: the broker's defaults are small for this host: consider {' and '.join(advice)} "
+        "(see `strongbox help requirements`)"
+    )
 
 
 def _advise_on_new_client_ports(seen: ObservedBroker, node: BrokerHost) -> None:

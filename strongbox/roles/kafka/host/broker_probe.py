@@ -17,6 +17,7 @@ from strongbox.protocol.kafka_api import (
     Transport,
     fetch_configs,
 )
+from strongbox.services.host._resources import Resources, read_resources
 from strongbox.services.host.dynamic_config import DynamicSetting, fetch_own_dynamic_settings
 from strongbox.services.host.service_state import (
     ServiceState,
@@ -41,6 +42,7 @@ class ObservedBroker(ServiceState):
     :param dynamic: the running broker's dynamic settings.
     :param dynamic_problem: why a broker that responds did not report them.
     :param ports: the configured port of each listener, by name.
+    :param resources: the host's memory and cores; None if they are unknown.
 
     ``silent`` refers to the INTERNAL listener. ``has_data`` requires meta.properties in every log
     directory: one empty directory counts as the loss of all data, as its partitions are unknown.
@@ -56,6 +58,7 @@ class ObservedBroker(ServiceState):
     dynamic: tuple[DynamicSetting, ...] = ()
     dynamic_problem: str = ""
     ports: Mapping[str, int] = field(default_factory=dict)
+    resources: Resources | None = None
 
 
 def probe_broker(
@@ -101,6 +104,7 @@ def probe_broker(
         broker_id=int(ids[0]) if ids else None,
         internal_port=ports.get("INTERNAL"),
         ports=ports,
+        resources=read_resources(),
         log_dirs=tuple(log_dirs),
         with_partitions=tuple(path for path in log_dirs if has_partitions(Path(path))),
         has_quorum=any(name.startswith("controller.quorum") for name in names),
