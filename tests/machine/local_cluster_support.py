@@ -116,8 +116,8 @@ class LocalCluster(ExitStack):
         """Start a broker, without waiting for it.
 
         :param listeners: kafka_listeners, without ports.
-        :param is_stock: whether it runs only Kafka's classes, with Kafka's defaults for flushing and
-            socket buffers.
+        :param is_stock: whether it runs only Kafka's classes, with Kafka's defaults for flushing
+            and socket buffers.
         :param properties: these override the rendered ones.
         :param options: further JVM options.
         :param client_port: the port of CLIENT; by default, a free one.

@@ -38,7 +38,8 @@ class _TracedBroker:
             if it.read_text().startswith(("strongbox-flush", "kafka-scheduler"))
         ]
         tracer = subprocess.Popen(
-            ["strace", "-ttt", "-y", "-e", "fsync,fdatasync", "-o", self._trace, "-p", ",".join(threads)],
+            ["strace", "-ttt", "-y", "-e", "fsync,fdatasync", "-o", self._trace,
+             "-p", ",".join(threads)],
             stderr=subprocess.PIPE, text=True,
         )  # fmt: skip
         cluster.enter_context(tracer)

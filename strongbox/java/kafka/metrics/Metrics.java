@@ -125,6 +125,9 @@ public final class Metrics implements MetricsReporter {
     private void write() {
         var samples = new Found();
         KafkaYammerMetrics.defaultRegistry().allMetrics().forEach((name, metric) -> {
+            if (name.getMBeanName().contains(",topic=")) {
+                return; // each partition has about ten, so they are not even parsed
+            }
             Map<String, String> labels = new HashMap<>();
             for (String part : name.getMBeanName().split("[:,]")) {
                 int equalsAt = part.indexOf('=');
