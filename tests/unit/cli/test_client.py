@@ -128,6 +128,15 @@ def test_bundle_enables_lz4_compression_for_clients_that_may_produce(
     assert {*compressions(site, name).values()} == {"lz4" if is_compressed else None}
 
 
+def test_java_bundles_let_the_kernel_size_socket_buffers(site):
+    site.client("orders")
+    for path in site.folder.glob("clients/orders/*.properties"):
+        settings = parse_client_properties(path.read_bytes())
+        sizes = [settings.get(f"{side}.buffer.bytes") for side in ("send", "receive")]
+        # librdkafka refuses properties that it does not know.
+        assert sizes == ([None, None] if path.stem == "librdkafka" else ["-1", "-1"]), path.name
+
+
 def test_renewed_bundle_keeps_its_compression_setting(site):
     """The setting is kept if the bundle was deleted, or was edited in only one of its files."""
     site.client("orders")
