@@ -99,7 +99,8 @@ def decode_reply(function: Callable[..., T], line: str) -> T:
         raise ReplyError(f"the reply is larger than {MAX_REPLY_BYTES >> 20} MiB")
     blobs: list[bytes] = []
     try:
-        escaped = _TERMINAL_CONTROL.sub(_escape_control, line)
+        is_plain = line.isascii() and "\\" not in line  # the pattern is slow on megabytes of base64
+        escaped = line if is_plain else _TERMINAL_CONTROL.sub(_escape_control, line)
         reply = json.loads(
             escaped, object_hook=partial(_decode_bytes, blobs), parse_constant=_refuse_constant
         )
