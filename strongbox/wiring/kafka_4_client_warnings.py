@@ -12,6 +12,7 @@ from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.access.client_usage_log import (
+    MERGED_ADDRESS,
     UsageRecord,
     filter_application_usage,
     format_utc_minute,
@@ -32,8 +33,13 @@ def find_incompatible_clients(cluster: Cluster, uses: Iterable[UsageRecord]) -> 
     assert cluster.kafka is not None
     scram = {item.name for item in cluster.kafka.scram_listeners}
     # Keep each client's latest record, so that an upgraded client counts with its new library.
+    # A merged record stands for other clients than one with another library.
     latest = {
-        (use.principal_address_client_id, use.listener): use
+        (
+            use.principal_address_client_id,
+            use.listener,
+            use.address == MERGED_ADDRESS and use.library,
+        ): use
         for use in sorted(filter_application_usage(uses, declared_super_users(cluster)))
     }
     affected: dict[tuple[str, str], list[UsageRecord]] = {}

@@ -21,7 +21,7 @@ from strongbox.roles.access.client_usage_log import (
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.access.plan import DesiredAccess
 from strongbox.roles.access.settings import PrincipalAcls
-from tests.machine.access_support import Java, Ours, ours
+from tests.machine.access_support import Java, Ours, _recorder, _say, ours
 from tests.machine.conftest import free_ports
 from tests.support.execution.speed import HANGS_S, JAVA
 from tests.support.execution.thorough import takes_long
@@ -131,3 +131,20 @@ def _uses(folder: Path) -> Sequence[UsageRecord]:
     return filter_application_usage(
         [use for some in lines for use in parse_usage_log(some).uses], ()
     )
+
+
+@takes_long
+def test_record_stays_complete_with_more_clients_than_it_can_list(ours, tmp_path):
+    file = tmp_path / "uses"
+    file.write_text("5\n6 monthly CLIENT 192.0.2.7 job  READ TOPIC bills\n")
+    for clients in (51_000, 0):  # then a restart
+        with _recorder(ours, tmp_path / "audit", 10_000_000) as process:
+            _say(process, *(f"shop shop-{it} Fetch READ orders" for it in range(clients)))
+            if clients:
+                _say(process, "ANONYMOUS a Fetch READ late", "ANONYMOUS strongbox Fetch READ own")
+                _say(process, "ANONYMOUS broker-1 Fetch CLUSTER_ACTION replicas")
+        since, uses = parse_usage_log(file.read_text().splitlines())
+        assert since == 5 and len(uses) < 50_000
+        assert {(it.who, it.name) for it in filter_application_usage(uses, ())} == {
+            ("monthly", "bills"), ("shop", "orders"), ("ANONYMOUS", "late"),
+        }  # fmt: skip

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from strongbox.protocol.kafka_api import CLIENT_ID, Acl
@@ -17,6 +17,8 @@ from strongbox.roles.access.host.usage_log import parse_usage_log as parse_usage
 from strongbox.roles.access.settings import PrincipalAcls
 
 LONGEST = 250  # servers truncate longer names
+#: The address of a record that stands for several clients, as the server had too many.
+MERGED_ADDRESS = "*"
 # Kafka implies each key's operation for a principal that is allowed any of its values.
 _IMPLIED = {
     "DESCRIBE": {"READ", "WRITE", "DELETE", "ALTER"},
@@ -118,8 +120,9 @@ def find_missing_acls(uses: Iterable[UsageRecord], acls: Collection[Acl]) -> dic
     principal.
     """
     missing: dict[str, set[tuple[str, str, str]]] = {}
+    index = _AclIndex(acls)
     for use in uses:
-        if _is_declarable_resource_name(use.kind, use.name) and not _is_authorized(use, acls):
+        if _is_declarable_resource_name(use.kind, use.name) and not _is_authorized(use, index):
             missing.setdefault(use.who, set()).add(
                 (use.kind, _resource_name_or_prefix(use.name), use.operation)
             )
@@ -128,18 +131,32 @@ def find_missing_acls(uses: Iterable[UsageRecord], acls: Collection[Acl]) -> dic
     )
 
 
-def _is_authorized(use: UsageRecord, acls: Collection[Acl]) -> bool:
+class _AclIndex:
+    """Finds the ACLs of a principal and resource without reading the others."""
+
+    def __init__(self, acls: Iterable[Acl]) -> None:
+        self._acls: dict[tuple[str, str, bool, str], list[Acl]] = {}
+        self._prefix_lengths: dict[str, set[int]] = {}
+        for acl in acls:
+            is_prefix = acl.pattern == "PREFIXED"
+            self._acls.setdefault((acl.principal, acl.kind, is_prefix, acl.name), []).append(acl)
+            if is_prefix:
+                self._prefix_lengths.setdefault(acl.principal, set()).add(len(acl.name))
+
+    def find(self, use: UsageRecord) -> Iterator[Acl]:
+        for principal in (f"User:{use.who}", "User:*"):
+            for name in ("*", use.name):
+                yield from self._acls.get((principal, use.kind, False, name), ())
+            for length in self._prefix_lengths.get(principal, ()):
+                yield from self._acls.get((principal, use.kind, True, use.name[:length]), ())
+
+
+def _is_authorized(use: UsageRecord, acls: _AclIndex) -> bool:
+    """Return whether *acls* allow a use; for a merged record, from every address."""
     matching = [
         acl
-        for acl in acls
-        if acl.kind == use.kind
-        and acl.principal in (f"User:{use.who}", "User:*")
-        and acl.host in ("*", use.address)
-        and (
-            use.name.startswith(acl.name)
-            if acl.pattern == "PREFIXED"
-            else acl.name in ("*", use.name)
-        )
+        for acl in acls.find(use)
+        if acl.host in ("*", use.address) or (use.address == MERGED_ADDRESS and not acl.allows)
     ]
     if any(not acl.allows and acl.operation in (use.operation, "ALL") for acl in matching):
         return False

@@ -22,6 +22,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.BiConsumer;
 import java.util.function.BiFunction;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
@@ -53,11 +54,17 @@ import org.slf4j.LoggerFactory;
  * <p>The file has one line for each client and permission, with URL-encoded fields: epoch seconds,
  * principal, listener, address, client ID, library, operation, resource type and resource name. The
  * first line has the time since which the record is complete.
+ *
+ * <p>Entries that do not fit are merged with those of the principal's other clients. The record
+ * becomes incomplete only when the merged entries do not fit either.
  */
 final class UsageTracker {
     private static final Logger LOG = LoggerFactory.getLogger(UsageTracker.class);
     private static final int WRITE_INTERVAL_S = 15;
     private static final int MAX_ENTRIES = 50_000;
+    private static final int MAX_MERGED = 25_000;
+    private static final String MERGED_ADDRESS = "*";
+    private static final String MERGED_CLIENT_ID = "other-clients";
     private static final int MAX_TEXT_LENGTH = 250;
     /** The requests for which Kafka first checks a cluster-wide permission, with its operation. */
     private static final Map<Integer, AclOperation> CLUSTER_OPERATIONS = Map.of(
@@ -67,6 +74,8 @@ final class UsageTracker {
     /** When each permission was last used, in epoch seconds. */
     private final Map<AccessEvent, AtomicLong> lastUsed = new ConcurrentHashMap<>();
 
+    private final Map<AccessEvent, AtomicLong> merged = new ConcurrentHashMap<>();
+
     private final ScheduledExecutorService scheduler =
             Executors.newSingleThreadScheduledExecutor(
                     task -> {
@@ -74,7 +83,7 @@ final class UsageTracker {
                         thread.setDaemon(true);
                         return thread;
                     });
-    private volatile long completeSince = now();
+    private final AtomicLong completeSince = new AtomicLong(now());
     private volatile boolean isDirty = true;
     private Path file;
     private boolean enforcesAcls;
@@ -85,7 +94,7 @@ final class UsageTracker {
         enforcesAcls = !"false".equals(configs.get("strongbox.refuses"));
         try {
             List<String> lines = Files.readAllLines(file);
-            completeSince = Long.parseLong(lines.get(0));
+            completeSince.set(Long.parseLong(lines.get(0)));
             for (String line : lines.subList(1, lines.size())) {
                 String[] fields = line.split(" ", -1);
                 for (int index = 0; index < fields.length; index++) {
@@ -96,14 +105,16 @@ final class UsageTracker {
                         new AccessEvent(
                                 fields[1], fields[2], fields[3], fields[4], fields[5], "",
                                 fields[6], fields[7], fields[8], true);
-                lastUsed.put(event, new AtomicLong(Long.parseLong(fields[0])));
+                (event.address().equals(MERGED_ADDRESS) ? merged : lastUsed)
+                        .put(event, new AtomicLong(Long.parseLong(fields[0])));
             }
         } catch (NoSuchFileException firstStart) {
             // Tracking begins now.
         } catch (IOException | RuntimeException error) {
             LOG.warn("who used this server before is not known any more: {}", error.toString());
             lastUsed.clear();
-            completeSince = now();
+            merged.clear();
+            completeSince.set(now());
         }
         audit = new Audit(configs);
         audit.start();
@@ -308,7 +319,7 @@ final class UsageTracker {
         if (last == null) {
             // A client that invents names would otherwise fill the memory.
             if (lastUsed.size() >= MAX_ENTRIES) {
-                completeSince = now;
+                recordMerged(event, now);
                 return;
             }
             last = lastUsed.computeIfAbsent(event, any -> new AtomicLong(now));
@@ -318,6 +329,41 @@ final class UsageTracker {
             last.set(now);
             isDirty = true;
         }
+    }
+
+    private void recordMerged(AccessEvent event, long time) {
+        AccessEvent key = withoutClient(event);
+        if (merged.size() < MAX_MERGED || merged.containsKey(key)) {
+            merged.computeIfAbsent(key, any -> new AtomicLong(time))
+                    .accumulateAndGet(time, Math::max);
+        } else {
+            markIncomplete(time);
+        }
+        isDirty = true;
+    }
+
+    private void markIncomplete(long time) {
+        completeSince.accumulateAndGet(time, Math::max);
+    }
+
+    /** Returns the key of a merged entry. Readers must still recognize brokers and strongbox. */
+    private static AccessEvent withoutClient(AccessEvent event) {
+        if (event.operation().equals("CLUSTER_ACTION")) {
+            return event;
+        }
+        boolean isStrongbox =
+                event.clientId().equals("strongbox") || event.clientId().startsWith("strongbox:");
+        return new AccessEvent(
+                event.principal(),
+                event.listener(),
+                MERGED_ADDRESS,
+                isStrongbox ? "strongbox" : MERGED_CLIENT_ID,
+                event.library(),
+                "",
+                event.operation(),
+                event.resourceType(),
+                event.resourceName(),
+                true);
     }
 
     static String truncate(String text) {
@@ -335,7 +381,11 @@ final class UsageTracker {
             }
             isDirty = false;
             if (lastUsed.size() >= MAX_ENTRIES) {
-                evictOldest();
+                evictOldest(lastUsed, this::recordMerged);
+            }
+            // Before it is full, as an entry that does not fit would restart the complete period.
+            if (merged.size() >= MAX_MERGED / 10 * 9) {
+                evictOldest(merged, (event, time) -> markIncomplete(time));
             }
             Path temporary = file.resolveSibling(file.getFileName() + ".new");
             Files.deleteIfExists(temporary);
@@ -345,6 +395,7 @@ final class UsageTracker {
                             PosixFilePermissions.fromString("rw-------")));
             List<String> lines = new ArrayList<>(List.of(String.valueOf(completeSince)));
             lastUsed.forEach((event, last) -> lines.add(last + " " + encodeFields(event)));
+            merged.forEach((event, last) -> lines.add(last + " " + encodeFields(event)));
             Files.write(temporary, lines);
             Files.move(temporary, file, StandardCopyOption.ATOMIC_MOVE);
         } catch (IOException | RuntimeException error) {
@@ -367,15 +418,15 @@ final class UsageTracker {
                 .collect(Collectors.joining(" "));
     }
 
-    /** Drops the least recently used fifth of the entries. */
-    private void evictOldest() {
+    /** Removes the least recently used fifth of the entries, and passes each on with its time. */
+    private static void evictOldest(
+            Map<AccessEvent, AtomicLong> entries, BiConsumer<AccessEvent, Long> evicted) {
         Map<AccessEvent, Long> snapshot = new HashMap<>();
-        lastUsed.forEach((event, time) -> snapshot.put(event, time.get()));
+        entries.forEach((event, time) -> snapshot.put(event, time.get()));
         List<AccessEvent> oldest = new ArrayList<>(snapshot.keySet());
         oldest.sort(Comparator.comparing(snapshot::get));
-        for (AccessEvent event : oldest.subList(0, MAX_ENTRIES / 5)) {
-            lastUsed.remove(event);
-            completeSince = Math.max(completeSince, snapshot.get(event));
+        for (AccessEvent event : oldest.subList(0, oldest.size() / 5)) {
+            evicted.accept(event, entries.remove(event).get());
         }
     }
 

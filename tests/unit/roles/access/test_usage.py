@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.client_usage_log import (
     UsageRecord,
     filter_application_usage,
@@ -129,3 +130,23 @@ def test_application_usage_excludes_brokers_and_operators():
         use("DESCRIBE", "TOPIC", "orders", who="admin@operators"),
     ]
     assert filter_application_usage([read_, *others], ["admin@operators"]) == [read_]
+
+
+def test_acls_are_read_once_however_many_uses_there_are():
+    class Counted(list):
+        passes = 0
+
+        def __iter__(self):
+            self.passes += 1
+            return super().__iter__()
+
+    acls = Counted([Acl("TOPIC", "a-", "PREFIXED", "User:*", "*", "READ", True)])
+    assert not find_missing_acls([use("READ", "TOPIC", f"a-{it}") for it in range(9)], acls)
+    assert acls.passes == 1
+
+
+def test_merged_use_must_be_allowed_from_every_address():
+    merged = [use("READ", "TOPIC", "a")._replace(address="*")]
+    allow = Acl("TOPIC", "a", "LITERAL", "User:*", "*", "READ", True)
+    deny = Acl("TOPIC", "a", "LITERAL", "User:*", "192.0.2.7", "READ", False)
+    assert not find_missing_acls(merged, [allow]) and find_missing_acls(merged, [allow, deny])
