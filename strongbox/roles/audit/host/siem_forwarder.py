@@ -3,7 +3,7 @@
 Runs on hosts, as its own user: ``python3 -I THIS CONFIG``
 
 The log files are the queue; nothing is copied. RELP acknowledges each event. Plain syslog (RFC
-5425) acknowledges none, so events sent in the last `_RESEND_WINDOW_S` seconds are sent again after
+5425) acknowledges none, so the latest events (see `SyslogSession.send_events`) are sent again after
 a disconnect. The file of delivery offsets is overwritten in place, because a full disk has no room
 for a new one. Certificates are read for each connection, and a renewal causes a reconnect.
 """
@@ -41,6 +41,8 @@ _PARTIAL_CHAIN = 0x80000  # has no name in Python 3.9
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1, 60
 _MOST, _WINDOW = 500, 128
 _PLACES_SIZE = 4096
+# What a slow receiver's kernel may have acknowledged before it is read: Linux's usual tcp_rmem.
+_RECEIVE_BUFFER_BYTES = 6 << 20
 _LONGEST_HEAD = 64
 # A RELP header: transaction number, command and length. Data follows unless the length is 0.
 _ANSWER = re.compile(rb"\d+ (\w+) (\d{1,6})([ \n])")
@@ -131,32 +133,40 @@ class SyslogSession:
 
     def __init__(self, connection: ssl.SSLSocket, host: str) -> None:
         self.connection, self.host = connection, host
-        self.young: deque[tuple[float, Batch]] = deque()
+        self._sent_bytes = 0
+        # For each batch: its time, the bytes sent up to its end, and its last offset in each log.
+        self.young: deque[tuple[float, int, list[LogOffset]]] = deque()
 
     def send_events(self, batch: Batch) -> Iterator[LogOffset]:
         """Send a batch of events, and yield the offsets of earlier ones that now count as
         delivered.
 
         An event counts as delivered `_RESEND_WINDOW_S` seconds after it was sent, if the TCP send
-        queue is empty.
+        queue is empty, or TCP has acknowledged `_RECEIVE_BUFFER_BYTES` beyond it.
         """
+        # Before sending, as the queue is never empty just afterwards.
+        queue = fcntl.ioctl(self.connection.fileno(), termios.TIOCOUTQ, b"\0" * 4)
+        # This includes the overhead of TLS, so it errs towards sending again.
+        queued = int.from_bytes(queue, sys.byteorder)
+        received = self._sent_bytes - (queued + _RECEIVE_BUFFER_BYTES if queued else 0)
         for _, line in batch:
             data = format_syslog_message(line, self.host)
             self.connection.sendall(b"%d %s" % (len(data), data))
+            self._sent_bytes += len(data)
         if batch:
-            self.young.append((time.monotonic(), batch))
+            ends = {place[0]: place for place, _ in batch}
+            self.young.append((time.monotonic(), self._sent_bytes, [*ends.values()]))
         self.connection.settimeout(0)
         with suppress(ssl.SSLWantReadError):
             while True:  # discard any data; reading only detects a closed connection
                 receive_or_raise(self.connection)
         self.connection.settimeout(_RESPONSE_TIMEOUT_S)
-        waiting = fcntl.ioctl(self.connection.fileno(), termios.TIOCOUTQ, b"\0" * 4)
         while (
             self.young
-            and not any(waiting)
+            and self.young[0][1] <= received
             and time.monotonic() - self.young[0][0] > _RESEND_WINDOW_S
         ):
-            yield from (place for place, _ in self.young.popleft()[1])
+            yield from self.young.popleft()[2]
 
 
 def receive_or_raise(connection: ssl.SSLSocket) -> bytes:

@@ -3,9 +3,11 @@
 import datetime
 import socket
 import ssl
+import sys
 import threading
 from contextlib import contextmanager, suppress
 from ipaddress import ip_address
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
@@ -13,6 +15,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from strongbox.roles.audit.host import siem_forwarder
 from strongbox.roles.audit.host.siem_forwarder import open_siem_session
 
 
@@ -53,3 +56,21 @@ def test_siem_needs_a_trusted_certificate_with_its_own_name(tmp_path):
         pass
     with pytest.raises(ssl.SSLCertVerificationError), connect(untrusted, own):
         pass
+
+
+def test_syslog_records_progress_while_a_slow_receiver_keeps_the_queue_full(monkeypatch):
+    def receive_nothing(_):
+        raise ssl.SSLWantReadError
+
+    queued = 1 << 20
+    monkeypatch.setattr(siem_forwarder, "_RESEND_WINDOW_S", -1)
+    monkeypatch.setattr(siem_forwarder.fcntl, "ioctl", lambda *_: queued.to_bytes(4, sys.byteorder))
+    connection = SimpleNamespace(sendall=len, settimeout=int, fileno=int, recv=receive_nothing)
+    session, delivered = siem_forwarder.SyslogSession(connection, "kafka1"), []
+    for mib in range(1, 31):
+        delivered += session.send_events([(("log", "file", mib), bytes(1 << 20))])
+    # The last batch, the queue and the receiver's buffer are not delivered yet.
+    assert delivered[-1:] == [("log", "file", 22)] and len(session.young) == 8
+    assert [*session.send_events([]), *session.send_events([])] == [("log", "file", 23)]
+    queued = 0
+    assert [*session.send_events([])][-1] == ("log", "file", 30)
