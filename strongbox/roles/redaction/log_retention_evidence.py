@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 import datetime
+import math
 import re
 from collections.abc import Sequence
 from dataclasses import replace
 
+from pyinfra import logger
+
 from strongbox.compliance.check_types import CheckResult, PassEvidence
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.compliance.log_growth import HEADROOM, estimate_daily_bytes
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.operations import require_fact
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.redaction.host.log_retention_probe import LogHistory, probe_log_retention
 from strongbox.roles.redaction.settings import RedactionSettings
 
 # A line of the baseline: a log's path, with the timestamp of its oldest line or the day of a loss.
 _BASELINE = re.compile(r"(/.*) (begins at|lost lines up to) (\d{4}-\d\d-\d\d[ \d:]*)")
+_MOST_FILES, _MOST_FILE_MIB = 1000, 10_000
 
 
 def _get_log_ages_and_rotations(name: str, folder: str) -> dict[str, LogHistory]:
@@ -64,7 +70,31 @@ def check_retention_against_baseline(
             )
     baseline = [f"{folder}/{log} begins at {first}" for log, first in sorted(began.items())]
     baseline += [f"{folder}/{log} lost lines up to {day}" for log, day in sorted(lost.items())]
-    return CheckResult(findings, describe_log_start_dates(name, folder), baseline=baseline)
+    seen = describe_log_start_dates(name, folder)
+    for log, history in sorted(histories.items()):
+        if forecast := _forecast_early_rotation(history, settings):
+            logger.warning(escape_unprintable(f"{name}: {folder}/{log} {forecast}"))
+            seen = replace(seen, text=f"{seen}; {log} {forecast}")
+    return CheckResult(findings, seen, baseline=baseline)
+
+
+def _forecast_early_rotation(history: LogHistory, settings: RedactionSettings) -> str:
+    """Say what to change if a log grows too fast for ``redaction_log_days``."""
+    daily_mib = estimate_daily_bytes(history.days) / (1 << 20)
+    limit_mib = settings.log_files * settings.log_file_mib
+    if daily_mib * settings.log_days <= limit_mib:
+        return ""
+    needed_mib = HEADROOM * daily_mib * settings.log_days
+    file_mib = max(settings.log_file_mib, math.ceil(needed_mib / _MOST_FILES))
+    fix = f"set redaction_log_files = {math.ceil(needed_mib / file_mib)}"
+    fix += f" and redaction_log_file_mib = {file_mib}" if file_mib > settings.log_file_mib else ""
+    fix += f", for up to {math.ceil(needed_mib / 1024)} GiB"
+    if file_mib > _MOST_FILE_MIB:
+        fix = "log less, or lower redaction_log_days"
+    return (
+        f"grows by {daily_mib:,.1f} MiB a day, so it will hold {int(limit_mib / daily_mib)} days, "
+        f"not {settings.log_days}: {fix}"
+    )
 
 
 def _parse_baseline(lines: Sequence[str], folder: str) -> tuple[dict[str, str], dict[str, str]]:

@@ -87,3 +87,25 @@ def test_loss_is_found_if_the_limit_was_raised_before_the_next_verification(fold
 
 def test_files_beyond_a_lowered_limit_do_not_hide_a_loss(folder):
     assert verify(folder, (0, 1, 2, 100), log_files=2).wrong
+
+
+def forecast(folder, monkeypatch, days, log_files=10):
+    """Return the warnings for a log with these KiB on each day, the oldest first."""
+    lines = (line(len(days) - day - 0.5).rjust(1024) * kib for day, kib in enumerate(days))
+    (folder / "server.log").write_text("".join(lines))
+    warnings, settings = [], RedactionSettings(log_days=365, log_files=log_files, log_file_mib=1)
+    monkeypatch.setattr("pyinfra.logger.warning", warnings.append)
+    result = checks.check_log_retention.judge(checks.CheckInput("kafka1", str(folder), settings))
+    assert not result.wrong and ("grows by" in str(result.seen)) == bool(warnings)
+    return "".join(warnings)
+
+
+def test_forecast_names_the_number_of_files_before_the_first_rotation(folder, monkeypatch):
+    said = forecast(folder, monkeypatch, [128] * 5)
+    assert "hold 80 days, not 365: set redaction_log_files = 55," in said
+    assert not forecast(folder, monkeypatch, [128] * 5, log_files=55)
+
+
+@pytest.mark.parametrize("quiet_days", range(8))
+def test_installation_burst_causes_no_forecast(folder, monkeypatch, quiet_days):
+    assert not forecast(folder, monkeypatch, [400, 400, *[8] * quiet_days])
