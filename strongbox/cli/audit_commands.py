@@ -374,6 +374,7 @@ def _describe_unchecked_logs(
     lines, missing = list[str](), set(checkpoints)
     for name, result in found.items():
         lines += (_format_no_events_warning(name, folder) for folder in result.empty)
+        lines += (f"{name}: a log was not read to the end: {reason}" for reason in result.unread)
         if not result.servers and not result.empty:
             lines.append(f"{name}: no audit events found: see `strongbox help audit`")
         if any(server.is_reformatted and not server.is_intact for server in result.servers):

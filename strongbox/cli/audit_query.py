@@ -22,7 +22,7 @@ from strongbox.roles.audit.host.search import (
 from strongbox.roles.audit.remote_chain import (
     WHOLE_LOG_LIMIT_S,
     merge_chain_reports,
-    verify_remote_chain,
+    verify_readable_part,
 )
 from strongbox.runtime.cli_host_queries import NoResponseError, open_inventory_connections
 from strongbox.wiring.audit_log_dirs import (
@@ -32,6 +32,8 @@ from strongbox.wiring.audit_log_dirs import (
 )
 
 T = TypeVar("T", AuditSearchResult, ChainReport)
+# Ends only a host that sends pages forever. Twelve full logs of the default size take hours.
+_CHECK_LIMIT_S = 7 * 86_400
 
 
 def search_host_logs(
@@ -87,12 +89,16 @@ def check_host_chains(
     inventory: str, checkpoints: Checkpoints
 ) -> Mapping[str, ChainReport | NoResponseError]:
     """Fetch each host's audit logs and verify their hash chains. Return the results by host."""
-    return _query_audit_folders(
-        inventory,
-        lambda host, folders: merge_chain_reports(
-            [verify_remote_chain(host, folder, checkpoints) for folder in folders]
-        ),
-    )
+
+    def check(host: Any, folders: list[str]) -> ChainReport:
+        report = merge_chain_reports(
+            [verify_readable_part(host, it, checkpoints, 0, _CHECK_LIMIT_S) for it in folders]
+        )
+        if report.unread and not report.servers:
+            raise HostCallError(report.unread[0].removeprefix(f"{host.name}: "), host=host.name)
+        return report
+
+    return _query_audit_folders(inventory, check)
 
 
 def _query_audit_folders(

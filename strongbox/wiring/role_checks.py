@@ -111,7 +111,8 @@ def _for_audit(here: HostContext) -> audit.CheckInput:
 
 def make_audit_logs_probe(here: HostContext) -> HostQuery[AuditLogStatus]:
     """Return the probe that the audit checks will run on a host."""
-    return make_logs_probe(_for_audit(here).checkpoints)
+    declared = _for_audit(here)
+    return make_logs_probe(declared.checkpoints, declared.written_baseline)
 
 
 def _for_revocation(here: HostContext) -> revocation_check.CheckInput:

@@ -52,7 +52,8 @@ def compare_chains(
     """Compare each log with its newest checkpoint.
 
     A checkpoint is replaced only by the end of a chain that contains it and has no new break. It is
-    dropped only if retention has deleted its event, and no finding was open before.
+    dropped only if retention has deleted its event, and no finding was open before. A log that was
+    read in part counts up to there.
 
     :param expired_ms: retention may have deleted the events up to this time.
     """
@@ -65,7 +66,8 @@ def compare_chains(
             line = f"{unit}: {count_with_noun(log.strange, 'line')} of its log are not audit events"
             if not _is_defect_accepted(result, baseline, unit, line, log.strange):
                 result.findings.append(line)
-        if not log.servers:
+        result.unknowns += (f"{unit}: its log was not read to the end: {it}" for it in log.unread)
+        if not log.servers and not log.unread:
             result.unknowns.append(f"{unit} has no audit events")
         for server in log.servers:
             problems = _describe_chain_problems(result, baseline, server)
@@ -75,6 +77,8 @@ def compare_chains(
                     f"{unit}: its newest event has an invalid log name or number"
                 )
                 continue
+            if log.unread and before and server.compared != MATCHES:
+                continue  # its checkpoint may be in the unread part, also under another name
             usable.append(server)
             if server.compared == MATCHES and not problems:
                 result.checkpoints.pop(server.compared_as, None)

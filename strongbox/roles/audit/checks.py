@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from pyinfra.api.exceptions import PyinfraError
+
 from strongbox.compliance.check_types import (
     AUDIT_RESET_PREFIX,
     CheckResult,
@@ -54,8 +56,12 @@ class CheckInput:
         return evidence.reset_baseline(self.name, self.host, self.compare_chains())
 
     @property
+    def written_baseline(self) -> Sequence[str]:
+        return self.find_previous_evidence(check_written.check.id)
+
+    @property
     def status(self) -> AuditLogStatus:
-        return evidence.inspect_logs(self.name, self.checkpoints)
+        return evidence.inspect_logs(self.name, self.checkpoints, self.written_baseline)
 
 
 def _explain_no_siem(it: CheckInput) -> str:
@@ -68,11 +74,15 @@ def _explain_no_siem(it: CheckInput) -> str:
     "PCI 10.2.1", "164.312(b)", "AU-2", "AU-12",
 )  # fmt: skip
 def check_written(it: CheckInput) -> CheckResult:
-    accepted = it.find_previous_evidence(check_written.check.id)
+    accepted = it.written_baseline
     is_reset = it.name in it.host.settings.reset and any(
         line.startswith(AUDIT_RESET_PREFIX) for line in it.reset.off
     )
-    return evidence.check_log_written(it.status, it.name, it.host, accepted, is_reset)
+    try:
+        return evidence.check_log_written(it.status, it.name, it.host, accepted, is_reset)
+    except PyinfraError as error:
+        baseline = evidence.postpone_loss_search(it.checkpoints, accepted)
+        return CheckResult((), "", [str(error)], baseline=baseline)
 
 
 @define_check(

@@ -36,6 +36,7 @@ import datetime
 import json
 import re
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -135,6 +136,9 @@ def describe_chain_breaks(server: ChainSummary) -> list[str]:
 
 
 def describe_event_loss(loss: EventLoss) -> str:
+    if loss.causes:
+        parts = (replace(loss, reason=it, count=count, causes=()) for it, count in loss.causes)
+        return "; ".join(map(describe_event_loss, parts))
     if loss.is_count_unknown:
         return _format_event_loss(loss, "an unknown number of")
     return identify_event_loss(loss)

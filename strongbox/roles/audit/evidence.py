@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import re
 import shlex
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from pyinfra import inventory
+from pyinfra import inventory, logger
 
 from strongbox.compliance.check_types import (
     AUDIT_RESET_PREFIX,
@@ -16,6 +17,7 @@ from strongbox.compliance.check_types import (
     InspectionError,
     PassEvidence,
 )
+from strongbox.compliance.log_growth import HEADROOM, estimate_daily_bytes
 from strongbox.engine import fact_cache
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import require_fact
@@ -32,16 +34,20 @@ from strongbox.roles.audit.checkpoints import ChainBaseline, Checkpoint, checkpo
 from strongbox.roles.audit.files import CONFIG, AuditHost
 from strongbox.roles.audit.host.event_fields import JOURNAL_GAP
 from strongbox.roles.audit.host.hash_chain import ChainReport
+from strongbox.roles.audit.host.hash_chain_writer import HOST_PART
+from strongbox.roles.audit.host.log_files import PRUNED_ABOVE
 from strongbox.roles.audit.host.log_status import (
     LOSS_DAYS,
     AuditLogStatus,
+    LogGrowth,
     compute_period_start,
     probe_audit_logs,
     probe_test_event_delivery,
     random_test_line_marker,
 )
+from strongbox.roles.audit.host.retention import SERVICE_PART
 from strongbox.roles.audit.operations import make_forwarder_probe
-from strongbox.roles.audit.remote_chain import verify_remote_chain
+from strongbox.roles.audit.remote_chain import verify_readable_part
 
 LATE_S = 300
 _ARRIVES_S, _FOUND_S, _ASKS_S = 30, 60, 2
@@ -52,21 +58,49 @@ _READ_LIMIT_S = 3600
 # A line in the baseline of `audit.written`: a reported loss, with the time of its end.
 _OPEN_LOSS = re.compile(r"open loss (\d{1,15}): (.*)", re.DOTALL)
 _MOST_OPEN_LOSSES = 20
+# Another: the host's time when its logs were last searched for losses.
+_SEARCHED = re.compile(r"losses searched up to (\d{1,15})")
+_MOST_KEEP_GIB = 1000
 
 #: The result of verifying each of a host's logs, by its service's name or ``host``.
 Chains = Mapping[str, ChainReport]
 
 
-def inspect_logs(name: str, checkpoints: Sequence[Checkpoint]) -> AuditLogStatus:
-    """Probe a host's audit logs. The result is cached for all checks."""
-    return require_fact(get_cached_or_query(make_logs_probe(checkpoints), name), "the audit log")
+def inspect_logs(
+    name: str, checkpoints: Sequence[Checkpoint], written: Sequence[str] = ()
+) -> AuditLogStatus:
+    """Probe a host's audit logs. The result is cached for all checks.
+
+    :param written: the baseline of `audit.written`.
+    """
+    probe = make_logs_probe(checkpoints, written)
+    return require_fact(get_cached_or_query(probe, name), "the audit log")
 
 
-def make_logs_probe(checkpoints: Sequence[Checkpoint]) -> fact_cache.HostQuery[AuditLogStatus]:
+def make_logs_probe(
+    checkpoints: Sequence[Checkpoint], written: Sequence[str] = ()
+) -> fact_cache.HostQuery[AuditLogStatus]:
     blank = AuditLogStatus(silent=False, waits_s=0, reason="", kept_s=None)
+    searched_ms = _find_last_search(checkpoints, written)
     return fact_cache.make_probe_query(
-        probe_audit_logs, CONFIG, _oldest_time(checkpoints), blank=blank, limit_s=_READ_LIMIT_S
+        probe_audit_logs, CONFIG, searched_ms, blank=blank, limit_s=_READ_LIMIT_S
     )
+
+
+def _find_last_search(checkpoints: Sequence[Checkpoint], written: Sequence[str]) -> int:
+    """Return the time up to which losses have been reported; 0 without an earlier report."""
+    marks = (int(match[1]) for match in map(_SEARCHED.fullmatch, written) if match)
+    return min(filter(None, (*marks, _oldest_time(checkpoints))), default=0)
+
+
+def postpone_loss_search(checkpoints: Sequence[Checkpoint], written: Sequence[str]) -> list[str]:
+    """Return the baseline of `audit.written` after a failed probe, as the checkpoints move on."""
+    since = _find_last_search(checkpoints, written) or compute_period_start(LOSS_DAYS, 0)
+    return [*(it for it in written if not _SEARCHED.fullmatch(it)), _format_search_time(since)]
+
+
+def _format_search_time(time_ms: int) -> str:
+    return f"losses searched up to {time_ms}"
 
 
 def verify_recent_chains(
@@ -81,7 +115,7 @@ def verify_recent_chains(
     def verify(folders: Mapping[str, str]) -> dict[str, ChainReport]:
         target, known = inventory.get_host(name), checkpoints_by_log(checkpoints)
         return {
-            unit: verify_remote_chain(target, folder, known, since, _READ_LIMIT_S)
+            unit: verify_readable_part(target, folder, known, since)
             for unit, folder in folders.items()
             if folder
         }
@@ -89,12 +123,15 @@ def verify_recent_chains(
     running = {it.service: it.records for it in host.services if not it.is_idle}
     chains = verify({"host": host.host_log_folder, **running})
     compared = {server.compared_as for log in chains.values() for server in log.servers}
-    if all(item.log in compared for item in checkpoints):
+    is_partial = any(log.unread for log in chains.values())
+    if is_partial or all(item.log in compared for item in checkpoints):
         return chains
     # The previous report may have a checkpoint of a service that no longer runs here.
     idle = {it.service: it.records for it in host.services if it.is_idle}
     left = verify({**idle, **host.former_records})
-    return chains | {unit: log for unit, log in left.items() if log.servers or log.strange}
+    return chains | {
+        unit: log for unit, log in left.items() if log.servers or log.strange or log.unread
+    }
 
 
 def _compute_read_start(checkpoints: Sequence[Checkpoint], failing_since: int | None) -> int:
@@ -167,6 +204,7 @@ def check_log_written(
         still_open |= earlier
     newest = sorted((end, line) for line, end in still_open.items())[-_MOST_OPEN_LOSSES:]
     baseline += (f"open loss {end}: {line}" for end, line in newest)
+    baseline += [_format_search_time(seen.searched_ms)] if seen.searched_ms else []
     unknowns = [f"{unit} is not running, so it writes no audit events" for unit in stopped]
     text = f"a test event was logged, and no log reports {'another' if exempt else 'a'} loss"
     result = CheckResult(findings, PassEvidence(seen.logs, text), unknowns, exempt)
@@ -238,7 +276,8 @@ def reset_baseline(name: str, host: AuditHost, before: CheckResult) -> CheckResu
         return replace(before, unclear=[*before.unclear, problem])
     operator = current_operator_deploy_tag().partition(":")[0] or "unknown"
     record = f"{AUDIT_RESET_PREFIX}{operator}: {host.settings.reset_reason.strip()}"
-    seen = f"{result.seen}. The reset dismissed: {'; '.join(before.wrong) or 'no finding'}"
+    dismissed = "; ".join([*before.wrong, *before.unclear]) or "no finding"
+    seen = f"{result.seen}. The reset dismissed: {dismissed}"
     return replace(result, seen=seen, off=[record, *result.off])
 
 
@@ -305,13 +344,44 @@ def check_retention(
     ages_s = [time.time() - time_ms / 1000 for time_ms, sequence in starts if sequence > 1]
     reported = [] if seen.kept_s is None else [seen.kept_s]
     kept_s = min([*reported, *(age for age in ages_s if age < CHAIN_DAYS * _DAY_S)], default=None)
-    days = host.settings.keep_days
+    days, forecasts = host.settings.keep_days, _forecast_early_deletion(seen, host)
     if kept_s is not None and kept_s <= (days - 1) * _DAY_S:
         short = (
             f"the audit log had space for {kept_s / _DAY_S:.0f} days, not {days}: raise "
             "audit_keep_gib, or enlarge the volume (the log uses at most a tenth of it)"
         )
-        return CheckResult([short], "")
+        return CheckResult(["; ".join([short, *forecasts])], "")
     reach = "their first event" if kept_s is None else f"{kept_s / _DAY_S:.0f} days ago"
     text = f"the logs go back to {reach}; {days} days are declared"
-    return CheckResult([], PassEvidence(seen.files, text))
+    for line in forecasts:
+        logger.warning(f"{host.hostname}: {line}")
+    unread = {it for log in (chains or {}).values() if not log.servers for it in log.unread}
+    return CheckResult([], PassEvidence(seen.files, "; ".join([text, *forecasts])), sorted(unread))
+
+
+def _forecast_early_deletion(seen: AuditLogStatus, host: AuditHost) -> list[str]:
+    """Return a line for each log that grows too fast for the retention period, with the fix."""
+    if not seen.growth:
+        return []
+    units = [it for it in ("host", *(it.service for it in host.services)) if it in seen.growth]
+    return [*filter(None, (_forecast_log(unit, seen.growth[unit], host) for unit in units))]
+
+
+def _forecast_log(unit: str, growth: LogGrowth, host: AuditHost) -> str:
+    daily, days = estimate_daily_bytes(growth.days), host.settings.keep_days
+    part = HOST_PART if unit == "host" else SERVICE_PART
+    bytes_per_gib = (1 << 30) * SERVICE_PART / part
+    limit = min(host.settings.keep_gib * bytes_per_gib, growth.volume_bytes / part)
+    # Files are compressed before any is deleted, so only their compressed size counts.
+    if daily <= 0 or daily * days <= PRUNED_ABOVE * limit:
+        return ""
+    gib = math.ceil(HEADROOM * daily * days / PRUNED_ABOVE / bytes_per_gib)
+    fixes = [f"set audit_keep_gib = {gib}"] if gib > host.settings.keep_gib else []
+    if (gib * SERVICE_PART) << 30 > growth.volume_bytes:
+        fixes.append(f"enlarge the volume main to {gib * SERVICE_PART} GiB")
+    if gib > _MOST_KEEP_GIB:
+        fixes = ["raise audit_period_s, or keep the events in a SIEM and lower audit_keep_days"]
+    return (
+        f"the {unit} audit log grows by {daily / (1 << 20):,.1f} MiB a day, so it will hold "
+        f"{int(PRUNED_ABOVE * limit / daily)} days, not {days}: {' and '.join(fixes)}"
+    )

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 # Earlier releases do not mark changes, so Kafka's request names are matched too.
-_CHANGES = (
+CHANGE_REQUESTS = (
     "Create", "Delete", "Alter", "IncrementalAlter", "Update", "Elect", "Unregister",
     "AddRaftVoter", "RemoveRaftVoter",
 )  # fmt: skip
@@ -51,6 +51,8 @@ class EventLoss:
         audit events.
     :param is_gap: whether the loss makes the audit log incomplete. False only for events over such
         a quota that were neither changes nor sudo commands.
+    :param causes: if losses with different causes were added up, each one's last reason and its
+        part of *count*.
     """
 
     log: str
@@ -60,6 +62,7 @@ class EventLoss:
     reason: str
     principal: str = ""
     is_gap: bool = True
+    causes: tuple[tuple[str, int], ...] = ()
 
     @property
     def is_count_unknown(self) -> bool:
@@ -161,7 +164,7 @@ def event_resources_and_operations(fields: Fields) -> list[str]:
 
 def is_change_event(fields: Fields) -> bool:
     return bool(fields.get("unmapped", {}).get("change")) or _api_operation(fields).startswith(
-        _CHANGES
+        CHANGE_REQUESTS
     )
 
 

@@ -15,6 +15,7 @@ from strongbox.roles.audit.host.event_fields import (
     event_log_name,
     parse_reported_event_loss,
 )
+from strongbox.roles.audit.host.skimming import EventAfterSkip
 
 #: The sequence number and SHA-256 of an event, by the name of its log.
 Checkpoints = Mapping[str, Sequence[Any]]
@@ -89,11 +90,13 @@ class ChainReport:
 
     :param strange: how many lines are not events.
     :param empty: the folders of a host without any event.
+    :param unread: why logs were not read to their end. The results cover what was read.
     """
 
     servers: list[ChainSummary]
     strange: int
     empty: list[str] = field(default_factory=list)
+    unread: list[str] = field(default_factory=list)
 
 
 class _Link(NamedTuple):
@@ -112,6 +115,8 @@ class _Link(NamedTuple):
 def verify_log_chain(events: Iterable[AuditEvent | None], checkpoints: Checkpoints) -> ChainReport:
     """Verify the hash chain of one log, read in the order in which it was written, in constant
     memory.
+
+    The caller must have verified the hashes that lead to an `EventAfterSkip`.
     """
     summary, invalid_lines = ChainSummary(""), 0
     last: _Link | None = None
@@ -122,6 +127,8 @@ def verify_log_chain(events: Iterable[AuditEvent | None], checkpoints: Checkpoin
         link = _add_to_summary(summary, event, checkpoints)
         if not last:
             summary.oldest = (link.time, link.sequence)
+        elif isinstance(event, EventAfterSkip):
+            summary.count += link.sequence - last.sequence - 1
         elif link.previous and link.previous == last.previous:
             _record_break(summary.forked, link)
         else:

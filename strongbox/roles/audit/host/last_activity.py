@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from strongbox.roles.audit.host.event_fields import (
@@ -10,6 +11,7 @@ from strongbox.roles.audit.host.event_fields import (
     Fields,
     event_log_name,
     event_principal,
+    parse_event,
 )
 from strongbox.roles.audit.host.search import (
     RESULT_BYTES,
@@ -18,6 +20,10 @@ from strongbox.roles.audit.host.search import (
     filter_events,
     search_audit_logs,
 )
+
+_ACTOR = re.compile(rb'\{"activity_id":\d,"actor":\{"user":\{"name":"([^"\\]+)"\}\}')
+_END_TIME = re.compile(rb'"end_time":([1-9]\d{0,17})')
+_STATUS_AND_TIME = re.compile(rb'"status_id":(\d),"time":(\d{1,18})')
 
 
 def get_activity_time(fields: Fields) -> int:
@@ -37,6 +43,31 @@ def select_last_events(events: Iterable[AuditEvent]) -> list[AuditEvent]:
             if get_activity_time(fields) >= get_activity_time(known.fields):
                 last[name, is_denied] = event
     return sorted(last.values(), key=lambda event: get_activity_time(event.fields))
+
+
+def _find_last_lines(
+    lines: Sequence[bytes], possible: Sequence[int], wanted: EventFilter
+) -> Iterator[int]:
+    """Yield the indexes among *possible* that `select_last_events` may choose."""
+    groups: dict[tuple[bytes, bytes], list[tuple[int, int]]] = {}
+    for index in possible:
+        line = lines[index]
+        actor = _ACTOR.match(line)
+        logged = _STATUS_AND_TIME.match(line, line.rfind(b'"status_id"'))
+        if actor and logged:
+            ended = _END_TIME.match(line, line.find(b'"end_time"'))
+            time = int(ended[1] if ended else logged[2])
+            groups.setdefault((actor[1], logged[1]), []).append((time, index))
+        else:
+            yield index
+    for group in groups.values():
+        for _, index in sorted(group, reverse=True):
+            event = parse_event(lines[index])
+            if not event:
+                yield index
+            elif wanted.matches(event.fields):
+                yield index
+                break
 
 
 def _is_host_log(name: str) -> bool:
@@ -75,6 +106,7 @@ def search_last_activity(
     found = search_audit_logs(
         folders, vars(wanted), RESULT_BYTES,
         lambda events: _keep_service_events(events, begins), select_last_events,
+        lambda lines, possible: _find_last_lines(lines, possible, wanted),
     )  # fmt: skip
     lines = "".join(f"{line}\n" for line in found.lines).encode()
     return lines, replace(found, lines=[], begins=begins)

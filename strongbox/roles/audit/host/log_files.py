@@ -1,7 +1,8 @@
 """Manages the files of an audit log folder: delivery offsets, compression and retention.
 
 Only the newest ``audit-TIME.jsonl`` is appended to. Closed files that have been delivered are
-compressed to ``audit-TIME.jsonl.gz``.
+compressed to ``audit-TIME.jsonl.gz``. The time in their gzip header is the earliest that any of
+their events mentions, or 0 if that is unknown.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import shutil
 import time
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +29,11 @@ _OPEN = re.compile(r"audit-\d{8}T\d{6}Z\.jsonl")
 _DAY_S = 86_400
 _TAIL_BYTES = 1 << 15
 # Fractions of the size limit. Writers keep the space above the first for changes and logins.
-_FULL, _DAILY_SHARE = 0.9, 0.1
+PRUNED_ABOVE, _DAILY_SHARE = 0.9, 0.1
+# Matches start_time and end_time too.
+_ANY_TIME = re.compile(rb'time": ?(\d{1,18})')
+# Two changes of a folder within this time may have the same timestamp.
+_SETTLES_S = 2
 
 
 def log_file_name(seconds: float) -> str:
@@ -47,8 +53,21 @@ def read_delivery_offsets(file: Path) -> DeliveryOffsets:
 def uncompressed_log_names(folder: str) -> list[str]:
     """Return the names of a folder's uncompressed log files, the oldest first."""
     with suppress(FileNotFoundError):
-        return sorted(path.name for path in Path(folder).iterdir() if _OPEN.fullmatch(path.name))
+        stat = Path(folder).stat()
+        if abs(time.time() - stat.st_mtime) < _SETTLES_S:
+            return _list_uncompressed(folder)
+        return [*_list_unchanged(folder, stat.st_dev, stat.st_ino, stat.st_ctime_ns)]
     return []
+
+
+def _list_uncompressed(folder: str) -> list[str]:
+    return sorted(path.name for path in Path(folder).iterdir() if _OPEN.fullmatch(path.name))
+
+
+@lru_cache(maxsize=8)
+def _list_unchanged(folder: str, *_version: int) -> list[str]:
+    """Cache the listing: the forwarder asks every second, and a year has 8,760 files."""
+    return _list_uncompressed(folder)
 
 
 def read_lines_after(
@@ -102,7 +121,7 @@ def apply_log_retention(config: Mapping[str, Any], folder: str, part: int, gib: 
     if config["receiver"]:
         arrived, _ = read_delivery_offsets(Path(config["places"])).get(folder, ("", 0))
         closed = [name for name in closed if name < arrived]
-    elif sum(stat.st_size for stat in stats.values()) <= _FULL * limit:
+    elif sum(stat.st_size for stat in stats.values()) <= PRUNED_ABOVE * limit:
         closed = [name for name in closed if stats[name].st_mtime < yesterday]
     # Days that have events are counted, so a clock that jumps ahead deletes nothing.
     days = sorted({stat.st_mtime // _DAY_S for stat in stats.values()})
@@ -120,7 +139,7 @@ def apply_log_retention(config: Mapping[str, Any], folder: str, part: int, gib: 
         used_bytes = sum(stats[name].st_size for name in stats if name not in recent)
         used_bytes += min(sum(stats[name].st_size for name in recent), int(limit * _DAILY_SHARE))
         for name in sorted(name for name in stats if name in closed or name.endswith(".gz")):
-            if used_bytes <= _FULL * limit or name in recent:
+            if used_bytes <= PRUNED_ABOVE * limit or name in recent:
                 break
             used_bytes -= stats[name].st_size
             Path(folder, name).unlink()
@@ -134,7 +153,10 @@ def _gzip_log_file(path: Path) -> None:
     temporary, compressed = Path(f"{path}.new"), Path(f"{path}.gz")
     try:
         with path.open("rb") as file, temporary.open("wb") as raw:
-            with gzip.GzipFile(fileobj=raw, mode="wb", filename="", mtime=0) as packed:
+            blocks = iter(lambda: file.read(1 << 20) + file.readline(), b"")
+            earliest = min(min(map(find_earliest_ms, blocks), default=0) // 1000, (1 << 32) - 1)
+            file.seek(0)
+            with gzip.GzipFile(fileobj=raw, mode="wb", filename="", mtime=earliest) as packed:
                 shutil.copyfileobj(file, packed)
             raw.flush()
             os.fsync(raw.fileno())
@@ -143,6 +165,21 @@ def _gzip_log_file(path: Path) -> None:
         path.unlink()
     finally:
         temporary.unlink(missing_ok=True)
+
+
+def find_earliest_ms(lines: bytes) -> int:
+    """Return the earliest time that log lines mention; 0 if there is none."""
+    return min(map(int, _ANY_TIME.findall(lines)), default=0)
+
+
+def read_earliest_ms(path: Path) -> int:
+    """Return a time before which a log file mentions none, without reading its events."""
+    if path.suffix != ".gz":
+        return 0
+    with path.open("rb") as file:
+        header = file.read(10)
+    # gzip(1) stores the file's own time. It also names the system, which Python leaves at 255.
+    return int.from_bytes(header[4:8], "little") * 1000 if header[9:] == b"\xff" else 0
 
 
 def event_time_s(line: bytes) -> float:

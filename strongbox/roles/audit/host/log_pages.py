@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import gzip
+import hashlib
+import io
 import os
+import re
 import zlib
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,11 +14,15 @@ from pathlib import Path
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.roles.audit.host.log_files import Position
 from strongbox.roles.audit.host.search import list_log_files_since, read_unlogged_event_loss
+from strongbox.roles.audit.host.skimming import ROUTINE_EVENT
 
 #: A page ends with the line that fills it. Even if it does not compress, it fits into a reply.
 PAGE_BYTES = 16 << 20
 #: A longer line is no event, and is cut.
 LINE_BYTES = 1 << 20
+#: The field that links a routine event to the line before, and what may follow it in its line.
+LINK_FIELD = b',"unmapped":{"previous":"%s"}'
+AFTER_LINK = re.compile(rb'(?:,"user":\{"name":"[^"\\]*"\})?\}')
 
 
 @dataclass(frozen=True)
@@ -25,14 +32,19 @@ class LogPage:
     :param packed: the lines, compressed with zlib.
     :param following: where the next page begins; None at the end of the log.
     :param unlogged: how many events were lost without the log saying so yet.
+    :param omits_links: a zero byte stands for `LINK_FIELD` with the SHA-256 of the line before.
+        The receiver has to compute that anyway, and it would be half of the compressed page.
     """
 
     packed: bytes
     following: Position | None
     unlogged: int
+    omits_links: bool = False
 
 
-def read_log_page(folder: str, since: int, start: Position | None) -> LogPage:
+def read_log_page(
+    folder: str, since: int, start: Position | None, omits_links: bool = False
+) -> LogPage:
     """Return a page of a log's complete lines, once they are on disk.
 
     A checkpoint may be made of any of them, and a power failure must not take that event away.
@@ -54,7 +66,19 @@ def read_log_page(folder: str, since: int, start: Position | None) -> LogPage:
     if names:
         _sync_folder(folder)  # a new file's name
     loss = read_unlogged_event_loss(folder)
-    return LogPage(zlib.compress(page, 1), following, loss.count if loss else 0)
+    packed = zlib.compress(_omit_links(page) if omits_links else page, 1)
+    return LogPage(packed, following, loss.count if loss else 0, omits_links)
+
+
+def _omit_links(page: bytearray) -> bytearray:
+    shortened, link = bytearray(), b"\0"
+    # A line with either byte is not an event.
+    for line in io.BytesIO(page.replace(b"\0", b"\1")):
+        head, found, tail = line.rpartition(link)
+        is_linked = found and ROUTINE_EVENT.match(head) and AFTER_LINK.fullmatch(tail[:-1])
+        shortened += head + b"\0" + tail if is_linked else line
+        link = LINK_FIELD % hashlib.sha256(line.strip()).hexdigest().encode()
+    return shortened
 
 
 def _append_synced_lines(page: bytearray, path: Path, offset: int) -> int:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
 import secrets
 import string
 import subprocess
 import syslog
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -35,6 +37,16 @@ _NOT_LOGGED = "a test line in the journal produced no audit event: see journalct
 #: How far back losses are reported, unless the last report is older.
 LOSS_DAYS = 1
 _DAY_MS = 86_400_000
+# Files may stay uncompressed for a day, so this is the last week whose final size is known.
+_GROWTH_AGES = range(2, 9)
+
+
+@dataclass(frozen=True)
+class LogGrowth:
+    """:param days: the compressed bytes of recent days, without the log's first."""
+
+    days: list[int]
+    volume_bytes: int
 
 
 @dataclass(frozen=True)
@@ -53,6 +65,8 @@ class AuditLogStatus:
     :param files: how many files the logs have.
     :param further_silent: the other services of a shared host that are silent; ``further_stopped``
         likewise.
+    :param growth: of each log that is old enough, by its service's name or ``host``.
+    :param searched_ms: the host's time when the search for losses began.
     """
 
     silent: bool
@@ -66,6 +80,8 @@ class AuditLogStatus:
     files: int = 0
     further_silent: list[str] = field(default_factory=list)
     further_stopped: list[str] = field(default_factory=list)
+    growth: dict[str, LogGrowth] = field(default_factory=dict)
+    searched_ms: int = field(default=0, compare=False)
 
 
 def compute_period_start(days: int, checked_ms: int) -> int:
@@ -77,8 +93,8 @@ def compute_period_start(days: int, checked_ms: int) -> int:
 def probe_audit_logs(config_file: str, checked_ms: int = 0) -> AuditLogStatus:
     """Write a test line to the journal, then report the state of the host's audit logs.
 
-    :param checked_ms: the time of the oldest checkpoint (a saved position in a log's hash chain),
-        so that the logs are read back at least that far; 0 if there is none.
+    :param checked_ms: the time up to which losses have been reported, so that the logs are read
+        back at least that far; 0 if there is none.
     """
     config = json.loads(Path(config_file).read_bytes())
     folders = config["folders"]
@@ -103,7 +119,8 @@ def probe_audit_logs(config_file: str, checked_ms: int = 0) -> AuditLogStatus:
         if uptime_s is not None
         and _has_service_stopped_logging(folders[unit], uptime_s, config["period_s"])
     }
-    recent = EventFilter(since=compute_period_start(LOSS_DAYS, checked_ms))
+    # Every search reports losses, and a narrow one parses few other events.
+    recent = EventFilter(since=compute_period_start(LOSS_DAYS, checked_ms), refused=True)
     losses = search_audit_logs([*folders.values()], vars(recent), 0).losses
     return AuditLogStatus(
         silent=config["unit"] in silent,
@@ -117,7 +134,26 @@ def probe_audit_logs(config_file: str, checked_ms: int = 0) -> AuditLogStatus:
         files=sum(len(list_log_files(folder)) for folder in folders.values()),
         further_silent=sorted(silent - {config["unit"]}),
         further_stopped=sorted(stopped - {config["unit"]}),
+        growth={unit: it for unit in folders if (it := _measure_growth(folders[unit], now))},
+        searched_ms=int(now * 1000),
     )
+
+
+def _measure_growth(folder: str, now: float) -> LogGrowth | None:
+    sizes: dict[int, int] = {}
+    uncompressed = set()
+    for path in list_log_files(folder):
+        with suppress(FileNotFoundError):  # it was compressed or deleted meanwhile
+            stat = path.stat()
+            age = int((now - stat.st_mtime) * 1000 // _DAY_MS)
+            sizes[age] = sizes.get(age, 0) + stat.st_size
+            if path.suffix != ".gz":
+                uncompressed.add(age)
+    ages = [it for it in _GROWTH_AGES if it < max(sizes, default=0) and it not in uncompressed]
+    if not ages:
+        return None
+    volume = os.statvfs(folder)
+    return LogGrowth([sizes.get(age, 0) for age in ages], volume.f_blocks * volume.f_frsize)
 
 
 def random_test_line_marker() -> str:

@@ -22,7 +22,8 @@ from strongbox.roles.audit.host.log_files import (
     read_lines_after,
 )
 
-_PART_OF_VOLUME = 10
+#: The log takes at most the volume's size divided by this.
+SERVICE_PART = 10
 
 
 def render_audit_metrics(config: Mapping[str, Any]) -> str:
@@ -44,7 +45,7 @@ def main() -> None:
     folder = config["folders"].get(config["unit"])
     try:
         if folder:  # first, as a full disk may have no room for the metrics
-            apply_log_retention(config, folder, _PART_OF_VOLUME, config["keep"]["gib"])
+            apply_log_retention(config, folder, SERVICE_PART, config["keep"]["gib"])
     finally:
         if config["metrics"]:
             target = Path(config["metrics"])

@@ -6,14 +6,17 @@ import gzip
 import heapq
 import json
 import math
+import re
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
+from io import BufferedIOBase, BytesIO
 from pathlib import Path
 from typing import Any
 
 from strongbox.roles.audit.host.event_fields import (
+    CHANGE_REQUESTS,
     AuditEvent,
     EventLoss,
     Fields,
@@ -24,12 +27,17 @@ from strongbox.roles.audit.host.event_fields import (
     parse_event,
     parse_reported_event_loss,
 )
-from strongbox.roles.audit.host.log_files import last_log_line
+from strongbox.roles.audit.host.log_files import find_earliest_ms, last_log_line, read_earliest_ms
+from strongbox.roles.audit.host.skimming import ROUTINE_EVENT, EventAfterSkip, skim_events
 
 #: In a service's audit folder: the losses that it has not been able to log yet.
 _PENDING = "lost"
 #: The most that the events of a result may take. Encoded, they must fit into a reply's 32 MiB.
 RESULT_BYTES = 16 << 20
+_SEARCH_BLOCK_BYTES = 8 << 20
+_MOST_CAUSES = 10
+#: Given lines and the indexes of those that may match, returns the indexes to parse.
+_Narrow = Callable[[Sequence[bytes], Sequence[int]], Iterable[int]]
 
 
 @dataclass(frozen=True)
@@ -78,20 +86,82 @@ def _matches_any_name(pattern: str, found: Iterable[str]) -> bool:
     )
 
 
+def _find_possible_matches(lines: Sequence[bytes], wanted: EventFilter) -> Sequence[int]:
+    """Return the indexes of the routine events that may match, judging by their bytes."""
+    found: Sequence[int] = range(len(lines))
+    if wanted.refused:
+        found = [it for it in found if b'"status_id":2' in lines[it]]
+    for glob in (wanted.who, wanted.what):
+        # JSON never escapes these characters. A name that ends in * matches by its prefix.
+        if words := re.findall(r"[A-Za-z0-9._@-]+", glob.partition("[")[0]):
+            word = max(words, key=len).encode()
+            found = [it for it in found if word in lines[it] or b"*" in lines[it]]
+    if wanted.changes:
+        request = re.compile(f'"operation":"(?:{"|".join(CHANGE_REQUESTS)})'.encode())
+        found = [it for it in found if b'"change"' in lines[it] or request.search(lines[it])]
+    return found
+
+
+def _skim_log(
+    folder: str, wanted: EventFilter, narrow: _Narrow | None
+) -> Iterator[AuditEvent | None]:
+    """Yield a log's events that may match or report a loss, and those around each gap.
+
+    No file ends the search: the clock may have been set back, and a loss is reported afterwards.
+    """
+    is_skipping = False
+    for path in list_log_files_since(folder, wanted.since):
+        if read_earliest_ms(path) > wanted.until:
+            if not is_skipping and (first := first_event([path])):  # it may end a gap
+                yield first
+                is_skipping = True
+            continue
+        for event in _skim_file(path, wanted, narrow):
+            yield EventAfterSkip(*event) if event and is_skipping else event
+            is_skipping = is_skipping and not event
+
+
+def _skim_file(
+    path: Path, wanted: EventFilter, narrow: _Narrow | None
+) -> Iterator[AuditEvent | None]:
+    with _open_log_file(path) as file:
+        is_whole = True
+        while is_whole and (block := file.read(_SEARCH_BLOCK_BYTES) + file.readline()):
+            lines = BytesIO(block).readlines()
+            if not (is_whole := block.endswith(b"\n")):
+                lines.pop()  # it is still being written, or was left by a crash
+            is_later = wanted.until < EventFilter.until and find_earliest_ms(block) > wanted.until
+            possible = () if is_later else _find_possible_matches(lines, wanted)
+            needed = [*(narrow(lines, possible) if narrow else possible)]
+            for index, line in enumerate(lines):
+                if not (ROUTINE_EVENT.match(line) and line.endswith(b"}\n")):
+                    needed += (index - 1, index)  # a loss may begin at the event before it
+            yield from skim_events(lines, needed)
+
+
+def _open_log_file(path: Path) -> BufferedIOBase:
+    if path.suffix == ".gz":
+        return gzip.open(path)
+    try:
+        return path.open("rb")
+    except FileNotFoundError:  # it was compressed meanwhile
+        return gzip.open(f"{path}.gz")
+
+
 def read_log_lines(paths: Iterable[Path]) -> Iterator[bytes]:
     for path in paths:
-        is_gzip = path.suffix == ".gz"
-        if not is_gzip and not path.exists():  # it was compressed meanwhile
-            path, is_gzip = Path(f"{path}.gz"), True
-        with gzip.open(path) if is_gzip else path.open("rb") as file:
+        with _open_log_file(path) as file:
             yield from file
 
 
 def list_log_files(folder: str) -> list[Path]:
     """List a log's files, the oldest first, and each once even while it is being compressed."""
-    found = sorted(Path(folder).glob("audit-*.jsonl*"), reverse=True)
-    whole = (path for path in found if path.suffix in (".jsonl", ".gz"))
-    return sorted({path.name.removesuffix(".gz"): path for path in whole}.values())
+    found = {path.name: path for path in Path(folder).glob("audit-*.jsonl*")}
+    return [
+        found[name]
+        for name in sorted(found)
+        if name.endswith(".jsonl") or (name.endswith(".gz") and name[:-3] not in found)
+    ]
 
 
 def read_log_events(folder: str, since: int = 0) -> Iterator[AuditEvent | None]:
@@ -168,16 +238,18 @@ def search_audit_logs(
     most: int,
     read: Callable[[Iterable[AuditEvent | None]], Iterable[AuditEvent | None]] = iter,
     select: Callable[[Iterable[AuditEvent]], Iterable[AuditEvent]] = iter,
+    narrow: _Narrow | None = None,
 ) -> AuditSearchResult:
     """Return the *most* newest events in a host's audit logs that match a `EventFilter`, given as a
     dict.
 
     :param read: given a log's events, returns those to search.
     :param select: see `filter_events`.
+    :param narrow: leaves out lines that *select* would drop, before they are parsed.
     """
     filter_, deleted = EventFilter(**wanted), list[EventLoss]()
     logs = (
-        _track_sequence_gaps(read(read_log_events(folder, filter_.since)), deleted)
+        _track_sequence_gaps(read(_skim_log(folder, filter_, narrow)), deleted)
         for folder in folders
     )
     by_time = heapq.merge(*logs, key=lambda event: event.fields["time"] if event else 0)
@@ -211,7 +283,8 @@ def _track_sequence_gaps(
     for event in events:
         if event:
             fields = event.fields
-            if (count := fields["metadata"]["sequence"] - sequence - 1) > 0:
+            count = fields["metadata"]["sequence"] - sequence - 1
+            if count > 0 and not isinstance(event, EventAfterSkip):
                 cause = "they have been deleted from the host"
                 gaps.append(
                     EventLoss(event_log_name(fields), count, previous_time, fields["time"], cause)
@@ -248,7 +321,7 @@ def filter_events(
             loss = parse_reported_event_loss(event.fields, times.get(log, 0))
             times[log] = event.fields["time"]
             if loss and filter_.could_match_lost_events(loss):
-                # A merged loss has only the last reason, and that of a replaced host exempts it.
+                # A merged loss is judged by its last reason, and a replaced host's exempts it.
                 key = (log, loss.principal, loss.is_gap, loss.is_on_old_host)
                 losses[key] = _merge_losses(losses[key], loss) if key in losses else loss
             if filter_.matches(event.fields):
@@ -268,7 +341,15 @@ def filter_events(
 
 def _merge_losses(earlier: EventLoss, later: EventLoss) -> EventLoss:
     start, end = min(earlier.start, later.start), max(earlier.end, later.end)
-    return replace(later, count=earlier.count + later.count, start=start, end=end)
+    causes: dict[str, tuple[str, int]] = {}
+    for loss in (earlier, later):
+        for reason, count in loss.causes or [(loss.reason, loss.count)]:
+            cause = re.sub(r"\d+", "", reason)
+            is_listed = cause in causes or len(causes) < _MOST_CAUSES
+            cause, text = (cause, reason) if is_listed else ("other causes", "other causes")
+            causes[cause] = (text, count + causes.get(cause, ("", 0))[1])
+    listed = tuple(causes.values()) if len(causes) > 1 else ()
+    return replace(later, count=earlier.count + later.count, start=start, end=end, causes=listed)
 
 
 def read_unlogged_event_loss(folder: str) -> EventLoss | None:

@@ -12,7 +12,9 @@ import pytest
 from strongbox.compliance.check_types import (
     InspectionError,
 )
-from strongbox.roles.audit import evidence
+from strongbox.engine.host_calls import HostCallError
+from strongbox.roles.audit import checks, evidence
+from strongbox.roles.audit.checkpoints import Checkpoint
 from strongbox.roles.audit.host import journal_recorder, log_status
 from strongbox.roles.audit.host.event_fields import EventLoss
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
@@ -24,6 +26,8 @@ from strongbox.roles.audit.host.log_status import (
 )
 from strongbox.roles.audit.host.search import EventFilter, search_audit_logs
 from strongbox.roles.audit.remote_chain import verify_remote_chain
+from strongbox.roles.audit.settings import AuditSettings
+from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.support.hosts.simulated_calls import local_host
 from tests.unit.roles.audit.evidence_support import EVENT, RIGHT, results
@@ -200,6 +204,34 @@ def test_lost_events_are_counted_for_the_last_day_or_since_the_previous_report(h
     pending = json.dumps({"count": 47, "start_time": now, "end_time": now})
     (service / "lost").write_text(pending.ljust(128))
     assert lost() == 47
+
+
+@pytest.mark.parametrize("fails", [True, False], ids=["failed probe", "slow chain check"])
+def test_loss_is_reported_although_the_checkpoints_have_passed_it(
+    host, service, monkeypatch, fails
+):
+    declared = SimpleNamespace(settings=AuditSettings(), further=(), service="kafka", replaces="")
+    now, baselines = time.time(), {"audit.written": ()}
+
+    def verify(days_later, checkpoint_day, fails=False):
+        def query(probe, _):
+            if fails:
+                raise HostCallError("no reply")
+            return not probe or probe_audit_logs(host.config, probe.arguments["asked"].arguments[1])
+
+        monkeypatch.setattr(time, "time", lambda: now + days_later * 86_400)
+        monkeypatch.setattr(evidence, "make_forwarder_probe", lambda _: None)
+        monkeypatch.setattr(evidence, "get_cached_or_query", query)
+        at = int(now + checkpoint_day * 86_400) * 1000
+        baselines["audit.chain"] = [Checkpoint("a host", 1, at, "ab" * 32).as_line()]
+        it, check = checks.CheckInput("a", declared, baselines.get), checks.check_written
+        (answer,) = evaluate_check(check.check, "a", lambda: check.judge(it))
+        baselines["audit.written"] = answer.baseline or ()
+        return " ".join(answer.evidence)
+
+    verify(0, -1, fails)
+    log(service, 3600 if fails else -60, class_uid=6002, count=500)
+    assert "500 events were lost" in verify(2, 0.01)
 
 
 def test_deleting_a_recent_audit_log_file_breaks_the_hash_chain(host, service):

@@ -145,3 +145,10 @@ def test_only_the_newest_losses_are_carried(verify):
     result = verify([lost(days) for days in range(2, 50)])
     assert len(result.baseline) == 20
     assert len(verify(before=result, keep_days=3).wrong) == 1
+
+
+@pytest.mark.parametrize("counts", [(2000, 3000, 0), (0, 2000, 3000)])
+def test_finding_and_reset_show_every_cause_of_a_loss(verify, counts):
+    losses = merged(*(notice(*it) for it in enumerate(counts)))
+    for (line,) in (verify(losses).wrong, verify(losses, is_reset=True).off):
+        assert "5,000 events were lost" in line and JOURNAL_ENTRY_GONE in line

@@ -6,8 +6,12 @@ import time
 
 import pytest
 
+from strongbox.roles.audit import remote_chain
+from strongbox.roles.audit.host import log_pages
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.log_files import apply_log_retention
+from tests.support.hosts.simulated_calls import local_host
+from tests.unit.roles.audit import evidence_support
 from tests.unit.roles.audit.evidence_support import EVENT, results
 
 RESET = {"reset": "a", "reset_reason": "CHG-1"}
@@ -191,3 +195,48 @@ def test_file_is_on_disk_before_the_next_one_begins(log, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda it: synced.append((os.fstat(it).st_ino, log.files)))
     log.write()
     assert synced == [(before[-1].stat().st_ino, before)]
+
+
+def check_until_disconnected(log, events, **settings):
+    calls = []
+
+    def reply(call):
+        calls.append(call)
+        if len(calls) > events:
+            raise OSError("connection lost")
+        return call.function(*call.arguments)
+
+    with pytest.MonkeyPatch.context() as patch:
+        for module in (log_pages, remote_chain):
+            patch.setattr(module, "PAGE_BYTES", 1)
+        patch.setattr(evidence_support, "local_host", lambda: local_host(reply))
+        result = log.check(**settings)
+    assert "connection lost" in result.unclear[0] and not result.off
+    return result, len(calls)
+
+
+@pytest.mark.parametrize(("events", "checkpoint"), [(0, 5), (3, 5), (6, 6)])
+def test_interrupted_check_is_unknown_keeps_its_progress_and_reads_once(log, events, checkpoint):
+    log.write(2)
+    result, calls = check_until_disconnected(log, events)
+    (line,) = log.baseline
+    assert not result.wrong and f"event {checkpoint} at" in line and calls == events + 1
+    assert log.passes()
+
+
+@pytest.mark.parametrize("settings", [{}, RESET])
+def test_interrupted_check_ends_no_finding(log, settings):
+    log.write(2)
+    log.edit(-2)
+    assert log.check().wrong
+    check_until_disconnected(log, 6, **settings)
+    log.delete(-1)
+    log.write()
+    assert log.check().wrong
+
+
+def test_interrupted_check_makes_no_checkpoint_for_a_former_name(log):
+    log.write(name="renamed")
+    assert log.passes()
+    check_until_disconnected(log, 2)
+    assert log.passes()
