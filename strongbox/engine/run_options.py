@@ -63,6 +63,13 @@ def is_essential_run() -> bool:
     return getattr(getattr(state, "strongbox_options", None), "is_essential", False)
 
 
+def is_urgent_run() -> bool:
+    """Return whether this run may work while a long one copies data: see `engine._long_run`."""
+    deploys = getattr(getattr(state, "strongbox_options", None), "deploys", ())
+    is_access = [(it.name, it.has_own_steps) for it in deploys] == [("access", False)]
+    return is_essential_run() or is_access
+
+
 def mark_folder_outdated() -> None:
     """Record that this run goes on although the hosts may have newer settings than the folder."""
     state.strongbox_outdated = True  # type: ignore[attr-defined]

@@ -25,7 +25,7 @@ from strongbox.engine import host_identity, ssh_channel
 from strongbox.engine.host_enrollment import enroll_host
 from strongbox.engine.host_identity import HostIdentityError
 from strongbox.engine.operations import once_per_run
-from strongbox.engine.run_options import SessionError, get_run_options
+from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
 from strongbox.engine.ssh_frame import FramedCommand, FrameError
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.distros import explain_unsupported_hosts, find_distro
@@ -35,6 +35,8 @@ KEEPALIVE_S = 30
 # for TCP's own timeout, a quarter of an hour. A host that is only busy still acknowledges.
 UNANSWERED_S = 60
 LOCK = "/run/strongbox.lock"
+#: Held by the one run that may change the host now, also while several runs share `LOCK`.
+TURN_LOCK = f"{LOCK}.turn"
 # On each host: the version of strongbox that last changed it.
 VERSION_FILE = "/etc/strongbox/version"
 # Shell that prints the host's distribution, and that version.
@@ -42,25 +44,42 @@ _PRINT_HOST_INFO = (
     '{ (. /etc/os-release; echo "$ID:$VERSION_ID") 2>/dev/null || echo :; }; '
     f"cat {VERSION_FILE} 2>/dev/null"
 )
-_CONFLICT = 75
+_CONFLICT, _OVERTAKEN = 75, 76
 _BEAT_S = 10
 _MAX_LINE = 300
 # The lock is held by a process that reads this channel until it closes, so however the run ends,
 # even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
 # which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
 # acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
-# channel is the version of a run that has changed the host.
+# channel is the version of a run that has changed the host, or "share".
+#
+# "share" makes LOCK a shared lock and frees TURN_LOCK. Only a holder with the argument "urgent" or
+# "reclaim" accepts a shared LOCK, so other runs stay excluded, and so do earlier releases. The
+# first line of LOCK.by describes the holder. Its last line is the latest run since the boot that
+# was not urgent, from which "reclaim" learns of a run that came between two connections.
 _HOLD_LOCK = (
-    f"bash -c 'umask 077; exec 9>>{LOCK}; chmod 600 {LOCK}; "
-    f"flock --nonblock 9 || {{ cat {LOCK}.by; "
-    f'exit {_CONFLICT}; }}; IFS= read -r who; printf "%s\\n" "$who, held here by process $$" '
-    f">{LOCK}.by; echo held $$ $({_PRINT_HOST_INFO}); "
-    f"while IFS= read -r -t {_BEAT_S} version || [ $? -gt 128 ]; do "
-    f'[ -z "$version" ] || (umask 022; mkdir -p {Path(VERSION_FILE).parent}; '
-    f'echo "$version" >{VERSION_FILE}); '
+    f"bash -c 'umask 077; by={LOCK}.by turn={TURN_LOCK}; exec 9>>{LOCK} 8>>$turn; "
+    f'chmod 600 {LOCK}; IFS= read -r who; me="$who, held here by process $$"; alone=1; '
+    "flock --nonblock 9 || { alone=; [[ $0 =~ ^(urgent|reclaim)$ ]] && flock -ns 9; } || "
+    f"{{ cat $by; exit {_CONFLICT}; }}; flock -w 1 8 || {{ cat $turn; exit {_CONFLICT}; }}; "
+    'echo "$me" >$turn; last=$(tail -n 1 $by 2>/dev/null); '
+    'if [[ $0 = reclaim && $last && $last != "$who,"* ]]; then '
+    f'echo "$last"; exit {_OVERTAKEN}; fi; '
+    'if [[ $0 != urgent ]]; then echo "$me" >$by; '
+    'elif [[ $alone ]]; then printf "%s\\n" "$me" "$last" >$by; fi; '
+    f"echo held $$ $({_PRINT_HOST_INFO}); "
+    f"while IFS= read -r -t {_BEAT_S} line || [ $? -gt 128 ]; do "
+    'if [[ $line = share ]]; then echo "$me; it is copying data, and can be interrupted and '
+    'resumed" >$by; flock -s 9; flock -u 8; '
+    f"elif [[ $line ]]; then (umask 022; mkdir -p {Path(VERSION_FILE).parent}; "
+    f'echo "$line" >{VERSION_FILE}); fi; '
     f"echo; done'"
 )
 HOLD_LOCK_COMMAND = f"sudo -n {_HOLD_LOCK}"
+
+
+class LockHeldError(SessionError):
+    """Another run holds a host's lock."""
 
 
 def tune_ssh_connection(host: Any) -> None:
@@ -288,6 +307,26 @@ def relock_after_reboot(host: Any) -> None:
         raise SessionError(f"{host.name}: {error}") from None
 
 
+def share_host_lock(host: Any) -> None:
+    """Let urgent runs work on a locked host, one at a time, until `reclaim_host_lock`."""
+    host.connector.strongbox_is_shared = True
+    with suppress(OSError, EOFError):  # the lock is lost, and reclaiming it deals with that
+        host.connector.strongbox_lock.sendall(b"share\n")
+
+
+def reclaim_host_lock(host: Any) -> None:
+    """Exclude all other runs again from a host whose lock was shared, and may have been lost.
+
+    :raises LockHeldError: while another run works there.
+    :raises SessionError: if a run that is not urgent has been there.
+    """
+    shared = host.connector.strongbox_lock
+    _acquire_host_lock(host, is_reclaimed=True)
+    host.connector.strongbox_is_shared = False
+    with suppress(OSError, EOFError):
+        shared.close()
+
+
 def _get_ssh_transport(host: Any) -> Any:
     """Return a host's paramiko transport, or None for the connectors @local and @fake."""
     client = getattr(host.connector, "client", None)
@@ -323,11 +362,14 @@ def _describe_run(host: Any) -> str:
     )
 
 
-def _acquire_host_lock(host: Any) -> None:
-    if _get_ssh_transport(host) is None:
-        return
-    command = FramedCommand(_HOLD_LOCK, reads_stdin=True, lingers=False)
-    first = _start_and_read_line(host, command, f"{_describe_run(host)}\n")
+def _acquire_host_lock(host: Any, is_reclaimed: bool = False) -> None:
+    if not is_reclaimed:
+        if _get_ssh_transport(host) is None:
+            return
+        host.connector.strongbox_run = _describe_run(host)
+    mode = " reclaim" if is_reclaimed else " urgent" if is_urgent_run() else ""
+    command = FramedCommand(_HOLD_LOCK + mode, reads_stdin=True, lingers=False)
+    first = _start_and_read_line(host, command, f"{host.connector.strongbox_run}\n")
     if held := re.fullmatch("held ([0-9]+) (.*)", first):
         host.connector.strongbox_lock = command.channel  # keep a reference, or paramiko closes it
         host.connector.strongbox_holder = held[1]
@@ -337,8 +379,13 @@ def _acquire_host_lock(host: Any) -> None:
         errors = escape_unprintable(
             b" ".join(command.read_stderr())[-_MAX_LINE:].decode(errors="replace")
         )
-    if command.status == _CONFLICT:
+    if command.status == _OVERTAKEN:
         raise SessionError(
+            f"{host.name}: another run has worked here while this one was disconnected ({first}): "
+            "run again, which resumes"
+        )
+    if command.status == _CONFLICT:
+        raise LockHeldError(
             f"{host.name}: another run holds the lock on this host ({first or 'unknown holder'}): "
             "wait until it ends. The lock is released when its SSH connection closes; if the "
             "machine that started it is lost, end the process that holds the lock on "

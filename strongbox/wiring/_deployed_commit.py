@@ -196,8 +196,15 @@ class _Recorder(BaseStateCallback):
         self._record, self._is_forced, self._is_done = clone.format_record(), is_forced, False
 
     def operation_end(self, of: Any, operation: str) -> None:  # type: ignore[override]
-        if self._is_done or not (self._is_forced or hosts_changed_by_operation(of, operation)):
-            return
+        if not self._is_done and (self._is_forced or hosts_changed_by_operation(of, operation)):
+            self._write_all(of)
+
+    def before_sharing_locks(self, of: Any) -> None:
+        """Record the commit now: later, it could replace the newer one of an urgent run."""
+        if not self._is_done:
+            self._write_all(of)
+
+    def _write_all(self, of: Any) -> None:
         self._is_done = True
         hosts = [it for it in of.active_hosts if of.is_host_in_limit(it) and it.name in self._names]
         Pool(of.config.PARALLEL or None).map(self._write, hosts)

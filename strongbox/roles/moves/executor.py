@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import gevent
 
+from strongbox.engine._long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.kafka_api import (
@@ -63,9 +65,12 @@ def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
         raise last_error
 
 
-def execute_reassignment(relay: BrokerRelay, found: MoveAssessment) -> Iterator[str]:
+def execute_reassignment(
+    relay: BrokerRelay, found: MoveAssessment, host: Any = None
+) -> Iterator[str]:
     """Throttle and reassign the partitions, then lift the throttle, yielding progress messages.
 
+    :param host: the relay's host. With it, urgent runs are admitted while data is copied.
     :raises ProtocolError: if brokers refuse, or there is no progress for minutes.
     """
     desired = found.wanted
@@ -90,8 +95,9 @@ def execute_reassignment(relay: BrokerRelay, found: MoveAssessment) -> Iterator[
 
     while found.has_pending_moves:
         retry_broker_request(prepare_brokers)
-        yield from _run_reassignments(relay, found)
-        yield from _wait_for_log_dir_moves(relay, found)
+        with admit_urgent_runs(host) if host else nullcontext():
+            yield from _run_reassignments(relay, found, host)
+            yield from _wait_for_log_dir_moves(relay, found)
         found = retry_broker_request(partial(_plan_moves_for_new_partitions, relay, desired))
         if not found.goal:
             break
@@ -116,13 +122,14 @@ def _plan_moves_for_new_partitions(relay: BrokerRelay, wanted: DesiredPlacement)
     return MoveAssessment(wanted, observed, goal, LeftoverThrottles((), (), ()))
 
 
-def _run_reassignments(relay: BrokerRelay, found: MoveAssessment) -> Iterator[str]:
+def _run_reassignments(relay: BrokerRelay, found: MoveAssessment, host: Any) -> Iterator[str]:
     """Reassign the partitions a few at a time, yielding progress, then elect preferred leaders."""
     desired, observed, pending = found.wanted, found.seen, dict(found.goal)
     partitions, controller = observed.partitions, observed.controller
     moving: Mapping[TopicPartition, Sequence[int]] = observed.moving
     total = sum(found.incoming_bytes_by_broker.values()) or 1
-    last_progress = last_report = time.monotonic()
+    last_progress = time.monotonic()
+    progress = Progress(last_progress)
     while pending or moving:
         wait_note = ""
         try:
@@ -131,6 +138,9 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment) -> Iterator[st
             batch = select_next_reassignments(
                 pending, partitions, moving, desired.rate, found.written, observed.leaders
             )
+            # An unlock waits until its broker is in sync, which new replicas would keep preventing.
+            if batch and may_urgent_run_be_active(host):
+                batch, wait_note = [], "; waiting for another run to end"
             admin_client.alter_reassignments(ask, {name: pending[name] for name in batch})
             for name in batch:
                 del pending[name]
@@ -142,13 +152,13 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment) -> Iterator[st
                 raise
             wait_note = f"; waiting: {error}"
             controller = _find_controller_address(relay) or controller
-        if time.monotonic() > last_report + _PROGRESS_INTERVAL_S:
-            last_report = time.monotonic()
+        if progress.is_report_due(now := time.monotonic()):
             rest = sum_bytes_by_broker(
                 observed, [*find_added_replicas(pending, partitions).items(), *moving.items()]
             )
+            copied = progress.report(now, 1 - sum(rest.values()) / total, "copied")
             yield (
-                f"{1 - sum(rest.values()) / total:.0%} copied; {len(pending) + len(moving)} "
+                f"{copied}; {len(pending) + len(moving)} "
                 f"partitions to go, {len(moving)} of them in progress{wait_note}"
             )
         gevent.sleep(_PAUSE_S)

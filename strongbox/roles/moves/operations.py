@@ -12,6 +12,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine._long_run import reconnect_if_lost
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
@@ -20,6 +21,7 @@ from strongbox.engine.operations import (
     report_change,
     should_print_changes,
 )
+from strongbox.engine.run_options import SessionError
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.moves import admin_client, executor, reassignment_assessment
@@ -46,8 +48,9 @@ def make_kafka_request_relay(name: str, question: ServerConnection | str) -> Bro
 
     def run(frames: dict[str, list[bytes]]) -> list[list[bytes] | str]:
         call = host_call(relay_requests, connection, frames).within(_LIMIT_S)
+        reconnect_if_lost(relay_host := inventory.get_host(name))
         try:
-            return call.run_on(inventory.get_host(name))
+            return call.run_on(relay_host)
         except HostCallError as error:
             raise ProtocolError(
                 f"{name} could not query the brokers: {error.reason}. Check that host and the SSH "
@@ -67,12 +70,13 @@ def _run_and_log_progress(state: Any, host: Any, lines: Callable[[], Iterator[st
     try:
         for line in lines():
             host.log(line)
+            reconnect_if_lost(host)
             if is_host_lock_lost(host):
                 raise ProtocolError(
                     "this run's lock is gone, so another run may be active: make sure that none "
                     "is, then run again"
                 )
-    except ProtocolError as error:
+    except (ProtocolError, SessionError) as error:
         host.log(str(error), logger.error)
         return False
     return True
@@ -101,9 +105,8 @@ def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
         for line in reassignment_assessment.format_reassignment_plan(assessment):
             logger.info(f"{host.print_prefix}{line}")
     report_change("move partitions")
-    yield FunctionCommand(
-        _run_and_log_progress, (partial(executor.execute_reassignment, ask, assessment),), {}
-    )
+    move = partial(executor.execute_reassignment, ask, assessment, inventory.get_host(host.name))
+    yield FunctionCommand(_run_and_log_progress, (move,), {})
 
 
 @operation()

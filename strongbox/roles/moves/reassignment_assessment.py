@@ -10,7 +10,7 @@ from functools import cached_property
 
 import gevent
 
-from strongbox.operator_io.text import abbreviate
+from strongbox.operator_io.text import abbreviate, format_rough_duration
 from strongbox.roles.moves import admin_client
 from strongbox.roles.moves.admin_client import (
     BrokerRelay,
@@ -371,7 +371,7 @@ def format_reassignment_plan(found: MoveAssessment) -> list[str]:
     if copies:
         size, duration = (
             _format_size(sum(found.incoming_bytes_by_broker.values())),
-            _format_duration(found.min_copy_duration_s),
+            format_rough_duration(found.min_copy_duration_s),
         )
         lines.append(
             f"to other brokers: {format_partition_count(len(copies))}, {size} to copy in about "
@@ -427,9 +427,3 @@ def format_partition_count(number: int) -> str:
 
 def _format_size(size: float) -> str:
     return f"{size / GIB:.1f} GiB" if size >= GIB / 10 else f"{size / MIB:.0f} MiB"
-
-
-def _format_duration(seconds: float) -> str:
-    if seconds < 90:
-        return f"{max(1, round(seconds))} s"
-    return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"

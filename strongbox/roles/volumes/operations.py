@@ -29,6 +29,7 @@ from strongbox.engine.operations import (
     should_print_changes,
     show_diff,
 )
+from strongbox.engine.run_options import is_urgent_run
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes import files, growth, plan
@@ -123,7 +124,9 @@ def plan_or_refuse_volumes(
     }
     for volume in volumes.luks_volumes:
         steps, disk = results[volume.volume], disks[volume.volume]
-        if isinstance(steps, list) and disk.luks and disk.luks.uuid == volume.uuid:
+        if is_urgent_run() and plan.is_serving_during_reencryption(volume.uuid, disk):
+            results[volume.volume] = []
+        elif isinstance(steps, list) and disk.luks and disk.luks.uuid == volume.uuid:
             try:
                 results[volume.volume] = _verify_header_and_add_pin_step(
                     volumes, volume, disk, steps

@@ -528,6 +528,13 @@ def is_open_with_other_key(uuid: str, seen: ObservedDisk) -> bool:
     return bool(is_whole) and _has_pinned_key(uuid, seen) is False
 
 
+def is_serving_during_reencryption(uuid: str, seen: ObservedDisk) -> bool:
+    """Return whether the volume is mounted with a pinned key, and its re-encryption unfinished."""
+    point, opened = seen.mount_point, seen.mapping or _CLOSED
+    is_mounted = point.state == "mounted" and point.source == opened.kernel
+    return bool(seen.header.mandatory_requirements and is_mounted and _has_pinned_key(uuid, seen))
+
+
 def has_volume_in_use(volume: DesiredVolume, seen: ObservedDisk) -> bool:
     """Return whether the disk has this volume, with its setup finished, so that it may hold data.
 

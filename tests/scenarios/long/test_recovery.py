@@ -37,6 +37,29 @@ for path in sys.argv[1:]:
                 break
             print(offset, hashlib.sha256(batch).hexdigest())
 """
+_WRAPPER = "/usr/local/sbin/cryptsetup"
+# While this file exists, the real cryptsetup runs for a small share of the time. It takes small
+# steps, as the part of the volume that it rewrites is blocked.
+_SLOW_CRYPTSETUP = """\
+#!/bin/bash
+[[ $* = *--resume-only* ]] || exec /usr/sbin/cryptsetup "$@"
+/usr/sbin/cryptsetup "$@" --hotzone-size 8M <&0 &
+while [ -e $0 ] && sleep 0.05 && kill -STOP $!; do sleep 1; kill -CONT $!; done
+wait $!
+"""
+# Ends the sshd above the process that holds the run's lock.
+_CUT_CONNECTION = r"""
+set -e
+pid=$(sed -n 's/.*held here by process \([0-9]*\).*/\1/p' /run/strongbox.lock.by)
+until grep -q ^sshd /proc/$pid/comm; do pid=$(cut -d ' ' -f 4 /proc/$pid/stat); done
+kill -KILL $pid
+"""
+
+
+def _count_reencrypted_bytes(cluster):
+    """Return how much of the volume is mapped with the new key; 0 unless cryptsetup is at work."""
+    table = cluster.ssh("kafka2", "dmsetup table strongbox-main-overlay || :").splitlines()
+    return int(table[0].split()[1]) * 512 if len(table) > 1 and "crypt" in table[0] else 0
 
 
 def _read_load(cluster):
@@ -128,9 +151,43 @@ def test_take_snapshots_under_load(cluster):
     }
 
 
-def test_rotate_keys_and_cas_and_revoke(cluster):
+def test_rotate_volume_keys(cluster):
     cluster.deploy("rotate_volume_keys", volumes_rotate="all")
-    cluster.deploy("reencrypt_volumes", volumes_reencrypt_confirm=REENCRYPTED)
+
+
+def test_unlock_one_broker_while_another_is_reencrypted(cluster):
+    """The long run also loses its connection."""
+    old = at_rest.read_keys(cluster, "kafka2")
+    cluster.ssh("kafka2", f"cat >{_WRAPPER} && chmod 755 {_WRAPPER}", stdin=_SLOW_CRYPTSETUP)
+    confirm = f"volumes_reencrypt_confirm={REENCRYPTED}"
+    run = cluster.start("deploys/reencrypt_volumes.py", "--data", confirm)
+    try:
+        until(lambda: run.ended() or _count_reencrypted_bytes(cluster), "re-encrypted data", 3)
+        assert not run.ended(), run.said()
+        cluster.ssh("kafka2", "sh", stdin=_CUT_CONNECTION)
+        before = _count_reencrypted_bytes(cluster)
+        cluster.tool("reboot", "kafka3")
+        assert cluster.active("kafka3") != "active"
+        cluster.deploy("unlock")
+        assert cluster.active("kafka3") == "active"
+        cluster.deploy("access")
+        cluster.deploy("rotate_certs")
+        assert "can be interrupted and resumed" in cluster.refused("site")
+        assert _count_reencrypted_bytes(cluster) > before
+        assert not run.ended(), run.said()
+        cluster.ssh("kafka2", f"rm {_WRAPPER}")
+        output = run.finish()
+    finally:
+        run.process.kill()
+    assert run.process.returncode == 0, output
+    assert re.search(r"\d+% re-encrypted, about .* left", output), output
+    new = at_rest.read_keys(cluster, "kafka2")
+    assert new["volume key"] != old["volume key"]
+    assert at_rest.opens(cluster, "kafka2", new["recovery key"])
+    wait_until_healthy(cluster)
+
+
+def test_rotate_cas_and_revoke(cluster):
     shutil.copy(cluster.lab.clients / "demo/keystore.pem", cluster.lab.folder / "old-ca.pem")
     cluster.refused("rotate_certs", rotate="ca", rotate_again_after_minutes=0)
     cluster.strongbox("clients", "renew", "--all")

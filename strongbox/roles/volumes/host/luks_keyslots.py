@@ -14,7 +14,7 @@ import os
 import subprocess
 import tempfile
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import read_file_lines
@@ -281,6 +281,29 @@ def resume_reencryption(device: str, digest: str, key: bytes) -> None:
     _authenticate_before_reencryption(disk, key)
     disk.run_checked("re-encrypting it", *_REENCRYPT, "--resume-only", disk.path, given=key)
     log_step("keys-reencrypt", device, digest, "go-on")
+
+
+@dataclass(frozen=True)
+class ReencryptionState:
+    """:param done: the fraction of the data that an unfinished re-encryption has rewritten."""
+
+    is_running: bool
+    is_unfinished: bool
+    done: float
+
+
+def read_reencryption_state(device: str) -> ReencryptionState:
+    disk = Disk(device)
+    # cryptsetup inherits the lock of `resume_reencryption`. udev takes only a shared one.
+    is_locked = bool(disk.run_command("flock", "--nonblock", "--shared", disk.path, "true"))
+    header = parse_header_copies(disk.read_exactly(0, 2 * AREA))
+    if not header.mandatory_requirements:
+        # Without an intact copy, both were read while cryptsetup wrote them.
+        return ReencryptionState(is_locked and not header.metadata, False, 0.0)
+    # The first segment has the new key, unless it is the only one or is being rewritten.
+    first = header.metadata["segments"]["0"]
+    size = 0 if first["size"] == "dynamic" or first.get("flags") else int(first["size"])
+    return ReencryptionState(is_locked, True, size / (disk.size - int(first["offset"])))
 
 
 def require_disk_safe_to_overwrite(disk: Disk, uuid: str = "") -> None:

@@ -6,6 +6,7 @@ leaves the host one announcement ahead of the folder, which is not counted here.
 
 from __future__ import annotations
 
+from strongbox.engine.run_options import is_urgent_run
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import WrappedKey
 from strongbox.roles.volumes.files import LuksVolume
@@ -41,6 +42,8 @@ def describe_missing_backup(volume: LuksVolume, found: LuksHeader, records: KeyB
         stored += records.list_hidden_epochs(volume.make_encryption_context(BACKUP), "recovery")
     if recovery > max(stored, default=0):
         return f"the recovery key of epoch {recovery}"
+    if pin and pin.next_volume_key and is_urgent_run():
+        return ""  # the backup from the start of a re-encryption is committed only after its end
     # The previous backup stays pinned until the next is written. A first one has no previous.
     header = min((item.epoch for item in pin.list_entries(BACKUP)), default=0) if pin else 0
     backups = list_header_backups(volume, records)

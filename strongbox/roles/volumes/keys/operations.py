@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TypeVar
 
-from pyinfra import host, logger, state
+from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
@@ -30,6 +30,10 @@ from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.host.trusted_header_digests import write_rotation_requests
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
+from strongbox.roles.volumes.keys._reencryption_wait import (
+    follow_reencryption,
+    wait_for_earlier_reencryption,
+)
 from strongbox.roles.volumes.keys.erasure_record import build_unfinished_record
 from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_update
 from strongbox.roles.volumes.keys.plan import KeyGoal
@@ -247,7 +251,10 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
 
     def act(life: KeyExecutor) -> Iterable[str]:
         add_next_step(keys.commit_reminder)
-        return map(_done, Reencryption(life).run_to_completion())
+        target = inventory.get_host(host.name)
+        wait_for_earlier_reencryption(target, volume)
+        follow = partial(follow_reencryption, target, volume)
+        return map(_done, Reencryption(life, follow=follow).run_to_completion())
 
     yield from _log_and_run_key_steps(volume, keys, steps, act)
 

@@ -7,7 +7,7 @@ so the same recovery key is added again at the end.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
 from strongbox.engine.host_calls import host_call
@@ -56,7 +56,9 @@ def needs_recovery_key_readded(found: LuksHeader) -> bool:
 
 def describe_reencryption_steps(volume: LuksVolume, found: LuksHeader) -> list[str]:
     """Return a description of each remaining step of the volume's re-encryption, for display."""
-    _check_can_reencrypt(volume, found)
+    # A running cryptsetup keeps rewriting one copy of the header after the other.
+    is_rewritten = is_reencryption_in_progress(found)
+    _check_can_reencrypt(volume, found.repaired_header if is_rewritten else found)
     if needs_recovery_key_readded(found):
         return [FINISH]
     return [GO_ON] if is_reencryption_in_progress(found) else [BACKUP, BEGIN, BACKUP, GO_ON, BACKUP]
@@ -74,10 +76,12 @@ class Reencryption:
     """Carries out or resumes the re-encryption of one LUKS volume.
 
     :param offline: allow a volume that is not open, for tests without a device mapper.
+    :param follow: calls the function that rewrites the data, which may take days.
     """
 
     life: KeyExecutor
     offline: bool = False
+    follow: Callable[[Callable[[], None]], None] = lambda rewrite: rewrite()
 
     def run_to_completion(self) -> Iterator[str]:
         """Begin or resume the re-encryption, and yield a description of each completed step.
@@ -118,7 +122,7 @@ class Reencryption:
         token = plan.select_unlocking_token(header.keyslots_and_tokens)
         key = self.life.unwrap_verified_key(header, token)
         call = host_call(resume_reencryption, self.life.volume.device, header.digest, key)
-        self.life.run_call(call.within(REENCRYPTION_LIMIT_S))
+        self.follow(lambda: self.life.run_call(call.within(REENCRYPTION_LIMIT_S)))
         yield GO_ON
         yield from map(str, self.life.run_key_steps_until_done())
 
