@@ -7,6 +7,11 @@ from pathlib import Path
 
 
 def is_locked(file: str) -> bool:
+    """A run that only waits for copied data does not count: see `engine.run_session.TURN_LOCK`."""
+    return _is_held_exclusively(file) or _is_held_exclusively(f"{file}.turn")
+
+
+def _is_held_exclusively(file: str) -> bool:
     try:
         with Path(file).open("rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)

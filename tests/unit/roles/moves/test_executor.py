@@ -94,6 +94,17 @@ def test_reassignment_completes_despite_a_failed_metadata_request(
     assert (kafka.looks, kafka.replicas) == (0, [2])
 
 
+def test_no_reassignment_begins_during_an_urgent_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    kafka = Kafka(monkeypatch)
+    monkeypatch.setattr(executor, "may_urgent_run_be_active", lambda _: kafka.now < 400)
+    wanted, seen = DesiredPlacement(NAMES, off=[1]), admin_client.fetch_assignment(kafka.relay)
+    found = MoveAssessment(wanted, seen, {ORDERS: (2,)}, LeftoverThrottles((), (), ()))
+    lines = executor.execute_reassignment(kafka.relay, found)
+    assert next(lines).endswith("waiting for another run to end") and kafka.replicas == [1]
+    list(lines)
+    assert kafka.replicas == [2]
+
+
 def test_controller_without_partition_metadata_raises_an_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

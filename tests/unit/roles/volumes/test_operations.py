@@ -13,7 +13,7 @@ import pytest
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.roles.custody.protocol import KeyContext
-from strongbox.roles.volumes import files
+from strongbox.roles.volumes import files, operations
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedVolumes
 from strongbox.roles.volumes.luks2_header import AREA, HEADER, parse_luks_summary
 from strongbox.roles.volumes.names import luks_uuid
@@ -116,6 +116,26 @@ def test_mounted_volume_needs_no_command_and_no_custody_call() -> None:
         assert run.commands() == []
         check_all_volumes_unlocked({NAME: run.volumes()})
     assert run.keys.asked == []
+
+
+@pytest.mark.parametrize(("is_urgent", "has_key"), [(True, True), (True, False), (False, True)])
+def test_only_an_urgent_run_accepts_an_authentic_volume_under_reencryption(
+    monkeypatch, is_urgent, has_key
+) -> None:
+    monkeypatch.setattr(operations, "is_urgent_run", lambda: is_urgent)
+    copy, config = MOUNTED.header.first, {"requirements": {"mandatory": ["online-reencrypt-v2"]}}
+    copy = replace(copy, metadata=copy.metadata | {"config": config})
+    seen = replace(
+        MOUNTED,
+        header=replace(MOUNTED.header, first=copy, second=None),
+        mapping=replace(MOUNTED.mapping, on=("dm-3",), has_key_of={UUID: has_key}),
+    )
+    with Run(seen) as run:
+        if is_urgent and has_key:
+            assert run.commands(set_up=False) == []
+        else:
+            with pytest.raises(OperationError, match="re-encrypted" if has_key else "key"):
+                run.commands(set_up=False)
 
 
 def test_a_closed_volume_is_opened_with_its_own_key() -> None:

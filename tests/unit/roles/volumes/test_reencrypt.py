@@ -1,14 +1,18 @@
 """The order of a LUKS re-encryption's steps, and which header backups it makes unusable."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.header_digest_check import ANY_KEY, Pin, check_header
-from strongbox.roles.volumes.keys import reencrypt
+from strongbox.roles.volumes.host.luks_keyslots import ReencryptionState
+from strongbox.roles.volumes.keys import _reencryption_wait, missing_backups, reencrypt
 from strongbox.roles.volumes.keys.header_restore import recover_luks_header
+from strongbox.roles.volumes.scripts import ScriptError
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run
 from tests.unit.simulated_volume import Killed, SimulatedVolume
 
@@ -100,3 +104,31 @@ def test_confirmed_backup_must_decrypt_the_data_to_replace_a_pinned_volume_key(v
     with pytest.raises(Killed):
         recover_luks_header(volume.life())
     assert volume.restore_request == (volume.slots[0], True)
+
+
+def test_urgent_run_does_not_need_the_backup_from_the_start_of_a_reencryption(volume, monkeypatch):
+    def describe(is_urgent):
+        monkeypatch.setattr(missing_backups, "is_urgent_run", lambda: is_urgent)
+        return missing_backups.describe_missing_backup(volume.keys, volume.header(), volume.records)
+
+    in_other_clone = missing_backups.list_header_backups(volume.keys, volume.records)
+    monkeypatch.setattr(missing_backups, "list_header_backups", lambda *_: in_other_clone)
+    steps = _steps(volume)
+    assert reencrypt.BACKUP in steps
+    assert describe(is_urgent=False) and not describe(is_urgent=True)
+    list(steps)
+    assert describe(is_urgent=True)
+
+
+@pytest.mark.parametrize(
+    ("kind", "error"), [("", "has stopped at 50%"), ("CallError", "its cause")]
+)
+def test_cryptsetup_that_ends_early_fails_the_run(volume, monkeypatch, kind, error):
+    def rewrite():
+        raise ScriptError("its cause", 1, kind)
+
+    stopped = ReencryptionState(is_running=False, is_unfinished=True, done=0.5)
+    monkeypatch.setattr(_reencryption_wait, "_read_state", lambda *_: stopped)
+    monkeypatch.setattr(_reencryption_wait, "admit_urgent_runs", nullcontext)
+    with pytest.raises(OperatorError, match=error):
+        _reencryption_wait.follow_reencryption(SimpleNamespace(), volume.keys, rewrite)

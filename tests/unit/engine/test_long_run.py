@@ -1,0 +1,124 @@
+"""Sharing a run's lock, which real processes hold over SSH."""
+
+import subprocess
+from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from strongbox.engine import _long_run, run_options, run_session
+from strongbox.engine._long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
+from strongbox.engine.deploy_needs import DeployNeeds
+from strongbox.engine.run_options import RunOptions, SessionError
+from strongbox.roles.tls.host.run_lock import is_locked
+from strongbox.wiring._deployed_commit import _Recorder
+from tests.support.execution.speed import until
+from tests.support.hosts.ssh_host import SshHost
+
+
+@pytest.fixture
+def runs(tmp_path, monkeypatch):
+    """Begins runs, which each have their own connection to the same host."""
+    lock, servers, numbers = str(tmp_path / "lock"), [], count()
+    for name in ("_HOLD_LOCK", "TURN_LOCK"):
+        text = getattr(run_session, name).replace(run_session.LOCK, lock)
+        monkeypatch.setattr(run_session, name, text)
+    monkeypatch.setattr(_long_run, "_RETRY_S", 0.01)
+
+    def connect():
+        servers.append(SshHost(tmp_path / f"host{next(numbers)}"))
+        return servers[-1].host
+
+    def begin(name, **needs):
+        host, deploys = connect(), (DeployNeeds(name=name, **needs),)
+        host.state.strongbox_options = RunOptions(deploys=deploys, is_essential=name == "unlock")
+        host.connector.connect = lambda: vars(host.connector).update(
+            client=connect().connector.client
+        )
+        monkeypatch.setattr(run_options, "state", host.state)
+        run_session._acquire_host_lock(host)
+        return host
+
+    def is_free():
+        """As earlier releases test it."""
+        return subprocess.call(["flock", "--nonblock", lock, "true"]) == 0
+
+    yield SimpleNamespace(begin=begin, is_free=is_free, is_changing=lambda: is_locked(lock))
+    for server in servers:
+        server.close()
+
+
+def _disconnect(host):
+    host.connector.client.close()
+
+
+@pytest.mark.parametrize("name", ["unlock", "access"])
+def test_one_urgent_run_at_a_time_is_admitted_and_waited_for(runs, name, monkeypatch):
+    move = runs.begin("move_partitions")
+    with pytest.raises(SessionError, match=r"holds the lock .*move-partitions"):
+        runs.begin(name)
+    with admit_urgent_runs(move):
+        until(lambda: not runs.is_changing(), "the shared lock")
+        assert not runs.is_free() and not may_urgent_run_be_active(move)
+        with pytest.raises(SessionError, match=r"move-partitions .* can be interrupted"):
+            runs.begin("site")
+        urgent = runs.begin(name)
+        assert runs.is_changing() and may_urgent_run_be_active(move)
+        with pytest.raises(SessionError, match=rf"holds the lock .*\({name} since"):
+            runs.begin("unlock")
+        pause = SimpleNamespace(sleep=lambda _: _disconnect(urgent))
+        monkeypatch.setattr(_long_run, "gevent", pause)
+    assert urgent.connector.strongbox_lock.closed
+    with pytest.raises(SessionError, match=r"holds the lock .*move-partitions"):
+        runs.begin(name)
+
+
+def test_urgent_run_stays_protected_when_the_long_run_is_killed(runs):
+    run_session.share_host_lock(move := runs.begin("move_partitions"))
+    until(lambda: not runs.is_changing(), "the shared lock")
+    runs.begin("unlock")
+    _disconnect(move)
+    until(lambda: not Path(f"/proc/{move.connector.strongbox_holder}").exists(), "its end")
+    assert not runs.is_free()
+
+
+def test_run_with_further_steps_admits_nobody(runs):
+    move = runs.begin("move_partitions", has_own_steps=True)
+    with admit_urgent_runs(move), pytest.raises(SessionError, match="holds the lock"):
+        runs.begin("unlock")
+
+
+@pytest.mark.parametrize("between", [[], ["unlock", "access"], ["site", "unlock"]], ids=str)
+def test_run_reconnects_unless_one_that_is_not_urgent_came_between(runs, between):
+    run_session.share_host_lock(move := runs.begin("move_partitions"))
+    _disconnect(move)
+    for name in between:
+        until(runs.is_free, "the end of the lock")
+        _disconnect(runs.begin(name))
+    if "site" in between:
+        with pytest.raises(SessionError, match=r"was disconnected \(site since .*run again"):
+            _long_run.reconnect_if_lost(move)
+        return
+    _long_run.reconnect_if_lost(move)
+    until(lambda: not runs.is_changing(), "the shared lock")
+    assert not runs.is_free()
+
+
+def test_commit_is_recorded_before_an_urgent_run_can_record_a_newer_one(runs):
+    move, written = runs.begin("move_partitions"), []
+    recorder = _Recorder(SimpleNamespace(format_record=str), [move.name], is_forced=True)
+    recorder._write = written.append
+    move.state.add_callback_handler(recorder)
+    move.state.activate_host(move)
+    with admit_urgent_runs(move):
+        assert written == [move]
+    recorder.operation_end(move.state, "")
+    assert written == [move]
+
+
+def test_progress_has_the_remaining_time_and_few_lines_a_day():
+    assert Progress(0, 0.5).report(3600, 0.6, "copied") == "60% copied, about 4.0 h left"
+    progress, times = Progress(0), range(0, 86_400, 10)
+    lines = [progress.report(now, 0, "copied") for now in times if progress.is_report_due(now)]
+    assert {*lines} == {"0% copied"} and 96 < len(lines) < 120
