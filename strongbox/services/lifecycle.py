@@ -251,6 +251,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
             f"look at {node.layout.logs} and journalctl -u {node.layout.service}",
             node.layout.logs,
             node.log.redact,
+            f"{node.settings.prefix}_start_timeout_s",
         )
 
     def observe_all(

@@ -108,16 +108,18 @@ def start_unit_commands(
     hint: str,
     logs: str = "",
     redact: Redact = mask_text_secrets,
+    setting: str = "",
 ) -> Commands:
     """Yield the commands that start or restart a unit and wait until it is ready.
 
     If either fails, it names the cause and quotes the unit's logs.
 
     :param verb: ``start`` or ``restart``.
-    :param timeout_s: seconds until the start counts as failed, unless the process is still busy.
+    :param timeout_s: seconds without progress until the start counts as failed.
     :param hint: where the operator should look next, for the error.
     :param logs: the folder of the unit's log files, if it has any.
     :param redact: masks the secrets in the lines that are quoted.
+    :param setting: the name of the setting for *timeout_s*, for the error.
     """
     attempt = StartAttempt(f"{unit}.service", logs, redact)
     # A unit whose condition is not met is skipped without an error, and would be waited for.
@@ -128,7 +130,7 @@ def start_unit_commands(
         condition=f"{unit} to {verb}",
         attempt=attempt,
     )
-    wait = StartWait(unit, timeout_s, hint)
+    wait = StartWait(unit, timeout_s, hint, setting)
     call = (
         host_call(wait_until_command_succeeds, wait, ready)
         if isinstance(ready, str)

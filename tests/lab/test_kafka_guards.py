@@ -46,7 +46,9 @@ def test_frozen_broker_is_drift_and_the_wait_for_it_times_out(cluster: Cluster) 
         assert "Kafka: start stopped nodes" in found.stdout
         output = said(cluster.pyinfra("-y", "--data", "kafka_start_timeout_s=10"))
         assert "wait for Kafka: it is running, but not ready" in output
-        assert "kafka did not come back within 10 s" in output
+        assert (
+            "kafka did not come back within" in output and "kafka_start_timeout_s is 10" in output
+        )
     finally:
         cluster.ssh("kafka3", "systemctl kill -s CONT kafka")
     cluster.site()

@@ -113,7 +113,7 @@ def test_a_crash_loop_after_the_start_shows_the_service_log(small: Cluster) -> N
     assert "kafka1: still waiting, as systemd restarts it:" in early
     assert "zookeeper failed: Java (ExecStart=" in early and "zookeeper failed: Java (" in last
     assert f"{LOGS}/zookeeper.log:" in final and "No snapshot found" in final
-    assert "zookeeper did not come back within 90 s" in final
+    assert "zookeeper did not come back within" in final and "start_timeout_s is 90" in final
 
 
 def test_start_command_that_exceeds_the_start_timeout_is_named_in_the_error(small: Cluster) -> None:

@@ -88,7 +88,8 @@ def test_frozen_server_is_drift_and_is_waited_for(cluster: Cluster) -> None:
         assert "zk2" in drift.stdout
         output = said(cluster.pyinfra("-y", "--data", "zookeeper_start_timeout_s=10"))
         assert "wait for ZooKeeper: it is running, but not ready" in output
-        assert "zk2: zookeeper did not come back within 10 s" in output
+        assert "zk2: zookeeper did not come back within" in output
+        assert "zookeeper_start_timeout_s is 10" in output
     finally:
         cluster.ssh("zk2", f"kill -CONT {PID}")
     assert cluster.pyinfra("-y").returncode == 0

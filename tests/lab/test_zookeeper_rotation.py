@@ -73,7 +73,8 @@ def test_frozen_broker_is_named_when_the_rotation_times_out(cluster: Cluster) ->
         patience = ("--data", "kafka_start_timeout_s=30")
         output = said(cluster.pyinfra("-y", *only, *patience, deploy=ROTATE))
         last = output.splitlines()[-1]
-        assert f"{frozen} failed (kafka did not come back within 30 s, as it is frozen" in last
+        assert f"{frozen} failed (kafka did not come back within" in last
+        assert "as it is frozen" in last
     finally:
         cluster.ssh(frozen, "systemctl kill --signal CONT kafka")
     rotate(cluster)

@@ -56,6 +56,10 @@ def _dump(service, folder, java="java", edit=lambda script: script):
     return result
 
 
+def _shorten_extraction_limit(script):
+    return script.replace('"${minutes}m" tail', "2 tail")
+
+
 def _measure_page_tables_kib(service):
     return int(re.search(r"VmPTE:\s+(\d+)", Path(f"/proc/{service.pid}/status").read_text())[1])
 
@@ -74,8 +78,17 @@ def test_extraction_that_does_not_end_is_stopped_and_leaves_nothing(service, tmp
     java = tmp_path / "java"
     java.write_text('#!/bin/sh\n[ "$1" != -m ] || exec sleep 600\necho jdk.hotspot.agent@17\n')
     java.chmod(0o755)
-    result = _dump(
-        service, tmp_path, java, lambda it: it.replace('"${minutes}m" "$java"', '1 "$java"')
-    )
+    result = _dump(service, tmp_path, java, _shorten_extraction_limit)
     assert result.returncode == 1 and "raise hardening_heap_dump_minutes" in result.stderr
     assert not (tmp_path / "kafka/dump").exists()
+
+
+def test_extraction_goes_on_while_it_writes_and_the_lifetime_begins_after_it(service, tmp_path):
+    java = tmp_path / "java"
+    write = 'for _ in $(seq 25); do sleep .2; echo >>"$6"; done'
+    java.write_text(f'#!/bin/sh\n[ "$1" != -m ] || {write}\necho jdk.hotspot.agent@17\n')
+    java.chmod(0o755)
+    result = _dump(service, tmp_path, java, _shorten_extraction_limit)
+    assert result.returncode == 0, result.stderr
+    expires = int(re.search(r"-ge (\d+)", (tmp_path / "remover.service").read_text())[1])
+    assert expires >= int((tmp_path / "kafka/dump/kafka.hprof").stat().st_mtime) + 3600

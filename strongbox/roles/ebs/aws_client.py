@@ -748,13 +748,21 @@ class EbsAwsClient:
         self._changed.setdefault(volume, {}).update(expected)
 
     def wait_for_snapshot(self, snapshot: str, patience_s: float) -> None:
-        latest = self._wait_for_resource(
-            "snapshot",
-            snapshot,
-            parse_snapshot,
-            lambda item: item.state in ("completed", "error"),
-            patience_s,
-        )
+        """Poll until a snapshot is complete, or its percentage stays the same for *patience_s*."""
+        began, percentages = time.monotonic(), set[str]()
+
+        def has_ended_or_advanced(item: EbsSnapshot) -> bool:
+            if not percentages:
+                percentages.add(item.progress)
+            return item.state in ("completed", "error") or item.progress not in percentages
+
+        while True:
+            latest = self._wait_for_resource(
+                "snapshot", snapshot, parse_snapshot, has_ended_or_advanced, patience_s
+            )
+            if latest is None or latest.state != "pending" or latest.progress in percentages:
+                break
+            percentages.add(latest.progress)
         if latest is not None and latest.state == "error":
             raise AwsError(
                 f"AWS: {snapshot} failed: {latest.reason.rstrip('.') or 'AWS gives no reason'}: "
@@ -762,8 +770,9 @@ class EbsAwsClient:
             )
         if latest is None or latest.state != "completed":
             raise AwsError(
-                f"AWS: {snapshot} is not complete after {patience_s:g} s "
-                f"({latest.progress if latest else 'not found'}): run again to wait for longer"
+                f"AWS: {snapshot} is not complete after {time.monotonic() - began:.0f} s "
+                f"({latest.progress if latest else 'not found'}), and has not advanced for "
+                f"{patience_s:g} s: run again to wait for longer, or raise ebs_wait_s"
             )
         self._changed[snapshot] = {"state": latest.state}
 

@@ -139,7 +139,8 @@ class EbsSettings(RoleSettings):
         ge=10,
         le=86400,
         description="Timeout in seconds for creating, attaching, enlarging or detaching a volume, "
-        "and for a change to become visible in AWS. Snapshots get twelve times as long.",
+        "and for a change to become visible in AWS. Snapshots get twelve times as long, and more "
+        "while they progress.",
     )
 
     @model_validator(mode="after")

@@ -547,8 +547,8 @@ class KafkaSettings(KafkaNodeSettings):
     )
     start_timeout_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=300,
-        description="Timeout in seconds for a broker to become ready after a start. It is six "
-        "times as long while the process is still busy, as it is with log recovery after a crash.",
+        description="Seconds that a starting broker may go without progress in log recovery or "
+        "replication. It is six times as long while the process is still busy.",
     )
     new_properties: Names = Field(
         default=(),

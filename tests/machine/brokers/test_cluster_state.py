@@ -8,6 +8,7 @@ import pytest
 
 from lab.load import read_properties
 from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.roles.kafka.host.partition_state import measure_lagging_replicas
 from strongbox.roles.kafka.shell_commands import make_in_sync_call, make_partition_state_call
 from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperAccess
 from strongbox.services.host import quorum_admin, zookeeper_migration_state
@@ -21,6 +22,8 @@ def test_a_running_broker_is_in_sync_and_reports_its_cluster(broker: Running) ->
     for node in (broker.first, broker.node):
         until(lambda node=node: call_locally(make_in_sync_call(node)), "the broker's readiness")
     assert call_locally(make_partition_state_call(broker.node)).racks == {1: "", 2: ""}
+    (access,) = make_partition_state_call(broker.node).arguments
+    assert call_locally(host_call(measure_lagging_replicas, access)) == 0
 
 
 def test_new_kraft_storage_is_formatted_with_the_running_clusters_id(

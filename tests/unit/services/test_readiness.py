@@ -20,14 +20,18 @@ class Service:
     def __init__(self, folder):
         self.folder, self.now, self.pid, self.used = folder, 0, 7, 0
         self.ticks, self.state, self.step = 200, "S", lambda: None
+        self.reads = self.writes = 0  # bytes per second
 
     def sleep(self, _):
         self.now += 5
+        assert self.now < 2000, "it does not end"
         self.used += self.ticks
         self.step()
         (self.folder / "pid").write_text(f"{self.pid}\n")
         stat = self.folder / f"proc/{self.pid}/stat"
         stat.parent.mkdir(parents=True, exist_ok=True)
+        counts = f"read_bytes: {self.reads * self.now}\nwrite_bytes: {self.writes * self.now}\n"
+        stat.with_name("io").write_text(counts)
         stat.write_text(
             f"{self.pid} (java (x) y) {self.state} 1 1 1 0 -1 0 0 0 0 0 {self.used} 0 0"
         )
@@ -87,15 +91,43 @@ def test_wait_for_a_busy_or_restarting_process_has_an_upper_limit(service, chang
     assert least <= service.now <= most < WAIT.longest_s
 
 
-@pytest.mark.parametrize(("until", "least", "most"), [(150, 210, 220), (900, 360, 370)])
+@pytest.mark.parametrize(("until", "least", "most"), [(150, 210, 220), (900, 960, 970)])
 def test_wait_continues_while_work_decreases_and_says_what_is_left(service, until, least, most):
     def check():
         remaining = 1000 - min(service.now, until)
         raise NotReadyError(f"{remaining} are left", remaining)
 
     service.ticks = 0
-    assert f"(last seen: {1000 - min(until, 360)} are left; " in service.error(check)
+    assert f"(last seen: {1000 - until} are left; " in service.error(check)
     assert least <= service.now <= most
+
+
+def test_a_process_that_reads_its_disk_is_waited_for_without_a_limit(service):
+    service.ticks, service.reads = 50, 1 << 20
+    wait_until_ready(WAIT, lambda: service.now >= 600)
+    assert service.now == 600
+
+
+@pytest.mark.parametrize("fault", ["slow crash loop", "only logs", "only serves other partitions"])
+def test_disk_activity_that_leads_nowhere_has_an_upper_limit(service, fault):
+    def check():
+        raise NotReadyError("", 1 if "serves" in fault else None)
+
+    service.reads, service.writes = 0 if "logs" in fault else 1 << 20, 1 << 20
+    if "crash" in fault:
+        service.step = lambda: setattr(service, "pid", 7 + service.now // 100)
+    assert "did not come back" in service.error(check)
+    assert service.now <= 460
+
+
+def test_wait_continues_while_one_large_partition_is_copied(service):
+    def check():
+        raise NotReadyError("1 is left", 1, lambda: min(service.now, 600))
+
+    service.ticks = 0
+    with pytest.raises(CallError) as raised:
+        wait_until_ready(StartWait("kafka", 60, "", "kafka_start_timeout_s"), check)
+    raised.match("within 660 s .*; no progress for 60 s, and kafka_start_timeout_s is 60:")
 
 
 def test_timeout_names_a_crash_loop(service):

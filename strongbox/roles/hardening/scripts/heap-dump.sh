@@ -11,7 +11,7 @@ die() { printf '%s\n' "$(uname -n): $1" >&2; exit 1; }
 give_up() {
     said=$(tail -n 1 "$folder/log" 2>/dev/null) || :
     rm -rf "$folder"
-    [ "$1" != 124 ] || die "the dump of $unit took more than $minutes minutes: raise hardening_heap_dump_minutes"
+    [ "$1" != 124 ] || die "copying the memory of $unit took more than $minutes minutes: raise hardening_heap_dump_minutes"
     die "$2${said:+ (last output: $said)}"
 }
 
@@ -72,10 +72,26 @@ timeout -k 10 "${minutes}m" gdb --nx --batch --pid "$pid" \
     --eval-command="gcore $folder/threads" --eval-command="$add_memory" \
     </dev/null >/dev/null 2>"$folder/log" && [ -s "$folder/core" ] ||
     give_up $? "the memory of $unit cannot be read: check that it is running, and the free space in $root"
+# expire_in MINUTES
+expire_in() {
+    sed -i "s/ -ge [0-9]* / -ge $(($(date +%s) + 60 * $1)) /" $remover.service
+    systemctl daemon-reload
+}
 # Not under nice, where it would starve beside a busy service.
-timeout -k 10 "${minutes}m" "$java" -m jdk.hotspot.agent/sun.jvm.hotspot.SALauncher jmap --binaryheap \
+"$java" -m jdk.hotspot.agent/sun.jvm.hotspot.SALauncher jmap --binaryheap \
     --dumpfile "$file.new" --exe "$(readlink -f "/proc/$pid/exe")" --core "$folder/core" \
-    >"$folder/log" 2>&1 && [ -s "$file.new" ] ||
-    give_up $? "no heap found in the core of $unit"
+    >"$folder/log" 2>&1 &
+extraction=$! began=$(date +%s) size=0
+# It may take any time while the file grows.
+while expire_in $((minutes + 1)); ! timeout "${minutes}m" tail --pid $extraction -f /dev/null; do
+    before=$size
+    size=$(stat -c %s "$file.new" 2>/dev/null) || size=0
+    [ "$size" -le "$before" ] || continue
+    kill -KILL $extraction || :
+    stalled="wrote nothing in the last $minutes of $((($(date +%s) - began) / 60)) minutes"
+    give_up 1 "the dump of $unit $stalled: raise hardening_heap_dump_minutes"
+done
+wait $extraction && [ -s "$file.new" ] || give_up $? "no heap found in the core of $unit"
+expire_in "$minutes"
 rm -f "$folder/core" "$folder/threads" "$folder/log"
 mv "$file.new" "$file" || die "the dump expired before it was complete: raise hardening_heap_dump_minutes"

@@ -11,6 +11,7 @@ from strongbox.roles.kafka.host.partition_state import (
     BrokerAccess,
     count_isrs_to_join,
     has_joined_all_isrs,
+    measure_lagging_replicas,
 )
 from strongbox.services.host.readiness import NotReadyError, StartWait, wait_until_ready
 
@@ -77,5 +78,9 @@ def _require_ready(listeners: list[TlsListener], access: BrokerAccess) -> bool:
     if remaining is None:
         raise NotReadyError("it does not report itself as a live broker")
     if remaining:
-        raise NotReadyError(f"partitions not in sync: {remaining}", remaining)
+        raise NotReadyError(
+            f"partitions not in sync: {remaining}",
+            remaining,
+            lambda: measure_lagging_replicas(access),
+        )
     return True

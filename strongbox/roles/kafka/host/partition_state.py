@@ -22,7 +22,9 @@ from strongbox.protocol.kafka_api import (
     MIN_ISR,
     OF_TOPIC,
     ClusterMetadata,
+    describe_log_dirs_request,
     fetch_topic_configs,
+    parse_log_dirs,
 )
 from strongbox.protocol.polling import poll
 
@@ -199,6 +201,20 @@ def count_isrs_to_join(access: BrokerAccess) -> int | None:
         return None
     own = [item for item in known.partitions if access.broker in item.replicas]
     return sum(access.broker not in item.isr for item in own)
+
+
+def measure_lagging_replicas(access: BrokerAccess) -> int:
+    """Return the bytes in those replicas of this host's broker that are not in sync."""
+
+    def measure(ask: Transport) -> int:
+        partitions = fetch_cluster_metadata(ask).partitions
+        lagging = {
+            (item.topic, item.number) for item in partitions if access.broker not in item.isr
+        }
+        folders = parse_log_dirs(ask(describe_log_dirs_request()))
+        return sum(folder.partitions.get(name, 0) for folder in folders for name in lagging)
+
+    return query_any_server(access.connection.to(access.connection.servers[0]), measure)
 
 
 def wait_until_out_of_isrs(access: BrokerAccess, timeout_s: int) -> bool:

@@ -94,6 +94,6 @@ def test_the_wait_for_a_worker_succeeds_only_if_it_is_healthy(asked, monkeypatch
     monkeypatch.setattr(Answers, "said", {"/health": (200, b"")})
     call_locally(call)
     monkeypatch.setattr(Answers, "said", {"/health": (503, b"")})
-    said = r"kafka-connect did not come back within 0 s \(last seen: .+\): see its"
+    said = r"kafka-connect did not come back within \d+ s \(last seen: .+\): see its"
     with pytest.raises(HostCallError, match=said):
         call_locally(call)

@@ -394,6 +394,15 @@ def test_failed_or_timed_out_snapshot_raises_an_error(stubs):
         stubs.aws().wait_for_snapshot("snap-1", 3)
 
 
+def test_snapshot_is_waited_for_while_it_progresses(stubs):
+    for percent in range(90, 101):
+        state = "pending" if percent < 100 else "completed"
+        item = {"SnapshotId": "snap-1", "State": state, "Progress": f"{percent}%"}
+        stubs.answer("ec2", "describe_snapshots", {"Snapshots": [item]})
+    (client := stubs.aws()).wait_for_snapshot("snap-1", 3)
+    assert client._changed["snap-1"] == {"state": "completed"}
+
+
 @pytest.mark.parametrize("request_s", [0, 25, 100])
 @pytest.mark.parametrize(
     "act",
