@@ -38,7 +38,8 @@ def admit_urgent_runs(host: Any) -> Iterator[None]:
     """
     deploys = getattr(getattr(host.state, "strongbox_options", None), "deploys", ())
     locked = _list_locked_hosts(host)
-    if host not in locked or len(deploys) != 1 or deploys[0].has_own_steps or not deploys[0].name:
+    is_single_deploy = len(deploys) == 1 and all(it.name and not it.has_own_steps for it in deploys)
+    if host not in locked or not is_single_deploy:
         yield
         return
     for handler in host.state.callback_handlers:

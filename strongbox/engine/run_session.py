@@ -60,7 +60,8 @@ _MAX_LINE = 300
 _HOLD_LOCK = (
     f"bash -c 'umask 077; by={LOCK}.by turn={TURN_LOCK}; exec 9>>{LOCK} 8>>$turn; "
     f'chmod 600 {LOCK}; IFS= read -r who; me="$who, held here by process $$"; alone=1; '
-    "flock --nonblock 9 || { alone=; [[ $0 =~ ^(urgent|reclaim)$ ]] && flock -ns 9; } || "
+    "flock --nonblock 9 || { alone=; [[ $0 =~ ^(urgent|reclaim)$ ]] && "
+    "flock --nonblock --shared 9; } || "
     f"{{ cat $by; exit {_CONFLICT}; }}; flock -w 1 8 || {{ cat $turn; exit {_CONFLICT}; }}; "
     'echo "$me" >$turn; last=$(tail -n 1 $by 2>/dev/null); '
     'if [[ $0 = reclaim && $last && $last != "$who,"* ]]; then '
@@ -70,7 +71,7 @@ _HOLD_LOCK = (
     f"echo held $$ $({_PRINT_HOST_INFO}); "
     f"while IFS= read -r -t {_BEAT_S} line || [ $? -gt 128 ]; do "
     'if [[ $line = share ]]; then echo "$me; it is copying data, and can be interrupted and '
-    'resumed" >$by; flock -s 9; flock -u 8; '
+    'resumed" >$by; flock --shared 9; flock -u 8; '
     f"elif [[ $line ]]; then (umask 022; mkdir -p {Path(VERSION_FILE).parent}; "
     f'echo "$line" >{VERSION_FILE}); fi; '
     f"echo; done'"

@@ -57,7 +57,7 @@ def _dump(service, folder, java="java", edit=lambda script: script):
 
 
 def _shorten_extraction_limit(script):
-    return script.replace('"${minutes}m" tail', "2 tail")
+    return script.replace('"${minutes}m" sh', "3 sh")
 
 
 def _measure_page_tables_kib(service):

@@ -82,8 +82,9 @@ expire_in() {
     --dumpfile "$file.new" --exe "$(readlink -f "/proc/$pid/exe")" --core "$folder/core" \
     >"$folder/log" 2>&1 &
 extraction=$! began=$(date +%s) size=0
+await="while test -e /proc/$extraction; do sleep 1; done"
 # It may take any time while the file grows.
-while expire_in $((minutes + 1)); ! timeout "${minutes}m" tail --pid $extraction -f /dev/null; do
+while expire_in $((minutes + 1)); ! timeout "${minutes}m" sh -c "$await"; do
     before=$size
     size=$(stat -c %s "$file.new" 2>/dev/null) || size=0
     [ "$size" -le "$before" ] || continue
