@@ -1,15 +1,21 @@
-"""Enrolls a host that the operator has confirmed: has its TPM seal a key, and pins that."""
+"""Enrolls a host that the operator has confirmed: has its TPM seal a key, and pins that.
+
+Nothing is installed, sealed or pinned before the run is approved. With ``-y`` that is at once, and
+otherwise in the plan's first step.
+"""
 
 from __future__ import annotations
 
-import hashlib
-import ssl
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from pyinfra import logger
+import pyinfra
+from pyinfra import logger, state
+from pyinfra.api.command import FunctionCommand
+from pyinfra.api.operation import operation
 
 from strongbox.engine import ssh_channel
 from strongbox.engine.host.tpm_identity import provide_identity
@@ -18,18 +24,136 @@ from strongbox.engine.host_identity import (
     HostIdentityError,
     HostPin,
     describe_opting_out,
+    get_pin,
+    is_confirmed,
+    list_confirmations,
     normalize_certificate,
 )
-from strongbox.engine.operations import host_distro
-from strongbox.engine.run_options import SessionError
+from strongbox.engine.operations import (
+    Commands,
+    fail_operation,
+    host_distro,
+    once_per_run,
+    report_change,
+)
+from strongbox.engine.run_options import SessionError, get_run_options
 from strongbox.engine.ssh_frame import FramedCommand
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.confirmation import ask_for_enter
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.system.distros import PackageNeed
 
 # A new host may lack them all. systemd loads the TPM's libraries, but does not depend on them.
 _PACKAGES = (PackageNeed.PYTHON, PackageNeed.OPENSSL, PackageNeed.TPM)
 _INSTALL_LIMIT_S = 3600
+_RunOnAll = Callable[[Callable[[Any], None], Sequence[Any]], None]
+
+
+@dataclass
+class _Enrollments:
+    """A run's admitted hosts, and the work that waits for the approval of its plan."""
+
+    hosts: list[Any] = field(default_factory=list)
+    deferred: list[Callable[[], None]] = field(default_factory=list)
+
+
+def _get_enrollments() -> _Enrollments:
+    return once_per_run("enrollments", _Enrollments)
+
+
+def _select_confirmed(hosts: Iterable[Any]) -> dict[Any, HostPin]:
+    """Return the hosts whose confirmation matches their pin, or the lack of one."""
+    return {
+        host: pin
+        for host in filter(is_confirmed, hosts)
+        if (pin := get_pin(host))
+        and pin.format_confirmation(host.name) in list_confirmations(host.inventory)
+    }
+
+
+def _is_approved() -> bool:
+    # A deploy that sets the exit code has no plan: it works while pyinfra would make one.
+    has_no_plan = any(it.sets_exit_code for it in get_run_options().deploys)
+    return has_no_plan or state.is_executing or not state.check_for_changes
+
+
+def waive_confirmed_pins(hosts: Sequence[Any], may_change: bool) -> None:
+    """Trust the confirmed hosts for their SSH keys, in this process only.
+
+    Even a plan gives a host the sudo password and believes its replies. So the operator is asked
+    before an existing pin is waived, and a dry run enforces it.
+    """
+    confirmed = _select_confirmed(hosts)
+    replaced = ", ".join(host.name for host, pin in confirmed.items() if pin.exists)
+    if replaced and may_change and pyinfra.is_cli and not _is_approved():
+        try:
+            refusal = ask_for_enter(f"trust whichever machine answers as {replaced}")
+        except EOFError as error:
+            refusal = str(error)
+        if refusal:
+            raise SessionError(refusal)
+    for pin in confirmed.values():
+        pin.is_waived |= may_change or (get_run_options().dry and not pin.exists)
+
+
+def merge_refusals(refusals: Sequence[HostIdentityError]) -> HostIdentityError:
+    """Return one error for all hosts, so that one confirmation is enough."""
+    reasons = {name: reason for it in refusals for name, reason in it.reasons.items()}
+    pins = {name: pin for it in refusals for name, pin in it.pins.items()}
+    how = next(iter(pins.values())).how_to_confirm
+    if get_run_options().dry and any(pin.exists for pin in pins.values()):
+        how = f"leave out --dry, and {how}"
+    return HostIdentityError(reasons, how, list_confirmations(state.inventory), pins)
+
+
+def enroll_once_approved(hosts: Sequence[Any], may_change: bool, run_on_all: _RunOnAll) -> None:
+    """Enroll those of the admitted hosts that are confirmed, now or in `plan_enrollment`'s step."""
+    confirmed, enrollments = _select_confirmed(hosts), _get_enrollments()
+    enrollments.hosts += hosts
+    for host in hosts:
+        if is_confirmed(host) and host not in confirmed:
+            logger.info(f"{host.name}: its TPM is enrolled already")
+
+    def enroll() -> None:
+        run_on_all(lambda host: enroll_host(host, confirmed[host]), [*confirmed])
+
+    if not may_change:
+        if names := ", ".join(host.name for host, pin in confirmed.items() if pin.is_waived):
+            logger.warning(f"the TPM of {names} would be enrolled first")
+    elif confirmed and _is_approved():
+        enroll()
+    elif confirmed:
+        enrollments.deferred.append(enroll)
+
+
+def plan_enrollment() -> None:
+    """Add the step that enrolls hosts, if any wait for it. Every host calls this before its steps.
+
+    They all wait for the same work, which may be for a host outside ``--limit``.
+    """
+    if not list_confirmations(state.inventory) or get_run_options().dry or _is_approved():
+        return
+    if names := ", ".join(sorted(host.name for host in _select_confirmed(state.inventory))):
+        key = f"enrollment step of {pyinfra.host.name}"
+        once_per_run(key, lambda: _enroll_deferred(name="Enroll TPMs", names=names))
+
+
+@operation()
+def _enroll_deferred(names: str) -> Commands:
+    def enroll() -> str:
+        try:
+            for work in _get_enrollments().deferred:
+                work()
+        except SessionError as error:
+            return str(error)  # cached, so that the next host does not try again
+        return ""
+
+    def wait(state: Any, host: Any) -> bool:
+        problem = once_per_run("deferred enrollments", enroll)
+        return fail_operation(state, host, problem) if problem else True
+
+    report_change(f"pin the TPM of {names}")
+    yield FunctionCommand(wait, (), {})
 
 
 def enroll_host(host: Any, pin: HostPin) -> None:
@@ -47,13 +171,13 @@ def enroll_host(host: Any, pin: HostPin) -> None:
         raise _make_failure(host, pin, error.reason) from None
     except ValueError:
         raise _make_failure(host, pin, "its reply is not a valid certificate") from None
-    host.connector.strongbox_pin = replace(
+    new = host.connector.strongbox_pin = replace(
         pin, exists=True, certificate=certificate, is_waived=False, proven_on=None
     )
     try:
         ssh_channel.require_identity(host)
     except HostIdentityError as error:
-        raise _make_failure(host, pin, error.reasons[host.name]) from None
+        raise _make_failure(host, pin, new.claim or error.reasons[host.name]) from None
     if certificate == pin.certificate:
         logger.info(f"{host.name}: its TPM is enrolled already")
         return
@@ -66,15 +190,11 @@ def enroll_host(host: Any, pin: HostPin) -> None:
         raise SessionError(
             f"{pin.path} cannot be written ({error.strerror}): fix that, and run again"
         ) from None
-    former = f", in place of {_fingerprint(pin.certificate)}" if pin.certificate else ""
+    former = f", in place of sha256 {pin.fingerprint}" if pin.certificate else ""
     logger.warning(
-        f"{host.name}: its TPM is now enrolled with the certificate {_fingerprint(certificate)}"
+        f"{host.name}: its TPM is now enrolled with the certificate sha256 {new.fingerprint}"
         f"{former}: commit {pin.path}"
     )
-
-
-def _fingerprint(certificate: str) -> str:
-    return f"sha256 {hashlib.sha256(ssl.PEM_cert_to_DER_cert(certificate)).hexdigest()}"
 
 
 def _make_failure(host: Any, pin: HostPin, reason: str) -> SessionError:

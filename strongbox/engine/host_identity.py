@@ -8,8 +8,10 @@ creates them. They are found from a host's data, so that no deploy, command or r
 from __future__ import annotations
 
 import hashlib
+import re
 import shlex
-from collections.abc import Iterable, Mapping
+import ssl
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -32,6 +34,8 @@ CONFIRM_SETTING = "common_identity_confirm"
 BY_REPEATING = "repeat the command with {}"
 BY_UNLOCKING = "run `pyinfra INVENTORY deploys/unlock.py {}`"
 _LONGEST_NAME = 200  # a DNS name can be too long for a file
+# In the confirmation, a host's name may be followed by the pin that is to be replaced.
+_REPLACED_PIN = re.compile(":([0-9a-f]{16}|damaged)$")
 _RELAY = "with which a machine that poses as the host could log in to the real one"
 
 
@@ -45,6 +49,7 @@ class HostPin:
     :param how_to_confirm: `BY_REPEATING`, or another way if this command enrolls no host.
     :param is_waived: the operator has confirmed the host, which is trusted for its SSH key.
     :param proven_on: the SSH transport on which the host has last passed.
+    :param claim: why the host says that it has failed. An impostor can say anything.
     """
 
     path: Path
@@ -53,29 +58,63 @@ class HostPin:
     how_to_confirm: str = BY_REPEATING
     is_waived: bool = False
     proven_on: object = None
+    claim: str = ""
+
+    @property
+    def fingerprint(self) -> str:
+        """The SHA-256 of the certificate."""
+        return hashlib.sha256(ssl.PEM_cert_to_DER_cert(self.certificate)).hexdigest()
+
+    def format_confirmation(self, name: str) -> str:
+        """Return what enrolls the host *name*. It names an existing pin, so it works only once."""
+        if not self.exists:
+            return name
+        return f"{name}:{self.fingerprint[:16] if self.certificate else 'damaged'}"
 
 
 class HostIdentityError(SessionError):
-    """Hosts have not proved their identity. The message names the step that enrolls them.
+    """Hosts have not proved their identity. The message has the steps to take, one in each line.
 
     :param reasons: by host name.
-    :param confirmed: the hosts that the command line has confirmed already.
+    :param confirmed: the confirmations that the command line has already.
+    :param pins: those of the refused hosts, by name.
     """
 
     def __init__(
-        self, reasons: Mapping[str, str], how_to_confirm: str, confirmed: Iterable[str] = ()
+        self,
+        reasons: Mapping[str, str],
+        how_to_confirm: str,
+        confirmed: Iterable[str] = (),
+        pins: Mapping[str, HostPin] | None = None,
     ) -> None:
         self.reasons = reasons
-        names = ",".join(sorted({*reasons, *confirmed}))
-        option = f"--data {shlex.quote(f'{CONFIRM_SETTING}={names}')}"
-        advice = (
-            "Such a host gets no secret: a stolen root disk looks exactly like this (`strongbox "
-            "help host-identity`). Run `git pull`, in case a colleague has enrolled it. Only if "
-            "you know the cause (a first enrollment, a cleared TPM, a new mainboard, a new or "
-            f"restored machine), {how_to_confirm.format(option)}"
-        )
+        self.pins = pins or dict.fromkeys(reasons, HostPin(Path(), False, ""))
+        self.advice = [*_advise(dict(sorted(self.pins.items())), how_to_confirm, confirmed)]
         lines = [f"{name}: {reason}" for name, reason in sorted(reasons.items())]
-        super().__init__(("\n    " if lines[1:] else ". ").join([*lines, advice]))
+        super().__init__("\n    ".join([*lines, *self.advice]))
+
+    def format_line(self, name: str) -> str:
+        """Return one host's reason and the advice, for a table or a report."""
+        return " ".join([f"{self.reasons[name]}.", *self.advice])
+
+
+def _advise(
+    pins: Mapping[str, HostPin], how_to_confirm: str, confirmed: Iterable[str]
+) -> Iterator[str]:
+    entries = {_REPLACED_PIN.sub("", entry): entry for entry in confirmed}
+    entries |= {name: pin.format_confirmation(name) for name, pin in pins.items()}
+    setting = f"{CONFIRM_SETTING}={','.join(sorted(entries.values()))}"
+    confirm = how_to_confirm.format(f"--data {shlex.quote(setting)}")
+    if not any(pin.certificate for pin in pins.values()):
+        yield "Run `git pull`, in case a colleague has enrolled it."
+        yield f"To enroll the machine that has its SSH key and address, {confirm}"
+        return
+    yield "Check on the real machine's console that it runs and has this address."
+    yield "If not, a stolen root disk may be posing as it: follow `strongbox help host-identity`."
+    yield "If so, run `git pull`, in case a colleague has enrolled it again."
+    yield from (f"{name} says: {pin.claim.rstrip('.')}." for name, pin in pins.items() if pin.claim)
+    yield "Only if you know that its TPM was cleared, or the machine or its key was replaced,"
+    yield confirm
 
 
 def get_pin(host: Any) -> HostPin | None:
@@ -135,11 +174,15 @@ def normalize_certificate(content: bytes) -> str:
     return certificate.public_bytes(Encoding.PEM).decode()
 
 
-def list_confirmed_hosts(inventory: Any) -> list[str]:
-    """Return the names in the confirmation, which counts only on the command line."""
+def list_confirmations(inventory: Any) -> list[str]:
+    """Return the entries of the confirmation, which counts only on the command line."""
     given = inventory.get_override_data().get(CONFIRM_SETTING, ())
     names = split_comma_separated(given)
     return [*map(str, names if isinstance(names, tuple) else [names])]
+
+
+def list_confirmed_hosts(inventory: Any) -> list[str]:
+    return [_REPLACED_PIN.sub("", entry) for entry in list_confirmations(inventory)]
 
 
 def is_confirmed(host: Any) -> bool:
@@ -147,9 +190,9 @@ def is_confirmed(host: Any) -> bool:
 
 
 def make_identity_error(host: Any, reason: str) -> HostIdentityError:
-    pin = get_pin(host)
-    how = pin.how_to_confirm if pin else BY_REPEATING
-    return HostIdentityError({host.name: reason}, how, list_confirmed_hosts(host.inventory))
+    pin = get_pin(host) or HostPin(Path(), False, "")
+    confirmed = list_confirmations(host.inventory)
+    return HostIdentityError({host.name: reason}, pin.how_to_confirm, confirmed, {host.name: pin})
 
 
 def get_enforced_pin(host: Any, transport: Any) -> HostPin | None:

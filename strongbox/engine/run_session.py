@@ -21,8 +21,7 @@ from pyinfra import logger, state
 from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
-from strongbox.engine import host_identity, ssh_channel
-from strongbox.engine.host_enrollment import enroll_host
+from strongbox.engine import host_enrollment, ssh_channel
 from strongbox.engine.host_identity import HostIdentityError
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
@@ -125,6 +124,7 @@ def connect_and_lock_hosts(exclusive: bool = True) -> None:
     :raises SessionError: if sudo does not work, or another run holds a lock.
     """
     once_per_run("session", lambda: _connect_and_lock_all(exclusive))
+    host_enrollment.plan_enrollment()
 
 
 def begin_read_only_run() -> dict[str, str]:
@@ -143,6 +143,8 @@ def _find_unusable_hosts() -> dict[str, str]:
     def check_host(host: Any) -> None:
         try:
             _call_translating_ssh_errors(_check_host_is_usable, host)
+        except HostIdentityError as error:
+            problems[host.name] = error.format_line(host.name)
         except SessionError as error:
             problems[host.name] = str(error).removeprefix(f"{host.name}: ")
 
@@ -168,41 +170,23 @@ def _admit_hosts(hosts: Sequence[Any], exclusive: bool) -> None:
 
     :raises HostIdentityError: naming all hosts that fail, so that one confirmation is enough.
     """
-    dry = get_run_options().dry
-    may_change = exclusive and not dry
-    # A dry run replaces no pin, so it enforces those that exist.
-    enrolled = {
-        host: pin
-        for host in hosts
-        if _get_ssh_transport(host) is not None and host_identity.is_confirmed(host)
-        if (pin := host_identity.get_pin(host)) and (may_change or (dry and not pin.exists))
-    }
-    for pin in enrolled.values():
-        pin.is_waived = True
-    reasons: dict[str, str] = {}
-    refused: list[host_identity.HostPin | None] = []
+    may_change = exclusive and not get_run_options().dry
+    over_ssh = [host for host in hosts if _get_ssh_transport(host) is not None]
+    host_enrollment.waive_confirmed_pins(over_ssh, may_change)
+    refusals: list[HostIdentityError] = []
 
     def acquire(host: Any) -> None:
         try:
             (_acquire_host_lock if may_change else _check_sudo)(host)
         except HostIdentityError as error:
-            reasons.update(error.reasons)
-            refused.append(host_identity.get_pin(host))
+            refusals.append(error)
 
     # Every run locks the same host first, so of two simultaneous runs one gets all the locks.
     _run_on_all_hosts(acquire, hosts[:1])
     _run_on_all_hosts(acquire, hosts[1:])
-    if pins := [*filter(None, refused)]:
-        how = pins[0].how_to_confirm
-        if dry and any(pin.exists for pin in pins):
-            how = f"leave out --dry, and {how}"
-        confirmed = host_identity.list_confirmed_hosts(hosts[0].inventory)
-        raise HostIdentityError(reasons, how, confirmed)
-    if may_change:
-        _run_on_all_hosts(lambda host: enroll_host(host, enrolled[host]), [*enrolled])
-    elif enrolled:
-        names = ", ".join(host.name for host in enrolled)
-        logger.warning(f"the TPM of {names} would be enrolled first")
+    if refusals:
+        raise host_enrollment.merge_refusals(refusals)
+    host_enrollment.enroll_once_approved(over_ssh, may_change, _run_on_all_hosts)
 
 
 def lock_single_host(host: Any, exclusive: bool) -> None:

@@ -273,8 +273,8 @@ def _exchange(
                 return []
             raise FrameError(INCOMPLETE) from None
         said = b"".join(command.read_stderr()[-1:])[:_MAX_CLAIM].decode(errors="replace")
-        claim = f" (it says: {escape_unprintable(said)})" if said else ""
-        raise make_identity_error(host, f"it did not prove its identity{claim}") from None
+        pin.claim = escape_unprintable(said)
+        raise make_identity_error(host, "it did not prove its identity") from None
     except ssl.SSLError as error:
         if pin and pin.proven_on is not transport:
             reason = f"it did not prove its identity, as it does not have the key of {pin.path}"

@@ -22,7 +22,7 @@ from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.sshuserclient.client import get_ssh_config
 from pyinfra.context import ctx_host
 
-from strongbox.engine import host_identity, pyinfra_patches, ssh_channel
+from strongbox.engine import host_enrollment, host_identity, pyinfra_patches, ssh_channel
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.operations import (
     Commands,
@@ -80,6 +80,7 @@ def begin_role(read_only: bool = False) -> None:
     once_per_run(f"session of {host.name}, {exclusive}", lambda: _open_session(target, exclusive))
     if not read_only:
         plan_and_recheck("Lock", lambda: _keep_lock(target))
+        host_enrollment.plan_enrollment()
 
 
 def protect_secret_files(cluster: Cluster, only_warn: bool) -> None:

@@ -8,7 +8,28 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import click
+
 _PENDING: list[Callable[[], None]] = []
+
+
+def ask_for_enter(action: str) -> str:
+    """Ask whether to take an action. Return an empty string if confirmed, or else the reason.
+
+    :raises EOFError: with the fix, if there is no input.
+    """
+    click.echo(f"Press Enter to {action}, or Ctrl-C to cancel: ", err=True, nl=False)
+    try:
+        answer = input()
+    except EOFError:
+        click.echo(err=True)
+        raise EOFError(
+            "there is no input to confirm with, so nothing was changed: use -y to apply without "
+            "confirmation"
+        ) from None
+    if answer:
+        return f"nothing was changed: the answer was {answer!r}, and only Enter alone confirms"
+    return ""
 
 
 def require_confirmation(ask: Callable[[], None]) -> None:

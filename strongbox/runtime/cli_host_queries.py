@@ -70,7 +70,7 @@ class HostConnections:
         except HostCallError as error:
             raise HostCallError(error.reason, error.kind) from None
         except HostIdentityError as error:
-            raise RefusedHostError(str(error).removeprefix(f"{name}: ")) from None
+            raise RefusedHostError(error.format_line(name)) from None
         except PyinfraError as error:
             raise NoResponseError(str(error).removeprefix(f"{name}: ")) from None
         except (SSHException, EOFError, OSError) as error:

@@ -6,18 +6,16 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-import click
 from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.engine.operations import fail_operation
-from strongbox.operator_io.confirmation import confirm_before_change, require_confirmation
-from strongbox.runtime.terminal import print_message
-
-_NO_INPUT = (
-    "there is no input to confirm with, so nothing was changed: use -y to apply without "
-    "confirmation"
+from strongbox.operator_io.confirmation import (
+    ask_for_enter,
+    confirm_before_change,
+    require_confirmation,
 )
+from strongbox.runtime.terminal import print_message
 
 
 def prompt_for_confirmation() -> str:
@@ -26,15 +24,10 @@ def prompt_for_confirmation() -> str:
 
     :raises PyinfraError: if there is no input.
     """
-    click.echo("Press Enter to apply these changes, or Ctrl-C to cancel: ", err=True, nl=False)
     try:
-        answer = input()
-    except EOFError:
-        click.echo(err=True)
-        raise PyinfraError(_NO_INPUT) from None
-    if answer:
-        return f"nothing was changed: the answer was {answer!r}, and only Enter alone confirms"
-    return ""
+        return ask_for_enter("apply these changes")
+    except EOFError as error:
+        raise PyinfraError(str(error)) from None
 
 
 def confirm_at_first_change(step: Callable[[], str]) -> None:

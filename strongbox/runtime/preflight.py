@@ -361,7 +361,8 @@ def _find_enrollment_problems(cluster: Cluster, state: Any, is_read_only: bool) 
     confirmed = host_identity.list_confirmed_hosts(state.inventory)
     setting = host_identity.CONFIRM_SETTING
     if confirmed and is_read_only:
-        fix = host_identity.BY_UNLOCKING.format(f"--data {setting}={','.join(confirmed)}")
+        given = ",".join(host_identity.list_confirmations(state.inventory))
+        fix = host_identity.BY_UNLOCKING.format(f"--data {setting}={given}")
         return [f"{setting}: a verification enrolls no host: {fix}"]
     return [
         f"{setting}: {name} is skipped, so it cannot be enrolled: leave it out of one of the lists"

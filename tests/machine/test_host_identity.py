@@ -142,15 +142,15 @@ class Operator:
         for name, machine in self.machines.items():
             inventory.move(name, ssh_port=machine.port)
 
-    def run(self, *words):
+    def run(self, *words, answer=""):
         self.inventory.write(self.folder)
         variables = {"HOME": str(self.folder)}
-        return forked_run(self.ready, self.folder, [*words], variables, cwd=self.folder)
+        return forked_run(self.ready, self.folder, [*words], variables, answer, self.folder)
 
-    def deploy(self, *options, code=DELIVER):
+    def deploy(self, *options, code=DELIVER, answer=""):
         (self.folder / "own.py").write_text(code)
-        options = options if "--dry" in options else ("-y", *options)
-        return self.run("pyinfra", "cluster.py", "own.py", *options)
+        options = options if answer or "--dry" in options else ("-y", *options)
+        return self.run("pyinfra", "cluster.py", "own.py", *options, answer=answer)
 
     def enroll(self, names="kafka1,kafka2", **options):
         output = ended(self.deploy("--data", f"{CONFIRM}={names}", **options), 0)
@@ -161,6 +161,11 @@ class Operator:
         output = ended(self.deploy(*options, **code), 1, *said)
         assert not self.one.take_secret()
         return output
+
+    def read_identities(self):
+        """Return the pins, and all that runs have stored on the machines."""
+        paths = (*self.folder.glob("ca-trust/*/*/*"), *self.folder.glob("*/etc/strongbox/*"))
+        return {path: path.read_bytes() for path in paths}
 
     def use_single_roles(self):
         (self.folder / "config.py").unlink()
@@ -179,7 +184,7 @@ def operator(tmp_path_factory, ready, inventory):
 
 
 def printed_option(output):
-    (option,) = {*re.findall(rf"--data {CONFIRM}=[\w,]+", output)}
+    (option,) = {*re.findall(rf"--data {CONFIRM}=[\w,:]+", output)}
     return option.split()
 
 
@@ -212,11 +217,65 @@ def test_other_tpms_are_refused_until_the_printed_step_is_run(operator):
     output = operator.refuses(f"kafka1: {REFUSED}", f"kafka2: {REFUSED}", "a stolen root disk")
     option = printed_option(output)
     operator.refuses(REFUSED, "leave out --dry", options=("--dry", *option))
-    partly = operator.refuses(f"kafka2: {REFUSED}", options=("--data", f"{CONFIRM}=kafka1"))
+    partly = operator.refuses(f"kafka2: {REFUSED}", options=("--data", option[1].split(",")[0]))
     assert printed_option(partly) == option and operator.pin.read_text() == pin
     ended(operator.deploy(*option), 0, "in place of sha256")
     assert operator.one.take_secret() and operator.pin.read_text() != pin
     ended(operator.deploy(), 0)
+
+
+def test_pin_is_replaced_only_by_a_confirmation_that_names_it(operator):
+    operator.enroll()
+    operator.one.boot(new_tpm=True)
+    before = operator.read_identities()
+    first = ("--data", f"{CONFIRM}=kafka1,kafka2")
+    option = printed_option(operator.refuses(f"kafka1: {REFUSED}", options=first))
+    assert operator.read_identities() == before
+    for said in ("in place of", "kafka1: its TPM is enrolled already"):
+        ended(operator.deploy(*option), 0, said)
+    assert operator.one.take_secret()
+    operator.one.boot(new_tpm=True)
+    operator.refuses(f"kafka1: {REFUSED}", options=option)
+
+
+@pytest.mark.parametrize("code", [DELIVER, ROLE], ids=["cluster", "single role"])
+def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
+    if code == ROLE:
+        operator.use_single_roles()
+    option = ("--data", f"{CONFIRM}=kafka1")
+    declined = operator.deploy(*option, code=code, answer="no\n")
+    assert not operator.read_identities()
+    ended(declined, 0, "Enroll TPMs")
+    ended(operator.deploy(*option, code=code, answer="\n"), 0, "is now enrolled")
+    assert operator.one.take_secret()
+
+    before = operator.read_identities()
+    operator.one.boot(new_tpm=True)
+    option = printed_option(operator.refuses(REFUSED, code=code))
+    operator.one.commands.clear()
+    operator.refuses("nothing was changed", options=option, code=code, answer="no\n")
+    assert not operator.one.commands
+    ended(operator.deploy(*option, code=code, answer="\nno\n"), 0, "Enroll TPMs")
+    assert operator.read_identities() == before and not operator.one.take_secret()
+    ended(operator.deploy(*option, code=code, answer="\n\n"), 0, "in place of")
+    assert operator.one.take_secret()
+
+
+def test_approved_run_stops_if_a_host_outside_its_limit_cannot_be_enrolled(operator):
+    operator.two.tpm.close()
+    options = ("--limit", "kafka1", "--data", f"{CONFIRM}=kafka2")
+    operator.refuses("kafka2: its TPM could not be enrolled", options=options, answer="\n")
+    operator.two.boot()
+    ended(operator.deploy(*options, answer="\n"), 0, "kafka2: its TPM is now enrolled")
+
+
+def test_refusal_begins_with_the_console_and_mentions_theft_only_with_a_pin(operator):
+    operator.inventory.groups["brokers"][0][1]["common_host_identity"] = "tpm2"
+    assert "stolen" not in operator.refuses("its TPM is not enrolled")
+    operator.enroll()
+    operator.one.boot(new_tpm=True)
+    output = operator.refuses(f"kafka1: {REFUSED}\n    Check on the real machine's console")
+    assert "first enrollment" not in output
 
 
 def test_enrolling_again_keeps_a_key_that_the_tpm_releases(operator):
@@ -313,7 +372,7 @@ def test_machine_without_a_tpm_keeps_the_pin_and_is_told_the_way_out(operator):
     operator.one.boot()
     operator.one.tpm.close()
     way_out = "delete ca-trust/fake/hosts/kafka1.fake.test.pem"
-    operator.refuses("could not be enrolled", way_out, options=("--data", f"{CONFIRM}=kafka1"))
+    operator.refuses("could not be enrolled", way_out, options=printed_option(operator.refuses()))
     assert operator.pin.read_text() == pin
     assert operator.one.read("etc/strongbox/host-identity.tpm2") == sealed
     operator.pin.unlink()

@@ -198,7 +198,9 @@ def _reboot_and_reconnect(state: Any, host: Any) -> bool:
                 run_session.relock_after_reboot(host)
                 return True
         except HostIdentityError as error:
-            host.log(str(HostIdentityError(error.reasons, BY_UNLOCKING)), logger.error)
+            host.log(
+                str(HostIdentityError(error.reasons, BY_UNLOCKING, (), error.pins)), logger.error
+            )
             return False
         except PyinfraError as error:
             host.log(str(error), logger.error)

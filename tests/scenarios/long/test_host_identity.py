@@ -5,6 +5,7 @@ The last steps, a heap dump and `prove`, need a guest with the lab's usual volum
 
 import re
 import shlex
+import sys
 
 import pytest
 
@@ -19,6 +20,7 @@ pytestmark = [pytest.mark.own_kernel, takes_long]
 _HOST = "kafka1"
 _REFUSAL = "it did not prove its identity"
 _DEPLOYS = sorted(it.stem for it in (PROJECT / "deploys").glob("*.py"))
+_ANSWERING = ("sh", "-c", 'echo "$0" | "$@"')
 _DATA = {"prove": {"evidence_allow_crashes": True, "evidence_prove": "lab"}}
 
 
@@ -54,8 +56,11 @@ def test_enroll_without_a_restart(cluster):
     assert "could not be enrolled" in cluster.refused("site", *option.split())
     with support.running_tpm(cluster, "own"):
         cluster.deploy("site", "--dry", *option.split())
+        site = (sys.executable, "-m", "strongbox", "run", "site", *option.split())
+        assert "nothing was changed" in cluster.run(*_ANSWERING, "no", *site).stderr
         assert not _read_pins(cluster)
-        assert "is now enrolled" in cluster.deploy("site", *option.split())
+        approved = cluster.run(*_ANSWERING, "", *site)
+        assert approved.returncode == 0 and "is now enrolled" in approved.stderr, approved.stderr
     assert changed(cluster.site()) == {}
     assert cluster.pids() == pids
     assert _read_pins(cluster)
