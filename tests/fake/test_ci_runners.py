@@ -181,7 +181,7 @@ def test_renewal_refuses_merged_changes_of_trust_among_the_state(ci):
     exempt = ("ca/company.crl", "ca/payments/revoked.txt", f"{anchor}/backups/kafka1.txt")
     merge(ci, dict.fromkeys([*exempt, f"{anchor}/records/shop.list"], "changed"))
     names = ["ca/company.pem", *(f"{anchor}/{it}.txt" for it in ("cas", "chains", "client-shop"))]
-    names.append(f"{anchor}/issuers/company.pem.list")
+    names += [f"{anchor}/issuers/company.pem.list", f"{anchor}/hosts/kafka1.pem"]
     merge(ci, dict.fromkeys(names, "another"))
     said = ci.run("github", "renew", 1)
     listed = said.partition("nothing was renewed, as ")[2].partition(" changed since")[0]

@@ -1,5 +1,5 @@
 # Created by `strongbox new --ci github`. `strongbox help ci` lists the settings and secrets.
-# strongbox pipeline version 3
+# strongbox pipeline version 4
 name: kafka
 
 on:

@@ -1,5 +1,5 @@
 # Created by `strongbox new --ci gitlab`. `strongbox help ci` lists the settings and secrets.
-# strongbox pipeline version 3
+# strongbox pipeline version 4
 stages: [validate, plan, change, check]
 
 default:
