@@ -51,7 +51,7 @@ def _has_unbound_credential(node: DeclaredHost) -> bool:
     return is_in_tpm and min(volumes.unlock_pcrs) > 15  # only PCRs 0 to 15 measure the boot
 
 
-def _is_known_by_ssh_key_only(node: DeclaredHost) -> bool:
+def is_known_by_ssh_key_only(node: DeclaredHost) -> bool:
     """A pin is enforced without the setting, and the setting refuses a host without a pin."""
     data = {
         "common_cluster": node.common.cluster,
@@ -104,7 +104,7 @@ def _lacks_siem(cluster: Cluster) -> bool | None:
 ALWAYS = _when("", lambda cluster: True)
 
 # Hosts and disks
-SSH_KEY_ONLY = _on_a_host("A host has no enrolled TPM", _is_known_by_ssh_key_only)
+SSH_KEY_ONLY = _on_a_host("A host has no enrolled TPM", is_known_by_ssh_key_only)
 LUKS = _on_a_host("A host has LUKS volumes", _has_luks)
 VOLUMES = _on_a_host("A host has encrypted volumes", lambda node: node.volumes.layout)
 BOOT_UNLOCK = _on_a_host("A host unlocks its volumes at boot", _unlocks_at_boot)
@@ -131,7 +131,7 @@ AWS = _on_a_host(
 )
 AWS_WITHOUT_TPM = _on_a_host(
     "A host on AWS has no enrolled TPM",
-    lambda node: node.ebs.instance and _is_known_by_ssh_key_only(node),
+    lambda node: node.ebs.instance and is_known_by_ssh_key_only(node),
 )
 
 # Certificates
