@@ -128,7 +128,7 @@ def _propose_tpms(
         return hosts
     click.echo(
         f'TPM found on {", ".join(names)}: with {IDENTITY_SETTING} = "tpm2", a copy of a host\'s '
-        "disks gets no secret (`strongbox help host-identity`)"
+        "disks gets no secret, unless it includes a virtual TPM (`strongbox help host-identity`)"
     )
     if can_ask and not click.confirm("Have hosts prove their identity with it?", default=True):
         return hosts

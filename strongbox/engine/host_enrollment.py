@@ -7,7 +7,7 @@ otherwise in the plan's first step.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -19,10 +19,12 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine import ssh_channel
 from strongbox.engine.host.tpm_identity import provide_identity
+from strongbox.engine.host.tpm_state import TPM_FIXES, describe_tpm_fault, read_storage_key_digest
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.host_identity import (
     HostIdentityError,
     HostPin,
+    describe_copied_tpm,
     describe_opting_out,
     get_pin,
     is_confirmed,
@@ -54,6 +56,7 @@ class _Enrollments:
     """A run's admitted hosts, and the work that waits for the approval of its plan."""
 
     hosts: list[Any] = field(default_factory=list)
+    storage_keys: dict[str, str] = field(default_factory=dict)
     deferred: list[Callable[[], None]] = field(default_factory=list)
 
 
@@ -115,6 +118,11 @@ def enroll_once_approved(hosts: Sequence[Any], may_change: bool, run_on_all: _Ru
             logger.info(f"{host.name}: its TPM is enrolled already")
 
     def enroll() -> None:
+        run_on_all(_install_missing_packages, [*confirmed])
+        run_on_all(_read_storage_key, [*filter(get_pin, enrollments.hosts)])
+        for host in confirmed:
+            if problem := describe_copied_tpm(host.name, enrollments.storage_keys):
+                raise SessionError(problem)
         run_on_all(lambda host: enroll_host(host, confirmed[host]), [*confirmed])
 
     if not may_change:
@@ -124,6 +132,13 @@ def enroll_once_approved(hosts: Sequence[Any], may_change: bool, run_on_all: _Ru
         enroll()
     elif confirmed:
         enrollments.deferred.append(enroll)
+
+
+def _read_storage_key(host: Any) -> None:
+    keys = _get_enrollments().storage_keys
+    if host.name not in keys:
+        with suppress(HostCallError):  # the host's enrollment, or the check host.tpm, reports it
+            keys[host.name] = host_call(read_storage_key_digest).run_on(host)
 
 
 def plan_enrollment() -> None:
@@ -198,6 +213,8 @@ def enroll_host(host: Any, pin: HostPin) -> None:
 
 
 def _make_failure(host: Any, pin: HostPin, reason: str) -> SessionError:
+    if reason in map(describe_tpm_fault, TPM_FIXES):
+        return SessionError(f"{host.name}: it could not be enrolled, as {reason}")
     return SessionError(
         f"{host.name}: its TPM could not be enrolled ({reason}): it needs TPM 2.0, enabled in the "
         f"firmware, and systemd 250 or later. If it has none, {describe_opting_out(pin)}"

@@ -24,6 +24,7 @@ from pyinfra.connectors.fake import FakeConnector
 from pyinfra.connectors.local import LocalConnector
 from pyinfra.connectors.ssh import SSHConnector
 
+from strongbox.engine.host.tpm_state import TPM_FIXES
 from strongbox.engine.run_options import SessionError
 from strongbox.engine.settings import split_comma_separated
 from strongbox.operator_io.text import decode_text
@@ -59,6 +60,11 @@ class HostPin:
     is_waived: bool = False
     proven_on: object = None
     claim: str = ""
+
+    @property
+    def has_tpm_fault(self) -> bool:
+        """Whether the host blames a fault that is repaired without trusting it."""
+        return self.claim in TPM_FIXES
 
     @property
     def fingerprint(self) -> str:
@@ -101,6 +107,12 @@ class HostIdentityError(SessionError):
 def _advise(
     pins: Mapping[str, HostPin], how_to_confirm: str, confirmed: Iterable[str]
 ) -> Iterator[str]:
+    for name, pin in pins.items():
+        if pin.has_tpm_fault:
+            yield f"On the console of the real {name}, {TPM_FIXES[pin.claim]}."
+    if not (pins := {name: pin for name, pin in pins.items() if not pin.has_tpm_fault}):
+        yield "Then repeat this command. Keep the pin (`strongbox help host-identity`)."
+        return
     entries = {_REPLACED_PIN.sub("", entry): entry for entry in confirmed}
     entries |= {name: pin.format_confirmation(name) for name, pin in pins.items()}
     setting = f"{CONFIRM_SETTING}={','.join(sorted(entries.values()))}"
@@ -238,6 +250,17 @@ def prepare_pinned_hosts(hosts: Iterable[Any], how_to_confirm: str = BY_REPEATIN
                 f"{describe_opting_out(pin)}"
             )
     return [*dict.fromkeys(problems)]
+
+
+def describe_copied_tpm(name: str, storage_keys: Mapping[str, str]) -> str:
+    """Return the problem and its fix if another host has this host's storage key, or else ""."""
+    same = sorted(other for other, key in storage_keys.items() if key == storage_keys.get(name))
+    if len(same) < 2:
+        return ""
+    return (
+        f"{', '.join(same)} have copies of one TPM, as from a VM template, so any other copy can "
+        "use their disks: give each a new virtual TPM (`strongbox help host-identity`)"
+    )
 
 
 def describe_opting_out(pin: HostPin) -> str:

@@ -274,9 +274,11 @@ def _exchange(
             raise FrameError(INCOMPLETE) from None
         said = b"".join(command.read_stderr()[-1:])[:_MAX_CLAIM].decode(errors="replace")
         pin.claim = escape_unprintable(said)
-        raise make_identity_error(host, "it did not prove its identity") from None
+        reason = f"it says that {said}" if pin.has_tpm_fault else "it did not prove its identity"
+        raise make_identity_error(host, reason) from None
     except ssl.SSLError as error:
         if pin and pin.proven_on is not transport:
+            pin.claim = ""
             reason = f"it did not prove its identity, as it does not have the key of {pin.path}"
             raise make_identity_error(host, reason) from None
         raise FrameError(f"the reply was damaged on its way ({error.reason})") from None

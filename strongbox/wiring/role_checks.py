@@ -41,7 +41,7 @@ from strongbox.roles.redaction import checks as redaction
 from strongbox.roles.tls import checks as tls
 from strongbox.roles.tls import revocation_check
 from strongbox.roles.volumes import checks as volumes
-from strongbox.wiring import cluster_members
+from strongbox.wiring import cluster_members, host_identity_evidence
 from strongbox.wiring.access import desired_access_state, load_cluster_revocations
 from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.host_context import HostContext, check_ebs_volumes_in_aws
@@ -196,6 +196,7 @@ CHECK_INPUTS: Mapping[ModuleType, Callable[[HostContext], object]] = {
     kafka: lambda here: kafka.CheckInput(here.name, here.brokers) if here.is_first_broker else None,
     evidence: _for_evidence,
     cluster_members: lambda here: here,
+    host_identity_evidence: lambda here: here,
 }
 ROLE_CHECKS: tuple[HostCheck, ...] = collect_checks_from_modules(*map(vars, CHECK_INPUTS))
 #: The checks that a shared host has once for each of its services.

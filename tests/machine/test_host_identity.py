@@ -1,6 +1,7 @@
 """Hosts that prove their identity with a software TPM, in real runs over SSH on loopback."""
 
 import json
+import os
 import re
 import shutil
 import socket
@@ -17,7 +18,7 @@ from tests.fake.conftest import PROJECT, ended, forked_run, inventory, ready
 from tests.support.execution.speed import until
 from tests.support.hosts import ssh_host
 from tests.support.hosts.call_replies import answer
-from tests.support.hosts.swtpm import SYSTEMD_CREDS
+from tests.support.hosts.swtpm import WRAPPED, WRAPPER
 
 __all__ = ["inventory", "ready"]
 CONFIRM = "common_identity_confirm"
@@ -50,6 +51,22 @@ from pyinfra.operations import files, server
 from strongbox.engine.ssh_channel import use_ssh_channel
 use_ssh_channel(host.inventory.get_host(host.name))
 """
+CHECK = """
+from pyinfra import host
+from strongbox.engine.run_session import begin_read_only_run
+from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
+from strongbox.wiring import get_host_context
+begin_read_only_run()
+for it in get_host_context(get_cluster_in_current_phase(), host.name).role_checks:
+    if it.check.id == "host.tpm":
+        print(host.name, "findings:", it.evaluate().wrong, it.evaluate().unclear or "")
+"""
+# By what the refusal says. swtpm's lockout begins with the third power cut after a use.
+FAULTS = {
+    "in lockout": None,
+    "owner password": "tpm2_changeauth -c owner PASSWORD",
+    "PCR 16": f"tpm2_pcrextend 16:sha256={'1' * 64}",
+}
 
 
 class Machine(ssh_host.SshHost):
@@ -63,7 +80,8 @@ class Machine(ssh_host.SshHost):
         for name in ("os-release", "passwd", "group", "ld.so.cache"):
             shutil.copy(f"/etc/{name}", folder / "etc")
         self.install("sudo", SUDO)
-        self.install("systemd-creds", SYSTEMD_CREDS)
+        for name in WRAPPED:
+            self.install(name, WRAPPER)
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         Thread(target=self.serve, daemon=True).start()
@@ -95,8 +113,18 @@ class Machine(ssh_host.SshHost):
             stdout=subprocess.DEVNULL,
         )  # fmt: skip
         self.tpm.enter_context(server)
-        self.tpm.callback(server.terminate)
+        self.tpm.callback(server.kill)
         until(Path(f"{sock}.ctrl").exists, "a TPM")
+
+    def run_on_console(self, command):
+        tcti = {"TPM2TOOLS_TCTI": f"swtpm:path={self.folder}/tpm/sock"}
+        for line in ("tpm2_flushcontext --loaded-session", command.removeprefix("sudo ")):
+            subprocess.run(line.split(), env=os.environ | tcti, check=True, capture_output=True)
+
+    def copy_tpm_of(self, template):
+        self.tpm.close()
+        shutil.copy(template.folder / "tpm/tpm2-00.permall", self.folder / "tpm")
+        self.boot()
 
     def take_secret(self):
         secret = self.read("run/secret")
@@ -276,6 +304,57 @@ def test_refusal_begins_with_the_console_and_mentions_theft_only_with_a_pin(oper
     operator.one.boot(new_tpm=True)
     output = operator.refuses(f"kafka1: {REFUSED}\n    Check on the real machine's console")
     assert "first enrollment" not in output
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_tpm_fault_is_named_and_its_fix_needs_no_new_pin(operator, fault):
+    operator.enroll("kafka1")
+    before, machine = operator.read_identities(), operator.one
+    for _ in range(0 if FAULTS[fault] else 2):
+        machine.boot()
+        ended(operator.deploy("--dry"), 0)
+    machine.boot()
+    if FAULTS[fault]:
+        machine.run_on_console(FAULTS[fault])
+    output = operator.refuses(fault)
+    assert "stolen" not in output and CONFIRM not in output
+    machine.run_on_console(re.search("`(sudo .*?)`", output)[1])
+    ended(operator.deploy(), 0)
+    assert machine.take_secret() and operator.read_identities() == before
+
+
+@pytest.mark.parametrize("fault", ["owner password", "PCR 16"])
+def test_tpm_fault_stops_an_enrollment(operator, fault):
+    operator.one.run_on_console(FAULTS[fault])
+    output = operator.refuses(fault, "`sudo tpm2_", options=("--data", f"{CONFIRM}=kafka1"))
+    assert "firmware" not in output and not operator.read_identities()
+
+
+def test_copied_tpm_is_not_enrolled(operator):
+    operator.two.copy_tpm_of(operator.one)
+    said = "kafka1, kafka2 have copies of one TPM"
+    operator.refuses(said, options=("--data", f"{CONFIRM}=kafka1,kafka2"))
+    assert not operator.read_identities()
+    operator.enroll("kafka1")
+    operator.refuses(said, options=("--data", f"{CONFIRM}=kafka2"))
+    operator.two.boot(new_tpm=True)
+    operator.enroll("kafka2")
+
+
+def test_copied_tpm_and_tpm_fault_of_enrolled_hosts_are_findings_that_stop_no_run(operator):
+    operator.enroll()
+    output = ended(operator.deploy(code=CHECK), 0, "kafka1 findings: [] \n")
+    assert output.count("findings:") == 2
+    operator.two.copy_tpm_of(operator.one)
+    shutil.copy(
+        operator.one.folder / "etc/strongbox/host-identity.tpm2",
+        operator.two.folder / "etc/strongbox",
+    )
+    shutil.copy(operator.pin, operator.pin.with_name("kafka2.fake.test.pem"))
+    operator.one.run_on_console(FAULTS["PCR 16"])
+    ended(operator.deploy(), 0)
+    output = ended(operator.deploy(code=CHECK), 0, "PCR 16")
+    assert output.count("kafka1, kafka2 have copies of one TPM") == 2
 
 
 def test_enrolling_again_keeps_a_key_that_the_tpm_releases(operator):

@@ -15,8 +15,9 @@ import pytest
 from pyinfra.api.command import StringCommand
 
 from strongbox.engine.host.path_probes import read_path_state
+from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.volumes.boot import files, operations
+from strongbox.roles.volumes.boot import files, open_at_boot, operations
 from strongbox.roles.volumes.settings import VolumesSettings
 from tests.support.execution.speed import until
 
@@ -61,9 +62,14 @@ def seal(here, environment, content, pcrs=files.DEFAULT_PCRS):
     def read_states(paths):
         return {path: read_path_state(str(here / Path(path).name)) for path in paths}
 
+    def make_call(call):  # the login to the key service is a mock
+        with patch.dict(os.environ, environment):
+            call.function(*call.arguments)
+        return StringCommand("true")
+
     with patch.multiple(
         operations, get_path_states=read_states, host=Mock(), report_change=Mock(),
-        CallCommand=lambda _: StringCommand("true"),  # skip the login to the key service
+        CallCommand=make_call,
         write_file_command=lambda it: StringCommand(f"cat >{it.path}", _stdin=it.content.decode()),
     ), patch.object(files, "make_credential_trial_call"):  # fmt: skip
         commands = [*operations.install_key_service_credential._inner(service)]
@@ -105,6 +111,28 @@ def test_tpm_sealed_credential_is_bound_to_the_chosen_pcrs(tmp_path):
     with tpm(own) as environment:  # without a resource manager, a failure leaks a TPM session
         assert seal(here, environment, SECRET)
         assert opened(sealed, environment).stdout == SECRET
+
+
+def test_credential_is_not_bound_to_an_extended_pcr_16(tmp_path):
+    with tpm(tmp_path / "own") as environment:
+        extend_pcr(tmp_path / "own", 16)
+        with pytest.raises(CallError, match="tpm2_pcrreset 16"):
+            seal(tmp_path / "etc", environment, SECRET)
+        assert seal(tmp_path / "etc", environment, SECRET, (7,))
+
+
+@pytest.mark.parametrize(("pcrs", "is_named"), [((16,), True), ((7,), False)])
+def test_failed_unlock_at_boot_names_the_tpms_fault(tmp_path, monkeypatch, pcrs, is_named):
+    crypttab = tmp_path / "crypttab"
+    crypttab.write_text(f"strongbox-none /dev/null {tmp_path}/strongbox/key.sock luks\n")
+    monkeypatch.setattr(open_at_boot, "CRYPTTAB", crypttab)
+    monkeypatch.setattr(open_at_boot, "_TPM_CREDENTIAL", tmp_path / "etc/key-service.tpm2", False)
+    with tpm(tmp_path / "own") as environment, patch.dict(os.environ, environment):
+        seal(tmp_path / "etc", environment, SECRET, pcrs)
+        extend_pcr(tmp_path / "own", 16)
+        with pytest.raises(SystemExit, match="stays closed") as failure:
+            open_at_boot.open_at_boot("strongbox-none")
+    assert ("tpm2_pcrreset 16" in str(failure.value)) == is_named
 
 
 @pytest.mark.parametrize("value", [[], [24], "7;id", [True], "", [7.0]])

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import hashlib
 import os
-import subprocess
 import sys
 import tempfile
 from contextlib import suppress
@@ -15,6 +14,7 @@ from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.host.tls_tunnel import answer_through_tunnel
+from strongbox.engine.host.tpm_state import find_tpm_fault, require_usable_tpm, run_tool
 
 SEALED_IDENTITY = "/etc/strongbox/host-identity.tpm2"
 # A TPM can take seconds, so the identity is unsealed once after each boot.
@@ -28,22 +28,6 @@ _GENERATE = (
     "-subj", "/CN=strongbox host identity", "-addext", "basicConstraints=critical,CA:FALSE",
 )  # fmt: skip
 _BEGIN_CERTIFICATE = b"-----BEGIN CERTIFICATE-----"
-_TOOL_LIMIT_S = 120
-
-
-def _run_tool(*command: str, stdin: bytes = b"") -> bytes:
-    try:
-        done = subprocess.run(
-            command, input=stdin, capture_output=True, check=False, timeout=_TOOL_LIMIT_S
-        )
-    except FileNotFoundError:
-        raise CallError(f"{command[0]} is not installed") from None
-    except subprocess.TimeoutExpired:
-        raise CallError(f"{command[0]} did not finish within {_TOOL_LIMIT_S} s") from None
-    if done.returncode:
-        reason = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        raise CallError(f"{command[0]} {command[1]}: {reason}")
-    return done.stdout
 
 
 def _write_for_root(path: Path, content: bytes) -> None:
@@ -73,7 +57,8 @@ def provide_identity() -> bytes:
     path = Path(SEALED_IDENTITY)
     with suppress(FileNotFoundError, CallError):  # there is none, or another TPM has sealed it
         return _extract_certificate(_unseal_into_memory(path.read_bytes()))
-    sealed = _run_tool(*_SEAL, "-", "-", stdin=_run_tool(*_GENERATE))
+    require_usable_tpm()
+    sealed = run_tool(*_SEAL, "-", "-", stdin=run_tool(*_GENERATE))
     certificate = _extract_certificate(_unseal_into_memory(sealed))
     os.umask(0o022)
     path.parent.mkdir(exist_ok=True)
@@ -87,7 +72,7 @@ def _locate_unsealed(sealed: bytes) -> Path:
 
 def _unseal_into_memory(sealed: bytes) -> bytes:
     """Ask the TPM for an identity, and return it. Root can read it until the next boot."""
-    identity = _run_tool("systemd-creds", "decrypt", _CREDENTIAL_NAME, "-", "-", stdin=sealed)
+    identity = run_tool("systemd-creds", "decrypt", _CREDENTIAL_NAME, "-", "-", stdin=sealed)
     Path(_UNSEALED_FOLDER).mkdir(mode=0o700, exist_ok=True)
     _write_for_root(_locate_unsealed(sealed), identity)
     return identity
@@ -99,7 +84,7 @@ def _answer_with_identity() -> None:
         if not _locate_unsealed(sealed).exists():
             _unseal_into_memory(sealed)
     except CallError as error:
-        sys.exit(str(error))
+        sys.exit(find_tpm_fault() or str(error))
     except OSError as error:
         sys.exit(f"{error.filename or _UNSEALED_FOLDER}: {error.strerror}")
     answer_through_tunnel(str(_locate_unsealed(sealed)))

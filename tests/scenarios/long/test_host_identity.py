@@ -1,4 +1,4 @@
-"""One host with LUKS and a TPM: enrollment, a thief's copy of its disks, and a cleared TPM.
+"""One host with LUKS and a TPM: enrollment, a copy of its disks, power cuts, and a cleared TPM.
 
 The last steps, a heap dump and `prove`, need a guest with the lab's usual volume.
 """
@@ -89,7 +89,24 @@ def test_original_works_after_a_reboot(cluster):
     with support.running_tpm(cluster, "own"):
         cluster.deploy("unlock")
     assert _list_calls(cluster)
-    assert cluster.assert_verified()["host_identities"] == {"TPM": [_HOST]}
+
+
+def test_printed_fix_after_five_power_cuts(cluster):
+    pins = _read_pins(cluster)
+    cluster.ssh(_HOST, "sync")  # Kafka acknowledges records before they are on disk
+    for _ in range(5):
+        cluster.tool("cut", _HOST)
+        cluster.tool("start", _HOST)
+        with support.running_tpm(cluster, "own"):  # only a cut after its use counts
+            said = cluster.python("-m", "strongbox", "status").stdout
+    assert "its TPM is in lockout" in said and "stolen" not in said and "_confirm" not in said
+    with support.running_tpm(cluster, "own"):
+        cluster.ssh(_HOST, re.search("`(sudo .*?)`", said)[1])
+        said = cluster.python("-m", "strongbox", "status").stdout
+        cluster.strongbox(*shlex.split(re.search("fix: strongbox (run unlock.*)", said)[1]), "-y")
+        report = cluster.assert_verified()
+    assert report["host_identities"] == {"TPM": [_HOST]} and _read_pins(cluster) == pins
+    assert ("host.tpm", _HOST) in answers(report, "holds")
 
 
 def test_printed_fix_after_the_tpm_is_cleared(cluster):
@@ -121,6 +138,7 @@ def test_broker_serves_as_soon_as_its_heap_is_dumped(cluster):
 
 def test_prove_finds_no_canary_on_the_raw_disks(cluster):
     cluster.ssh(_HOST, "rm -rf /srv/strongbox/kafka/heap-dump")  # it would be a finding
-    report = cluster.prove()
+    with support.running_tpm(cluster, "own"):
+        report = cluster.prove()
     (line,) = answers(report, "holds")["proof.disks", _HOST]
     assert line.endswith("read in full")

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from lab import network
 from tests.scenarios.long.storage_support import install_packages
 from tests.support.execution.speed import until
-from tests.support.hosts.swtpm import SYSTEMD_CREDS
+from tests.support.hosts.swtpm import WRAPPED, WRAPPER
 
 _PORT = 2321  # the next one is the control port
 
@@ -15,14 +15,16 @@ def connect_to_tpm(cluster, host):
     """The guests' kernel has no TPM driver, so systemd is told to use the lab's network."""
     install_packages(cluster, host, "tpm2-tools", "libtss2-tcti-swtpm0")
     device = f"swtpm:host={cluster.lab.gateway.ip},port={_PORT}"
-    cluster.ssh(host, "cat >/etc/tpm.env", stdin=f"SYSTEMD_TPM2_DEVICE={device}\n")
+    variables = f"SYSTEMD_TPM2_DEVICE={device}\nTPM2TOOLS_TCTI={device}\n"
+    cluster.ssh(host, "cat >/etc/tpm.env", stdin=variables)
     cluster.ssh(host, "echo 'Defaults env_file=/etc/tpm.env' >/etc/sudoers.d/tpm")
-    cluster.ssh(host, "install /dev/stdin /usr/local/bin/systemd-creds", stdin=SYSTEMD_CREDS)
+    for name in WRAPPED:
+        cluster.ssh(host, f"install /dev/stdin /usr/local/bin/{name}", stdin=WRAPPER)
 
 
 @contextmanager
 def running_tpm(cluster, name):
-    """Run the TPM of that name during the block. It keeps its state for the next time."""
+    """Run the TPM of that name during the block. It then loses power, and keeps its state."""
     folder, address = cluster.lab.folder / f"tpm-{name}", cluster.lab.gateway.ip
     folder.mkdir(exist_ok=True)
     with subprocess.Popen(
@@ -36,7 +38,7 @@ def running_tpm(cluster, name):
             until(lambda: cluster.within("ss", "-Hltn", f"sport = {_PORT}").stdout, "a TPM")
             yield
         finally:
-            server.terminate()
+            server.kill()
 
 
 def clear_tpm(cluster, host):

@@ -38,7 +38,7 @@ IDENTITIES = {kind: f"/etc/strongbox/key-service.{kind}" for kind in ("tpm2", "h
 IDENTITY_DIGEST = "/etc/strongbox/key-service.sha256"
 #: The PCRs to which the credential is bound. Without this file, it is `DEFAULT_PCRS`.
 IDENTITY_PCRS = "/etc/strongbox/key-service.pcrs"
-#: PCR 16 is for debugging and never changes, so no update of the firmware or of the Secure Boot
+#: PCR 16 is for debugging and measures nothing, so no update of the firmware or of the Secure Boot
 #: lists keeps a host down. systemd 252 cannot decrypt a credential that is bound to no PCR.
 DEFAULT_PCRS = (16,)
 #: The service records here when the key service last rejected the host credential.

@@ -18,11 +18,13 @@ import sys
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import read_file_lines
+from strongbox.engine.host.tpm_state import describe_tpm_fault, find_tpm_fault
 from strongbox.roles.volumes.host.aligned_device import aligned_device
 from strongbox.roles.volumes.host.block_device import CRYPTTAB
 from strongbox.roles.volumes.host.volume_setup import OPEN, OPEN_OPTIONS
 
 _MACHINE_KEY_BYTES = 64
+_TPM_CREDENTIAL = Path("/etc/strongbox/key-service.tpm2")
 
 
 def _is_open(mapping: str) -> bool:
@@ -56,6 +58,15 @@ def _open_volume(mapping: str) -> None:
         subprocess.run([*OPEN, *flags, "--", source, mapping], input=key, check=True)
 
 
+def _explain_tpm_fault() -> str:
+    """Return why the TPM withholds the credential, as the service cannot start to say so."""
+    if not _TPM_CREDENTIAL.exists():
+        return ""
+    pcrs = _TPM_CREDENTIAL.with_suffix(".pcrs")
+    fault = find_tpm_fault(not pcrs.exists() or "16" in pcrs.read_text())
+    return f"{describe_tpm_fault(fault)}, then " if fault else ""
+
+
 def open_at_boot(mapping: str) -> None:
     """Open one of strongbox's volumes in crypttab, or exit with an error.
 
@@ -67,8 +78,8 @@ def open_at_boot(mapping: str) -> None:
     except (OSError, ValueError, subprocess.CalledProcessError) as error:
         if not _is_open(mapping):
             sys.exit(
-                f"{mapping} stays closed: {error}; run deploys/unlock.py, which opens it or prints "
-                "the fix"
+                f"{mapping} stays closed: {error}; {_explain_tpm_fault()}run deploys/unlock.py, "
+                "which opens it or prints the fix"
             )
 
 

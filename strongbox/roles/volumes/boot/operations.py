@@ -11,7 +11,8 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.host_calls import CallCommand
+from strongbox.engine.host.tpm_state import require_usable_tpm
+from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -85,7 +86,7 @@ def install_key_service_credential(service: files.BootUnlockConfig) -> Commands:
             host.noop("the host credential is installed")
         else:
             report_change(f"{service.sealed_credential_path}: bind to PCRs {service.pcr_list}")
-            yield build_systemd_creds_seal_command(service, None)
+            yield from _seal_credential(service, None)
         return
     try:
         if not service.identity:
@@ -108,8 +109,14 @@ def install_key_service_credential(service: files.BootUnlockConfig) -> Commands:
         raise host_error(f"{error}{consequence if is_empty else ''}") from None
     report_change(f"{service.sealed_credential_path}: write the sealed host credential")
     yield CallCommand(files.make_credential_trial_call(service, content))
-    yield build_systemd_creds_seal_command(service, content)
+    yield from _seal_credential(service, content)
     yield write_file_command(digest)
+
+
+def _seal_credential(service: files.BootUnlockConfig, content: bytes | None) -> Commands:
+    if service.sealed_by == "tpm2":
+        yield CallCommand(host_call(require_usable_tpm, 16 in service.pcrs))
+    yield build_systemd_creds_seal_command(service, content)
 
 
 def build_systemd_creds_seal_command(

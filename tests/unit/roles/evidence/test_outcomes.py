@@ -61,7 +61,7 @@ def hosts_with_every_check(folder):
             controller_key_exchange="hybrid",
             kafka_rack="a",
         ),
-        hosts(folder, **external, evidence_scanner="cat {sbom}"),
+        hosts(folder, **external, evidence_scanner="cat {sbom}", common_host_identity="tpm2"),
     ]
 
 

@@ -290,7 +290,7 @@ def handed_over(
     seen(monkeypatch, {})
     service = service_of(host, settings, identity=str(file))
     try:
-        trial, seal, *_ = operations.install_key_service_credential._inner(service)
+        trial, *_, seal, _digest = operations.install_key_service_credential._inner(service)
     except RuntimeError as error:
         return str(error)
     assert "systemd-creds encrypt" in seal.get_raw_value()

@@ -1,0 +1,71 @@
+"""The checks of what a host's TPM protects: its identity, and its credential for unlocking."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import suppress
+
+from pyinfra import inventory
+
+from strongbox.compliance.check_types import CheckResult, define_check
+from strongbox.engine.host.tpm_state import (
+    TPM_FIXES,
+    describe_tpm_fault,
+    read_storage_key_digest,
+    read_tpm_fault,
+)
+from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.host_identity import describe_copied_tpm
+from strongbox.engine.operations import is_host_in_limit, once_per_run
+from strongbox.operator_io.text import count_with_noun
+from strongbox.wiring.gap_conditions import is_known_by_ssh_key_only
+from strongbox.wiring.host_context import HostContext, get_host_context
+
+
+def _is_enrolled(here: HostContext) -> bool:
+    return not is_known_by_ssh_key_only(here.node)
+
+
+def _list_sealed_pcrs(here: HostContext) -> Collection[int]:
+    """Return the PCRs to which a host's keys are bound; none if it does not use its TPM."""
+    pcrs = [16] if _is_enrolled(here) else []
+    boot = here.boot_unlock_config
+    if boot and boot.custody.by_identity and boot.sealed_by == "tpm2":
+        pcrs += boot.pcrs
+    return pcrs
+
+
+def _read_storage_key(name: str) -> str:
+    call = host_call(read_storage_key_digest)
+    return once_per_run(f"storage key of {name}", lambda: call.run_on(inventory.get_host(name)))
+
+
+def _read_storage_keys(here: HostContext) -> dict[str, str]:
+    keys = {}
+    for name in here.cluster.nodes.keys() - here.cluster_context.unavailable:
+        if is_host_in_limit(name) and _list_sealed_pcrs(get_host_context(here.cluster, name)):
+            with suppress(HostCallError):  # that host's own check reports it
+                keys[name] = _read_storage_key(name)
+    return keys
+
+
+@define_check(
+    "host.tpm",
+    "The TPM is no copy of another host's, and no lockout, owner password or PCR 16 blocks it",
+    "SC-12",
+    where=_list_sealed_pcrs,
+)  # fmt: skip
+def _check_tpm(here: HostContext) -> CheckResult:
+    call = host_call(read_tpm_fault, 16 in _list_sealed_pcrs(here))
+    findings = []
+    try:
+        if (fault := call.run_on(inventory.get_host(here.name))) in TPM_FIXES:
+            findings.append(describe_tpm_fault(fault))
+        own = {here.name: _read_storage_key(here.name)}
+    except HostCallError as error:
+        return CheckResult(findings, "", unclear=[f"its TPM could not be read: {error.reason}"])
+    keys = once_per_run("storage keys", lambda: _read_storage_keys(here)) | own
+    findings += filter(None, [describe_copied_tpm(here.name, keys)])
+    return CheckResult(
+        findings, f"its state, and the storage keys of {count_with_noun(len(keys), 'TPM')}"
+    )
