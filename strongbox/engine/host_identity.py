@@ -51,6 +51,7 @@ class HostPin:
     :param is_waived: the operator has confirmed the host, which is trusted for its SSH key.
     :param proven_on: the SSH transport on which the host has last passed.
     :param claim: why the host says that it has failed. An impostor can say anything.
+    :param refusal: set once the host has failed to present the pinned certificate.
     """
 
     path: Path
@@ -60,6 +61,7 @@ class HostPin:
     is_waived: bool = False
     proven_on: object = None
     claim: str = ""
+    refusal: HostIdentityError | None = None
 
     @property
     def has_tpm_fault(self) -> bool:
@@ -204,7 +206,9 @@ def is_confirmed(host: Any) -> bool:
 def make_identity_error(host: Any, reason: str) -> HostIdentityError:
     pin = get_pin(host) or HostPin(Path(), False, "")
     confirmed = list_confirmations(host.inventory)
-    return HostIdentityError({host.name: reason}, pin.how_to_confirm, confirmed, {host.name: pin})
+    error = HostIdentityError({host.name: reason}, pin.how_to_confirm, confirmed, {host.name: pin})
+    pin.refusal = error if pin.certificate else None
+    return error
 
 
 def get_enforced_pin(host: Any, transport: Any) -> HostPin | None:

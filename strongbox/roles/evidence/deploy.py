@@ -106,7 +106,16 @@ def _describe_uninspected_hosts(
     for name in dead:
         outage = f"{unreachable[name]}: bring it back, then run {unlock}"
         results[name] = HostInspection(problem=unreachable[name], outage=outage)
-    unlock += f" --data skip_hosts={','.join(dead)}" if dead else ""
+    for name, advice in unreachable.items():
+        if (pin := get_pin(inventory.get_host(name))) and pin.refusal:
+            results[name] = HostInspection(
+                problem=pin.refusal.reasons[name],
+                outage=advice,
+                has_failed_proof=True,
+                claims_tpm_fault=pin.has_tpm_fault,
+            )
+    skipped = ",".join(sorted(name for name in results if results[name].outage))
+    unlock += f" --data skip_hosts={skipped}" if skipped else ""
     for name, volumes in locked.items():
         outage = f"locked: volume {', '.join(volumes)}: run {unlock}"
         results[name] = HostInspection(problem="it is locked", outage=outage)

@@ -204,10 +204,12 @@ class HostInspection:
     :param answers: the results of the checks that other roles contribute.
     :param problem: why the host could not be inspected.
     :param assets: the host's entries in the cryptographic inventory.
-    :param outage: the finding, with its fix, if the host is unreachable or locked.
+    :param outage: the finding, with its fix, if the host is unreachable, refused or locked.
     :param further: the state of a shared host's other services, by unit.
     :param has_proved_identity: the host has presented the certificate that its TPM seals.
     :param is_root_on_encrypted_ebs: None if that is unknown.
+    :param has_failed_proof: the host has a pin, and has not presented that certificate.
+    :param claims_tpm_fault: it blames a known fault of its TPM for that.
     """
 
     host: HostState | None = None
@@ -219,6 +221,8 @@ class HostInspection:
     further: Mapping[str, HostState] = field(default_factory=dict)
     has_proved_identity: bool = False
     is_root_on_encrypted_ebs: bool | None = False
+    has_failed_proof: bool = False
+    claims_tpm_fault: bool = False
     _convert_mappings: ClassVar[Callable[[Any], None]]  # set by compat.former_members
 
     def __post_init__(self) -> None:

@@ -65,6 +65,7 @@ _OUTCOME_LABELS = {
     CheckOutcome.OFF: "switched off",
 }
 _ROOT_LABELS: Mapping[object, str] = {True: "encrypted", False: "not encrypted"}
+_FAILED_PROOFS = {"not proved": "did not prove its identity", "TPM fault": "reports a TPM fault"}
 
 _GAP_KIND_LABELS = {
     GapKind.DEFECT: "open defect of strongbox",
@@ -83,6 +84,8 @@ def _describe_root_file_system(seen: HostInspection) -> str:
 def _describe_identity(seen: HostInspection) -> str:
     if seen.has_proved_identity:
         return "TPM"
+    if seen.has_failed_proof:
+        return "TPM fault" if seen.claims_tpm_fault else "not proved"
     return "SSH key only" if seen.host else "unknown"
 
 
@@ -304,7 +307,13 @@ class VerificationReport:
             if self.count_checks_with_outcome(CheckOutcome.OFF)
             else "all checks passed"
         )
-        return self._format_headline(passed, "some checks unknown", "weaker setting")
+        refused = [
+            f"{name} {text}"
+            for label, text in _FAILED_PROOFS.items()
+            for name in self.host_identities.get(label, ())
+        ]
+        rest = self._format_headline(passed, "some checks unknown", "weaker setting")
+        return ", ".join([*refused, rest])
 
     @property
     def outcome_totals_text(self) -> str:

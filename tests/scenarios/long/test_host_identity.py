@@ -116,7 +116,7 @@ def test_printed_fix_after_the_tpm_is_cleared(cluster):
     cluster.tool("reboot", _HOST)
     with support.running_tpm(cluster, "own"):
         report, result = verify(cluster)
-        assert result.returncode == 1 and report["host_identities"] == {"unknown": [_HOST]}
+        assert result.returncode == 1 and report["host_identities"] == {"not proved": [_HOST]}
         status = cluster.python("-m", "strongbox", "status")
         (fix,) = {*re.findall(r"`(strongbox run unlock .*?)`", status.stdout + status.stderr)}
         cluster.strongbox(*shlex.split(fix)[1:], "-y")
