@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import suppress
+from typing import Any
 
 from pyinfra import inventory
 
 from strongbox.compliance.check_types import CheckResult, define_check
+from strongbox.engine import sudo
+from strongbox.engine.host.sshd_probe import list_password_logins
 from strongbox.engine.host.tpm_state import (
     TPM_FIXES,
     describe_tpm_fault,
@@ -69,3 +72,21 @@ def _check_tpm(here: HostContext) -> CheckResult:
     return CheckResult(
         findings, f"its state, and the storage keys of {count_with_noun(len(keys), 'TPM')}"
     )
+
+
+@define_check(
+    "host.sshd",
+    "sshd on an enrolled host does not accept the sudo password, which an impostor receives",
+    "PCI 2.2.6", "CM-6", where=_is_enrolled,
+)  # fmt: skip
+def _check_sshd(here: HostContext) -> CheckResult:
+    host: Any = inventory.get_host(here.name)
+    if not sudo.uses_password(host):
+        return CheckResult([], "this verification has sent sudo no password")
+    user = host.connector.client.get_transport().get_username()
+    findings = [
+        f"sshd lets {user} in with a password, which a copy of a root disk gets through sudo: set "
+        f"`{option} no` in its configuration, and reload it"
+        for option in host_call(list_password_logins, user).run_on(host)
+    ]
+    return CheckResult(findings, f"sshd's configuration for {user}")

@@ -124,6 +124,23 @@ def test_printed_fix_after_the_tpm_is_cleared(cluster):
     assert changed(cluster.site()) == {}
 
 
+def test_sshd_that_accepts_the_sudo_password_is_a_finding(cluster):
+    password = cluster.lab.folder / "sudo-password"
+    password.touch(0o600)
+    password.write_text("of the auditor")
+    script = f"""set -e
+        useradd -m auditor; echo 'auditor:{password.read_text()}' | chpasswd
+        cp -r ~{USER}/.ssh ~auditor; chown -R auditor ~auditor
+        echo 'auditor ALL=(ALL) ALL' >/etc/sudoers.d/auditor
+        printf 'Match User auditor\\nPasswordAuthentication yes\\n' >>/etc/ssh/sshd_config"""
+    cluster.ssh(_HOST, script)
+    login = ("--data", "ssh_user=auditor", "--data", f"common_sudo_password_file={password}")
+    with support.running_tpm(cluster, "own"):
+        report, _ = verify(cluster, *login)
+    (line,) = answers(report, "finding")["host.sshd", _HOST]
+    assert "`PasswordAuthentication no`" in line
+
+
 def test_broker_serves_as_soon_as_its_heap_is_dumped(cluster):
     pids = cluster.pids()
     cluster.deploy("heap_dump", hardening_heap_dump=f"{_HOST}.lab.test")
