@@ -103,7 +103,10 @@ def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Itera
         hosts = f"{abbreviate(item.hosts)}: " if item.hosts else ""
         yield f"{item.severity}: {hosts}{item.problem}"
         if item.fix:
-            yield f"    fix: {item.fix}"
+            # Any other line break may come from a host, and is escaped.
+            first, *rest = item.fix.split("\n") if item.id == "host.identity" else [item.fix]
+            yield f"    fix: {first}"
+            yield from (f"         {line}" for line in rest)
     if observed.has_one_broker:
         yield f"note: {NO_REDUNDANCY}"
     yield from (f"note: {line}" for line in observed.notes)

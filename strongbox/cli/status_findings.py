@@ -30,7 +30,7 @@ _CLOCK_TOLERANCE_S = 30  # as in deploys
 
 #: Scripts rely on these. Each needs a row in the tests' table of faults, and in docs/outages.md.
 FindingId = Literal[
-    "host.unreachable", "host.unknown", "clock.host", "clock.operator",
+    "host.unreachable", "host.identity", "host.unknown", "clock.host", "clock.operator",
     "volume.locked", "volume.unusable", "volume.size", "volume.keys", "volume.rotation",
     "volume.reencryption", "disk.full", "disk.low",
     "service.absent", "service.stopped", "service.failing", "service.outdated",
@@ -75,6 +75,7 @@ class HostStatus:
         description and, if a deploy must wait for that, what to do first.
     :param has_data: the service has data on the host, as far as its volumes are open.
     :param has_faulty_store: an outdated store is unusable, or may have been tampered with.
+    :param identity_fix: set if the host is unknown because it does not match its pin.
     """
 
     name: str
@@ -101,6 +102,7 @@ class HostStatus:
     has_data: bool = False
     broker_id: int | None = None
     has_faulty_store: bool = False
+    identity_fix: str = ""
 
     @property
     def has_closed_volume(self) -> bool:
@@ -332,7 +334,7 @@ def _advise_restore(status: ClusterStatus) -> str:
 
 
 def _join_dead_hosts(status: ClusterStatus) -> str:
-    return ",".join({host.name: None for host in status.hosts if host.unreachable})
+    return ",".join({it.name: None for it in status.hosts if it.unreachable or it.identity_fix})
 
 
 def _advise_growing(status: ClusterStatus, host: HostStatus, mount: str) -> str:
@@ -374,6 +376,8 @@ def _format_offset(ahead_s: int) -> str:
 
 def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
     for host in status.hosts:
+        if host.identity_fix:
+            yield Finding("host.identity", "critical", [host.name], host.unknown, host.identity_fix)
         if host.unreachable:
             fix = (
                 f"meanwhile, add --data skip_hosts={_join_dead_hosts(status)} to deploys; bring "

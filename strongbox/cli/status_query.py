@@ -24,6 +24,7 @@ from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatu
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import HostCall, host_call, run_calls
+from strongbox.engine.host_identity import get_pin
 from strongbox.engine.operations import make_paths_probe
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io.errors import OperatorError
@@ -132,6 +133,7 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
             else _describe_unread_host(it, failed.get(it.name, ""), str(replies.get(it.name, "")))
             for it in services
         ]
+        states = [_add_failed_proof(it, hosts) for it in states]
         # If no host answers, the fault may as well be in the operator's network.
         unread = cluster.nodes.keys() - observed - (dead if observed else set())
         quorums = _describe_quorums(cluster, observed, unread)
@@ -278,6 +280,14 @@ def _describe_unread_host(here: HostContext, ssh_error: str, probe_error: str) -
         problem = f"the SSH login failed: {ssh_error}"
         return HostStatus(here.name, here.node.unit, unknown=problem, login_fix=fix)
     return HostStatus(here.name, here.node.unit, ssh_error, probe_error)
+
+
+def _add_failed_proof(host: HostStatus, hosts: HostConnections) -> HostStatus:
+    pin = get_pin(hosts.state.inventory.get_host(host.name))
+    if not (pin and pin.refusal):
+        return host
+    fix = "\n".join(pin.refusal.advice)
+    return replace(host, unknown=pin.refusal.reasons[host.name], identity_fix=fix)
 
 
 def _add_revocation_state(

@@ -391,6 +391,18 @@ def test_verification_and_queries_report_a_refused_host(operator):
     ended(operator.run(*verify, "--data", f"{CONFIRM}=kafka1"), 1, "a verification enrolls no host")
 
 
+def test_impostor_is_critical_in_the_status(operator):
+    operator.enroll("kafka1")
+    operator.one.boot(new_tpm=True)
+    operator.two.install("python3", "#!/bin/sh\nexit 127\n")  # it has no service to inspect
+    (operator.folder / "passphrase").touch(0o600)
+    (operator.folder / "passphrase").write_text("correct horse battery staple")
+    operator.inventory.all["tls_passphrase_file"] = "passphrase"
+    ended(operator.run("strongbox", "ca", "init", "-i", "cluster.py"), 0)
+    said = f"critical: kafka1: {REFUSED}\n    fix: Check on the real machine's console"
+    ended(operator.run("strongbox", "status", "cluster.py"), 2, said)
+
+
 @pytest.mark.parametrize("pose", ["own identity", "no identity", "no Python", "anonymous"])
 def test_impostor_gets_nothing(operator, pose):
     operator.enroll()

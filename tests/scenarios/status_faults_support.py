@@ -108,6 +108,11 @@ FAULTS = {
         "service.stopped", "critical", "kafka is stopped", _UNLOCK,
         observe({"kafka2": _STOPPED}), causes.stop_broker,
     ),
+    "impostor": Fault(
+        "host.identity", "critical", "did not prove", (),
+        observe({"kafka1": {"service": "", "unknown": "did not prove", "identity_fix": "Check"}}),
+        also_in="tests/machine/test_host_identity.py::test_impostor_is_critical_in_the_status",
+    ),
     "unknown SSH keys": Fault(
         "host.unknown", "unknown", "the SSH login failed", (),
         observe({"kafka1": {"service": "", "unknown": "the SSH login failed", "login_fix": "add"}}),

@@ -78,7 +78,7 @@ def test_copy_of_the_disks_gets_nothing(cluster):
         assert _list_calls(cluster) == set()
 
         status = cluster.python("-m", "strongbox", "status")
-        assert status.returncode and _REFUSAL in status.stdout + status.stderr
+        assert status.returncode == 2 and _REFUSAL in status.stdout + status.stderr
         cluster.ssh(_HOST, "mv /usr/bin/python3 /usr/bin/hidden; rm -r /opt/strongbox")
         assert _REFUSAL in cluster.refused("site")
         assert cluster.ssh(_HOST, "ls /dev/mapper; ls -A /srv/strongbox") == "control\n"
