@@ -105,6 +105,7 @@ ALWAYS = _when("", lambda cluster: True)
 
 # Hosts and disks
 SSH_KEY_ONLY = _on_a_host("A host has no enrolled TPM", is_known_by_ssh_key_only)
+ENROLLED_TPM = _on_a_host("A host has an enrolled TPM", lambda it: not is_known_by_ssh_key_only(it))
 LUKS = _on_a_host("A host has LUKS volumes", _has_luks)
 VOLUMES = _on_a_host("A host has encrypted volumes", lambda node: node.volumes.layout)
 BOOT_UNLOCK = _on_a_host("A host unlocks its volumes at boot", _unlocks_at_boot)

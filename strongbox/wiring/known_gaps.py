@@ -62,6 +62,15 @@ _GAPS = (
         page="threat-model.md#someone-who-writes-to-the-root-disk",
     ),
     KnownGap(
+        "copied-virtual-tpm",
+        Severity.MEDIUM,
+        GapKind.INHERENT,
+        when.unknown("An enrolled TPM is virtual", when.ENROLLED_TPM),
+        statement="A clone, backup or snapshot that includes a virtual TPM can pose as the host.",
+        fix="Give each VM a new TPM, and protect such copies like the disk keys.",
+        page="host-identity.md#virtual-tpms",
+    ),
+    KnownGap(
         "unattended-boot",
         Severity.MEDIUM,
         GapKind.INHERENT,
@@ -841,9 +850,9 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.unknown("sudo asks for a password"),
-        statement="A bastion that records sessions, and root on a host, see the operator's sudo "
-        "password.",
-        fix="Use that password nowhere else.",
+        statement="A bastion that records sessions, root on a host, and even a refused impostor "
+        "see the operator's sudo password.",
+        fix="Use that password nowhere else, and let no sshd accept it.",
         page="threat-model.md#someone-who-reads-sudos-or-a-bastions-session-recordings",
     ),
     KnownGap(

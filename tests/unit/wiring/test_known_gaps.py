@@ -121,6 +121,8 @@ def test_gap_of_a_feature_applies_only_with_that_feature(name, settings):
 
 def test_unknown_condition_counts_as_applying_unless_settings_rule_it_out():
     assert risks()["keys-in-sudo-recordings"] is False
+    assert "copied-virtual-tpm" not in risks()
+    assert risks(common_host_identity="tpm2")["copied-virtual-tpm"] is False
     assert "untested-application-proof" not in risks()
     assert risks(**oidc())["untested-application-proof"] is False
 
