@@ -16,6 +16,7 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from tests.fake.conftest import PROJECT, ended, forked_run, inventory, ready
 from tests.support.execution.speed import until
+from tests.support.execution.thorough import takes_long
 from tests.support.hosts import ssh_host
 from tests.support.hosts.call_replies import answer
 from tests.support.hosts.swtpm import WRAPPED, WRAPPER
@@ -289,6 +290,7 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     assert operator.one.take_secret()
 
 
+@takes_long
 def test_approved_run_stops_if_a_host_outside_its_limit_cannot_be_enrolled(operator):
     operator.two.tpm.close()
     options = ("--limit", "kafka1", "--data", f"{CONFIRM}=kafka2")
@@ -306,6 +308,7 @@ def test_refusal_begins_with_the_console_and_mentions_theft_only_with_a_pin(oper
     assert "first enrollment" not in output
 
 
+@takes_long
 @pytest.mark.parametrize("fault", FAULTS)
 def test_tpm_fault_is_named_and_its_fix_needs_no_new_pin(operator, fault):
     operator.enroll("kafka1")
@@ -323,6 +326,7 @@ def test_tpm_fault_is_named_and_its_fix_needs_no_new_pin(operator, fault):
     assert machine.take_secret() and operator.read_identities() == before
 
 
+@takes_long
 @pytest.mark.parametrize("fault", ["owner password", "PCR 16"])
 def test_tpm_fault_stops_an_enrollment(operator, fault):
     operator.one.run_on_console(FAULTS[fault])
@@ -341,6 +345,7 @@ def test_copied_tpm_is_not_enrolled(operator):
     operator.enroll("kafka2")
 
 
+@takes_long
 def test_copied_tpm_and_tpm_fault_of_enrolled_hosts_are_findings_that_stop_no_run(operator):
     operator.enroll()
     output = ended(operator.deploy(code=CHECK), 0, "kafka1 findings: [] \n")
