@@ -10,11 +10,11 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from tests.machine.access_support import HEAP, libs, ours
+from tests.machine.access_support import HEAP
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, WAIT_S, until
+from tests.support.execution.thorough import takes_long
 
-__all__ = ["libs", "ours"]
 _RATE = 10
 _BUSY = [f"busy-{number}" for number in range(20)]
 
@@ -64,10 +64,14 @@ class _TracedBroker:
             until(lambda count=count: len(self.flushes("marker-0")) >= count, "the next flush")
 
 
-@pytest.fixture(scope="module")
-def broker(ours, tmp_path_factory):
+@pytest.fixture(
+    scope="module",
+    params=[KAFKA_4, pytest.param(KAFKA_3, marks=takes_long)],
+    ids=lambda release: release.version,
+)
+def broker(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("flush")
-    with LocalCluster(folder, KAFKA_3 if ours.release.zookeeper else KAFKA_4) as cluster:
+    with LocalCluster(folder, request.param) as cluster:
         yield _TracedBroker(cluster, folder)
 
 
