@@ -51,6 +51,8 @@ DURABILITY_SETTINGS = {"min.insync.replicas", "unclean.leader.election.enable"}
 # message.format.version has no effect any more, and was removed in Kafka 4. An old broker's record
 # size limit, which is usually none, would undo the new brokers' mitigation of a CVE.
 _NOT_PRESERVED = {*DURABILITY_SETTINGS, "message.format.version", record_size_limit.PROPERTY}
+# As a broker's default, this leaves flushing to strongbox. On a topic, it switches flushing off.
+_NO_INTERVAL = str(2**63 - 1)
 # The replication throttle settings of brokers and of topics.
 _RATES = (
     "leader.replication.throttled.rate",
@@ -467,8 +469,13 @@ def find_topic_configs_to_preserve(
     answers = relay.send_requests_or_raise(
         {server: [any_topic] for server in seen.addresses.values()}
     )
+    unset = ("log.flush.interval.ms", _NO_INTERVAL)
     defaults = [
-        {item.name: item.of_broker for item in parse_config_entries(answer)} for answer in answers
+        {
+            it.name: None if it.of_broker == unset else it.of_broker
+            for it in parse_config_entries(answer)
+        }
+        for answer in answers
     ]
     common = set.intersection(*({*some} for some in defaults)) - _NOT_PRESERVED
     differing = {name for name in common if len({some[name] for some in defaults}) > 1}
@@ -492,7 +499,8 @@ def find_topic_configs_to_preserve(
     for topic, settings in _parse_config_responses(responses):
         topic_overrides = overrides.setdefault(topic, {})
         for item in settings:
-            if item.name in differing and item.source != OF_TOPIC:
+            ends_flushing = (item.name, item.value) == ("flush.ms", _NO_INTERVAL)
+            if item.name in differing and item.source != OF_TOPIC and not ends_flushing:
                 topic_overrides[item.name] = (
                     item.value if topic_overrides.get(item.name, item.value) == item.value else None
                 )

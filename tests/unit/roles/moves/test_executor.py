@@ -239,3 +239,31 @@ def test_preferred_leader_elections_are_sent_in_batches(
     assert {
         TopicPartition(topic, it) for topics in sent for topic, some in topics for it in some
     } == names
+
+
+_NEVER = str(2**63 - 1)
+
+
+@pytest.mark.parametrize(
+    ("old", "is_set", "new", "overrides"),
+    [
+        (_NEVER, False, _NEVER, {}),
+        ("1000", False, _NEVER, {}),
+        (_NEVER, True, "5000", {}),
+        ("5000", True, _NEVER, {"orders": {"flush.ms": "5000"}}),
+    ],
+    ids=["from stock Kafka", "from an earlier release", "to an interval", "from an interval"],
+)
+def test_only_a_chosen_flush_interval_is_preserved(monkeypatch, old, is_set, new, overrides):
+    """The responses are those of Kafka 3.9, which lists no synonym for the scheduler's interval."""
+    kafka = Kafka(monkeypatch)
+    seen = admin_client.fetch_assignment(kafka.relay)
+
+    def describe(value, is_set):
+        synonyms = [("log.flush.interval.ms", value, 4)] if is_set else []
+        settings = [("flush.ms", value, False, 4 if is_set else 5, False, synonyms)]
+        return answered(kafka_api._DESCRIBE_CONFIGS, [(0, "", kafka_api.TOPIC, "orders", settings)])
+
+    answers = iter([describe(new, True)])
+    kafka.answers[CONFIGS] = lambda: next(answers, describe(old, is_set))
+    assert admin_client.find_topic_configs_to_preserve(kafka.relay, seen, ["orders"]) == overrides
