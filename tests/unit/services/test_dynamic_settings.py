@@ -156,3 +156,12 @@ def test_controller_setting_is_removed_through_that_controller_unless_it_is_as_d
     line = describe_controller_setting("message.max.bytes", "1", 1001, "c:9096", DECLARED)
     assert "--entity-name 1001 --bootstrap-controller c:9096 --delete-config" in line
     assert describe_controller_setting("message.max.bytes", "5000000", 1, "c:1", DECLARED) == ""
+
+
+def test_dynamic_flush_interval_overrides_only_one_that_the_user_declared():
+    setting = ("log.flush.interval.ms", "5000", None)
+    declared = {"log.flush.interval.ms": str(2**63 - 1)}
+    assert describe_override(*setting, declared)
+    declared["strongbox.flushes.per.second"] = "100"
+    assert not describe_override(*setting, declared)
+    assert "is not declared" in describe_undeclared(*setting, declared)
