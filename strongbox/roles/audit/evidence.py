@@ -55,6 +55,8 @@ _DAY_S = 86_400
 #: How far back chains are checked, unless the last report is older.
 CHAIN_DAYS = 7
 _READ_LIMIT_S = 3600
+# For each log. A host that sends events forever must not hold up the report on all the others.
+_CHAIN_LIMIT_S = 2 * 3600
 # A line in the baseline of `audit.written`: a reported loss, with the time of its end.
 _OPEN_LOSS = re.compile(r"open loss (\d{1,15}): (.*)", re.DOTALL)
 _MOST_OPEN_LOSSES = 20
@@ -115,7 +117,7 @@ def verify_recent_chains(
     def verify(folders: Mapping[str, str]) -> dict[str, ChainReport]:
         target, known = inventory.get_host(name), checkpoints_by_log(checkpoints)
         return {
-            unit: verify_readable_part(target, folder, known, since)
+            unit: verify_readable_part(target, folder, known, since, _CHAIN_LIMIT_S)
             for unit, folder in folders.items()
             if folder
         }

@@ -3,6 +3,7 @@
 import json
 import os
 import time
+from types import SimpleNamespace
 
 import pytest
 
@@ -240,3 +241,17 @@ def test_interrupted_check_makes_no_checkpoint_for_a_former_name(log):
     assert log.passes()
     check_until_disconnected(log, 2)
     assert log.passes()
+
+
+def test_host_that_sends_events_forever_delays_the_report_by_two_hours(log, monkeypatch):
+    page, minutes = log_pages.read_log_page(str(log.folder), 0, None), []
+
+    def reply(_):
+        minutes.append(10)
+        return log_pages.LogPage(page.packed, ("audit", 0), 0)
+
+    monkeypatch.setattr(remote_chain, "PAGE_BYTES", 1)
+    monkeypatch.setattr(remote_chain, "time", SimpleNamespace(monotonic=lambda: 60 * sum(minutes)))
+    monkeypatch.setattr(evidence_support, "local_host", lambda: local_host(reply))
+    assert "could not be read within" in log.check().unclear[0]
+    assert sum(minutes) == 130
