@@ -24,12 +24,12 @@ done
 "$java" -Xmx32m -XX:-UsePerfData -XX:-UseBASE64Intrinsics --list-modules | grep -q '^jdk\.hotspot\.agent@' ||
     die "$java lacks the module jdk.hotspot.agent, which writes the dump: set common_java to a full JDK, and run deploys/site.py"
 
-# Its end comes first. Looked at each minute, so that a reboot, or a volume that is closed at the
-# time, only puts it off.
+# The deletion is scheduled first. The timer runs every minute, so a reboot or a locked volume only
+# delays it.
 debugger=
-# An attempt that failed has left it, and the promise to remove it.
+# A failed attempt may have installed the debugger, and scheduled its removal.
 if ! command -v gcore >/dev/null || grep -qsF "$remove" $remover.service; then
-    # While others install something it fails, and is tried again a minute later.
+    # This fails while the package manager is locked, and is retried a minute later.
     debugger="$remove || exit; "
 fi
 until=$(($(date +%s) + 60 * minutes))
@@ -37,7 +37,7 @@ until=$(($(date +%s) + 60 * minutes))
 is_erased="! grep -qsF ${root%/*} /etc/fstab && ! systemctl is-enabled --quiet $unit"
 cat >$remover.service <<END
 [Unit]
-Description=Removes the heap dump in $folder when its time is over
+Description=Delete the heap dump in $folder once it has expired
 [Service]
 Type=oneshot
 ExecStart=/bin/sh -c '{ test -d $root || { $is_erased; }; } && test \$\$(date +%%s) -ge $until || exit 0; \\
@@ -46,7 +46,7 @@ ExecStart=/bin/sh -c '{ test -d $root || { $is_erased; }; } && test \$\$(date +%
 END
 cat >$remover.timer <<END
 [Unit]
-Description=Looks whether the time of a heap dump is over
+Description=Check for an expired heap dump
 [Timer]
 OnCalendar=minutely
 AccuracySec=1s
