@@ -151,6 +151,8 @@ def _is_explicit_setting(setting: ConfigEntry) -> bool:
     """
     if setting.value is None or setting.source == BY_DEFAULT:
         return False
+    if (setting.name, setting.value) == ("flush.ms", str(2**63 - 1)):
+        return setting.source == OF_TOPIC  # on a topic, it switches strongbox's flushing off
     return setting.source == OF_TOPIC or setting.name not in DURABILITY_SETTINGS
 
 

@@ -35,6 +35,7 @@ def test_inherited_broker_defaults_are_declared_for_a_topic_except_unsafe_ones()
     declaration, left = found([
         ConfigEntry("retention.ms", "-1", OF_BROKERS),
         ConfigEntry("compression.type", "zstd", OF_TOPIC),
+        ConfigEntry("flush.ms", str(2**63 - 1), OF_BROKERS),
         ConfigEntry("segment.bytes", "1000", BY_DEFAULT),
         ConfigEntry("min.insync.replicas", "1", OF_BROKERS),
         ConfigEntry("unclean.leader.election.enable", "true", OF_TOPIC),
