@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.topologies import ONE_BROKER, on
+from tests.support.cluster.topologies import KRAFT, ONE_BROKER, ZOOKEEPER, on
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts.process_attachment import ATTACH
 
@@ -143,6 +143,16 @@ def test_world_readable_files_are_drift_and_are_fixed_without_following_symlinks
     assert modes.splitlines() == ["600 kafka:kafka", "600 kafka:kafka", "700 kafka:kafka"]
     assert cluster.ssh(BROKER, "stat -c '%a %U %G' /etc/shadow") == before
     cluster.assert_in_step()
+
+
+@on(KRAFT, ZOOKEEPER)
+def test_sandboxed_broker_flushes_and_has_its_limit_of_open_files(cluster: Cluster) -> None:
+    process = "/proc/$(systemctl show -P MainPID kafka)"
+    # The thread ends if it cannot read Kafka's logs.
+    assert "strongbox-flush" in cluster.ssh(BROKER, f"cat {process}/task/*/comm || :").split()
+    limits = cluster.ssh(BROKER, f"cat {process}/limits /proc/1/limits")
+    (soft, _), (_, of_host) = re.findall(r"Max open files +(\d+) +(\d+)", limits)
+    assert int(soft) >= min(524_288, int(of_host))
 
 
 def test_heap_dump_without_a_target_host_is_refused(cluster: Cluster) -> None:
