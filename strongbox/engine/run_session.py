@@ -372,8 +372,8 @@ def _acquire_host_lock(host: Any, is_reclaimed: bool = False) -> None:
     if command.status == _CONFLICT:
         raise LockHeldError(
             f"{host.name}: another run holds the lock on this host ({first or 'unknown holder'}): "
-            "wait until it ends. The lock is released when its SSH connection closes; if the "
-            "machine that started it is lost, end the process that holds the lock on "
-            f"{host.name}. Nothing was changed"
+            "wait until it ends, or have it interrupted and repeated later. The lock is released "
+            "when its SSH connection closes; if the machine that started it is lost, end the "
+            f"process that holds the lock on {host.name}. Nothing was changed"
         )
     raise FrameError(f"{LOCK} could not be locked ({errors or first}): check bash and flock there")
