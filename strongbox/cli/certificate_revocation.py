@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -12,12 +12,11 @@ import pyinfra_cli  # noqa: F401
 
 from strongbox.cli.principal_revocation import ROTATE, RevokeError, resolve_skipped_hosts
 from strongbox.cli.serial_numbers import parse_serial
-from strongbox.engine.host_calls import advise_making_reachable, host_call, run_calls
+from strongbox.engine.host_calls import host_call, run_calls
 from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
 from strongbox.roles.tls.host.revocation_file import (
-    HostRevocations,
     RevocationEntry,
     read_host_revocations,
 )
@@ -27,8 +26,6 @@ from strongbox.roles.tls.pki.client_keys import ClientKeys
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.pki.revoked_certificates import (
     FILE,
-    RevokedCertificatesError,
-    add_revoked_certificates,
     identify_certificate,
     infer_issue_time,
     is_certificate_revoked,
@@ -36,16 +33,12 @@ from strongbox.roles.tls.pki.revoked_certificates import (
 from strongbox.roles.tls.pki.trust_anchor import TrustError
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.revocation_plan import (
-    RevocationPlan,
-    describe_unenforced_revocations,
     plan_revocations,
 )
 from strongbox.runtime.cli_host_queries import (
-    HostConnections,
-    NoResponseError,
     open_inventory_connections,
 )
-from strongbox.services.broker_confirmation import is_new_host_error
+from strongbox.runtime.revocation import deliver_revocations as deliver_revocations
 from strongbox.wiring.client_certificates import (
     build_revocation_scope,
     list_external_subjects,
@@ -335,38 +328,6 @@ def _select_serial(
             "`strongbox certs INVENTORY`, and if it is right, add --unrecorded. Nothing was changed"
         )
     return possible if unrecorded else found
-
-
-def deliver_revocations(
-    hosts: HostConnections,
-    plan: RevocationPlan,
-    seen: Mapping[str, HostRevocations],
-    replies: Mapping[str, object],
-    skipped: Collection[str],
-) -> list[str]:
-    """Add the entries to the folder and the hosts; return a line for each that has not confirmed.
-
-    :param replies: the first reply or error of each host. Only those in *seen* are asked again.
-    """
-    failures = []
-    try:
-        add_revoked_certificates(plan.scope.folder, plan.entries - plan.anchored)
-    except RevokedCertificatesError as error:
-        failures.append(str(error))
-    names = [name for name in seen if plan.can_rewrite(name, seen[name])]
-    results = hosts.query_all(
-        names, lambda it: plan.plan_host(it.name, seen[it.name])[1].run_on(it)
-    )
-    for name, result in {**replies, **seen, **results}.items():
-        if name in skipped:
-            continue
-        if isinstance(result, HostRevocations):
-            lines = plan.plan_host(name, result)[0] + describe_unenforced_revocations(result)
-            failures += [f"{name}: {line}" for line in lines]
-        elif isinstance(result, NoResponseError) and not is_new_host_error(_READ[0], result):
-            advice = advise_making_reachable(result)
-            failures.append(f"{name}: {result}{advice}. If it is down, add --skip-hosts {name}")
-    return failures
 
 
 def _describe_remaining(client: _Client, entries: Collection[RevocationEntry]) -> Iterator[str]:

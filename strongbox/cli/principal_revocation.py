@@ -19,7 +19,6 @@ from strongbox.engine.host_calls import RefusedHostError, host_call
 from strongbox.engine.settings import OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.skipped_hosts import format_return_step
-from strongbox.operator_io.errors import OperatorError
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host.super_users import SuperUsers
@@ -47,6 +46,8 @@ from strongbox.runtime.cli_host_queries import (
     NoResponseError,
     open_inventory_connections,
 )
+from strongbox.runtime.revocation import ROTATE as ROTATE
+from strongbox.runtime.revocation import RevokeError as RevokeError
 from strongbox.services.broker_confirmation import (
     describe_unconfirmed_brokers,
     query_unconfirmed_brokers,
@@ -66,14 +67,7 @@ from strongbox.wiring.access import (
 )
 from strongbox.wiring.shared_role_inputs import declared_scram_users, external_auth_apps_by_listener
 
-ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
 _MAX_BROKERS_TRIED = 3  # each takes a minute to fail while there is no controller
-
-
-class RevokeError(OperatorError):
-    """A revocation, or the lifting of one, was refused or is incomplete. The message includes the
-    fix.
-    """
 
 
 @dataclass(frozen=True)

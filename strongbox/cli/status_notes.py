@@ -20,15 +20,16 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.controller.facts import ObservedController
 from strongbox.roles.controller.restart_safety import finalise_upgrade_command
-from strongbox.roles.custody import header_backup_list, recovery_drill_log
+from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.hardening.files import NEEDRESTART
 from strongbox.roles.tls.expiry_report import SITE
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
-from strongbox.roles.tls.pki import revoked_hosts, trust_anchor
+from strongbox.roles.tls.pki import trust_anchor
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.volumes.erasure_log import ErasureLog, format_signing_command
 from strongbox.services.host.service_state import ServiceState
 from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring.former_hosts import describe_unrevoked_hosts
 from strongbox.wiring.missed_work import UNAVAILABLE, list_expected_files
 
 if TYPE_CHECKING:  # importing it monkey-patches the standard library
@@ -126,21 +127,12 @@ def find_work_in_folder(
 def _find_unrevoked_hosts(
     cluster: Cluster, uses: Mapping[str, Collection[CertificateUse]]
 ) -> Iterator[str]:
-    """Removed hosts are known by their header backups, or by their connections to a server."""
-    if cluster.joins:  # the servers that are taken over are not all declared
-        return
-    anchor = trust_anchor.locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)
-    known = {it.name for it in (anchor / header_backup_list.FOLDER).glob("[!.]*") if it.is_dir()}
+    """Unlike ``verify``, also name what only may be a host that an earlier release has removed."""
+    suspects = {it.volumes_host for it in cluster.nodes.values()}
     for use in (use for items in uses.values() for use in items):
         if (match := _SERVER_SUBJECT.fullmatch(use.subject)) and match[2] == cluster.name:
-            known.add(match[1])
-    for node in cluster.nodes.values():
-        known -= {node.common.hostname, node.volumes_host}
-    for name in sorted(known - trust_anchor.list_subjects(anchor, revoked_hosts.KIND)):
-        yield (
-            f"{name} is not in the inventory, and its certificates are not revoked. If it has left "
-            f"the cluster: strongbox revoke -i INVENTORY --host {name}"
-        )
+            suspects.add(match[1])
+    yield from describe_unrevoked_hosts(cluster, suspects)
 
 
 def _find_unsigned_erasures(cluster: Cluster) -> Iterator[str]:

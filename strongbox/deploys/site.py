@@ -40,6 +40,11 @@ from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.runtime.former_host_revocation import (
+    list_host_certificates,
+    note_replaced_host,
+    revoke_former_certificates,
+)
 from strongbox.services.broker_confirmation import Confirmation, require_confirmations
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import (
@@ -97,7 +102,9 @@ def site(cluster: Cluster | None = None) -> None:
     revoked = sync_revoked_certificates(
         build_revocation_scope(cluster), host_site.certificates, configures_services=True
     )
+    note_replaced_host(host_site)
     deploy_key_and_trust_stores(host_site.certificates, host_site.list_certificates_of_all_hosts)
+    list_host_certificates(host_site)
     for role in host.loop(host_site.roles):  # type: ignore[no-untyped-call]
         role.start()
     barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")
@@ -164,6 +171,7 @@ def site(cluster: Cluster | None = None) -> None:
         )
 
     remove_departed_services(host_site)
+    revoke_former_certificates(host_site)
     remove_undeclared_crls(revoked, host_site.certificates)
     clean_up_stores_and_check_csrs(host_site.certificates)
     require_confirmations(deferred)

@@ -247,10 +247,11 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
-        statement="Removing or renewing a host or connector does not revoke its old certificates. "
-        "A revocation under a misspelt name revokes nothing, and a host that is installed from an "
-        "outdated clone lacks the revocation.",
-        fix="Revoke them, commit, and run `strongbox run site` from a current clone.",
+        statement="A renewal does not revoke a host's or connector's previous certificates, and "
+        "a disk that is moved or restored under the same host name keeps its keys. A host that is "
+        "installed from an outdated clone lacks newer revocations of hosts.",
+        fix="If a copy of a key may exist, renew it and revoke with `--superseded`. Run `strongbox "
+        "run site` from a current clone.",
         page="revocation.md#revoke-a-host-or-connector",
     ),
     KnownGap(

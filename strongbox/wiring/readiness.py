@@ -32,6 +32,7 @@ from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor, read_scram_salt
 from strongbox.wiring import _signers
+from strongbox.wiring.former_hosts import describe_unrevoked_hosts
 from strongbox.wiring.known_gaps import find_risks, list_known_gaps
 from strongbox.wiring.setting_places import Paste, SettingPlaces
 from strongbox.wiring.verification_inputs import list_weaker_settings
@@ -42,6 +43,7 @@ _REPLICAS = 3
 _RANKS = {Severity.HIGH: 10, Severity.MEDIUM: 50, Severity.LOW: 80}
 _WEAKER_RANK = 5
 _RENEWAL = "scheduled-renewal"
+_FORMER_HOSTS = "former-hosts"
 #: The ID of the one question that stands for all known gaps that earlier releases leave.
 EARLIER_RELEASES = "skipped-upgrade-steps"
 _GAPS_OF_EARLIER_RELEASES = ("keys-in-sudo-recordings", "former-sidecar-keys", EARLIER_RELEASES)
@@ -123,6 +125,7 @@ def assess_readiness(
         *_assess_key_holders(cluster, places),
         _assess_renewal(pipeline_problems),
         *_assess_key_dates(cluster, places),
+        *_assess_former_hosts(cluster),
         *_list_questions(cluster),
         *_ask_about_earlier_releases(cluster),
     ]
@@ -536,6 +539,15 @@ def _assess_key_dates(cluster: Cluster, places: SettingPlaces) -> Iterator[Item]
     yield _conclude(item, [f"{it} has no date" for it in undated], steps)
 
 
+def _assess_former_hosts(cluster: Cluster) -> Iterator[Item]:
+    if lines := [it.rpartition(": ") for it in describe_unrevoked_hosts(cluster)]:
+        yield Item(
+            _FORMER_HOSTS, 4, "Revoke the hosts that have left",
+            "A broker's or controller's certificate makes its holder a super user.", "revocation",
+            problems=[it[0] for it in lines], steps=[Command(it[2]) for it in lines],
+        )  # fmt: skip
+
+
 def _assess_renewal(pipeline_problems: Sequence[str] | None) -> Item:
     item = Item(
         _RENEWAL, 20, "Add a pipeline that renews certificates and verifies daily",
@@ -659,7 +671,7 @@ def _add_risk(items: list[Item], risk: Risk) -> None:
 
 
 def _validate_accepted_ids(cluster: Cluster) -> None:
-    known = {_RENEWAL, *(it.id for it in list_all_questions())}
+    known = {_RENEWAL, _FORMER_HOSTS, *(it.id for it in list_all_questions())}
     known |= {gap.id for gap in list_known_gaps()}
     errors = []
     for name in cluster.any_host.evidence.accepted:

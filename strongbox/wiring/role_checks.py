@@ -15,6 +15,7 @@ from strongbox.compliance.check_types import (
     collect_checks_from_modules,
 )
 from strongbox.engine.fact_cache import HostQuery
+from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import checks as access
@@ -44,6 +45,7 @@ from strongbox.roles.volumes import checks as volumes
 from strongbox.wiring import cluster_members, host_identity_evidence
 from strongbox.wiring.access import desired_access_state, load_cluster_revocations
 from strongbox.wiring.client_certificates import build_revocation_scope
+from strongbox.wiring.former_hosts import describe_unrevoked_hosts
 from strongbox.wiring.host_context import HostContext, check_ebs_volumes_in_aws
 
 
@@ -116,7 +118,12 @@ def make_audit_logs_probe(here: HostContext) -> HostQuery[AuditLogStatus]:
 
 
 def _for_revocation(here: HostContext) -> revocation_check.CheckInput:
-    return revocation_check.CheckInput(build_revocation_scope(here.cluster), here.certificates)
+    def describe() -> list[str]:
+        return once_per_run("unrevoked hosts", lambda: describe_unrevoked_hosts(here.cluster))
+
+    return revocation_check.CheckInput(
+        build_revocation_scope(here.cluster), here.certificates, describe
+    )
 
 
 def _for_messages(here: HostContext) -> messages.CheckInput | None:

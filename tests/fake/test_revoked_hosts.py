@@ -7,17 +7,24 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.inventory.cluster import build_cluster
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.clock_probe import ClockReading
 from strongbox.roles.tls.host.revocation_file import HostRevocations, RevocationEntry
-from strongbox.roles.tls.pki import revoked_certificates, revoked_hosts
+from strongbox.roles.tls.pki import (
+    certified_hosts,
+    revoked_certificates,
+    revoked_hosts,
+    trust_anchor,
+)
 from strongbox.roles.tls.pki.revoked_certificates import is_certificate_revoked
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
+from strongbox.wiring import former_hosts
 from tests.fake.conftest import ended
 from tests.fake.inventory_support import controllers
-from tests.fake.recorded_certificates import NOW, YEAR, Recorded
+from tests.fake.recorded_certificates import FAKE_KEYS, NOW, YEAR, Recorded
 from tests.support.hosts.call_replies import answer, problem
 from tests.unit.tls_support import CLUSTER, make_cluster
 
@@ -67,9 +74,10 @@ class _Cluster(Recorded):
                 ".is_locked": [answer(said["is_locked"])[0], stores[0], *answer(state)],
                 ".read_host_revocations": lists + answer(said["clock"]),
                 ".extend_host_revocations": answer(HostRevocations(said.get("after", ()))),
+                ".probe_properties_file": answer({}),
                 ".probe_quorum": answer(said["probe_quorum"]),
                 ".read_broker_members": said.get("failure") or answer(said["read_broker_members"]),
-            }
+            } | replies
 
     def list_entries(self):
         return [it for own in revoked_hosts.load_revoked_hosts(self.anchor).values() for it in own]
@@ -288,3 +296,144 @@ def test_run_delivers_the_entries_and_replaces_a_revoked_keystore(inventory, tmp
     assert "it is revoked" in said and "expired" not in said
     revoke_before(time.time() + 3000)
     assert "would count as older than its subject's revocation" in plan()
+
+
+# The steps of site.py, as recorded hosts cannot install anything.
+_STEPS = """
+from pyinfra import host
+from strongbox.runtime import former_host_revocation as steps
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring import get_host_context
+
+here = get_host_context(begin_deploy(), host.name)
+steps.note_replaced_host(here)
+steps.list_host_certificates(here)
+steps.revoke_former_certificates(here)
+"""
+
+
+@pytest.fixture
+def site(cluster, pyinfra, tmp_path):
+    def run(*options, **by_host):
+        cluster.record(**by_host)
+        return ended(pyinfra(cluster.inventory, str(deploy), *(options or ["-y"])), 0)
+
+    deploy = tmp_path / "steps.py"
+    deploy.write_text(_STEPS)
+    trust_anchor.write_anchor(
+        cluster.anchor, trust_anchor.list_required_entries(cluster.authorities, NOW)
+    )
+    return run
+
+
+def _declare(recorded):
+    return build_cluster(recorded._declared(), FAKE_KEYS)
+
+
+def _describe_unrevoked(recorded):
+    return "\n".join(former_hosts.describe_unrevoked_hosts(_declare(recorded)))
+
+
+def _list_as_holder(anchor, hostname, *subjects):
+    certified_hosts.save_certified_host(
+        anchor, hostname, certified_hosts.CertifiedHost({*subjects})
+    )
+
+
+def _remove_workers(cluster, *names):
+    """Take workers out of the inventory, and return their certificates."""
+    gone, groups = {f"@fake/{it}" for it in names}, cluster.inventory.groups
+    groups["connect"] = [it for it in groups["connect"] if it[0] not in gone]
+    if not groups["connect"]:
+        del groups["connect"]
+        cluster.inventory.everywhere(connectors={})
+    cluster.hosts = {name: it for name, it in cluster.hosts.items() if name not in gone}
+    return [cluster.leaves.pop(key) for key in [*cluster.leaves] if key[0] in gone]
+
+
+def test_run_revokes_a_removed_worker_unless_it_is_dry_partial_or_outdated(cluster, site, pyinfra):
+    site("--dry")
+    assert not certified_hosts.load_certified_hosts(cluster.anchor)
+    assert "revoke" not in site().replace(str(cluster.folder.parent), "")
+    stolen = _remove_workers(cluster, "w2")
+    assert "TLS: revoke former certificates" in site("--dry")
+    assert "--host w2.fake.test" in site("-y", "--limit", "@fake/kafka1")
+    assert "--host w2.fake.test" in site("-y", "--data", f"custody_stale_confirm={CLUSTER}")
+    assert not cluster.list_entries()
+    readiness = pyinfra(cluster.inventory, before=("-m", "strongbox", "readiness", "-i"))
+    ended(readiness, 2, "Revoke the hosts that have left")
+    assert "may still work" in site("-y", "--parallel", "1")  # a recorded host confirms nothing
+    assert all(map(cluster.is_revoked, stolen))
+    assert not any(map(cluster.is_revoked, cluster.leaves.values()))
+    assert not _describe_unrevoked(cluster)
+
+
+def test_run_spares_a_host_that_an_outdated_clone_never_knew(cluster, site):
+    _remove_workers(cluster, "w2")
+    site()
+    assert not cluster.list_entries() and not _describe_unrevoked(cluster)
+
+
+@pytest.mark.parametrize(
+    ("state", "reason"),
+    [
+        ({"read_broker_members": BrokerMembers({}, [1, 4])}, "is down and still has replicas"),
+        ({"read_broker_members": BrokerMembers({4: f"{_GONE}:9093"}, [])}, "the live broker 4"),
+        ({"probe_quorum": _OTHER_VOTER}, "the KRaft voter 104"),
+    ],
+)
+def test_run_spares_a_host_that_has_left_only_the_inventory(cluster, site, state, reason):
+    _list_as_holder(cluster.anchor, _GONE, f"CN={_GONE},OU=brokers,O={CLUSTER}")
+    assert reason in site(all=state)
+    assert not cluster.list_entries()
+    assert _describe_unrevoked(cluster).endswith(f"--host {_GONE}")
+
+
+def test_replacement_is_remembered_until_a_run_has_revoked_the_predecessor(cluster, site):
+    stolen = {key: cluster.leaves.pop(key) for key in [*cluster.leaves] if key[0] == "@fake/kafka1"}
+    assert "if kafka1.fake.test replaces a host" in site()  # no host was listed yet
+    assert "has no readable keystore" in site()
+    assert _describe_unrevoked(cluster).endswith(_RENEWED)
+    for key in stolen:
+        cluster.issue(*key)
+    site()
+    assert all(map(cluster.is_revoked, stolen.values()))
+    assert not any(map(cluster.is_revoked, cluster.leaves.values()))
+    assert not _describe_unrevoked(cluster)
+
+
+def test_run_revokes_only_the_service_or_connector_that_has_left_a_host(cluster, site):
+    left = {
+        "kafka1": cluster.issue_like("c1", "/controller", _HOUR, common_name="kafka1.fake.test"),
+        **dict.fromkeys(("w1", "w2"), cluster.issue_like("w1", "-shop", _HOUR, common_name="old")),
+    }
+    for name, leaf in left.items():
+        _list_as_holder(
+            cluster.anchor, f"{name}.fake.test", leaf.certificate.subject.rfc4514_string()
+        )
+    site()
+    assert all(map(cluster.is_revoked, left.values())) and len(cluster.list_entries()) == 2
+    assert not _describe_unrevoked(cluster)
+
+
+def test_last_worker_loses_the_certificates_that_workers_share(cluster, site, revoke):
+    site()
+    stolen = _remove_workers(cluster, "w1", "w2")
+    ended(revoke("--host w9.fake.test --dry"), 0, "--connector connect")
+    for name in ("w1", "w2"):
+        ended(revoke(f"--host {name}.fake.test"), 1, "are revoked (commit ")
+    assert all(map(cluster.is_revoked, stolen))
+    assert not _describe_unrevoked(cluster)
+
+
+def test_former_host_of_a_zookeeper_cluster_is_reported_until_that_ca_is_retired(
+    inventory, tmp_path
+):
+    recorded = Recorded(inventory, tmp_path / "ca")
+    folder = recorded.authorities.folder
+    _list_as_holder(locate_anchor(folder, None), "zk4.fake.test", certified_hosts.ZOOKEEPER)
+    former_hosts.record_revocation(_declare(recorded), "zk4.fake.test", [])
+    (line,) = _describe_unrevoked(recorded).splitlines()
+    assert "zk4.fake.test" in line and line.endswith("rotate_ca=zookeeper")
+    (folder / "zookeeper-g1.crt").rename(folder / "zookeeper-g1.retired.crt")
+    assert not _describe_unrevoked(recorded)

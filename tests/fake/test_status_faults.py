@@ -23,6 +23,7 @@ from strongbox.roles.hardening.files import NEEDRESTART
 from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certificate_profiles as profiles
 from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates, revoked_hosts
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
@@ -351,21 +352,33 @@ def test_removed_host_is_noted_until_it_is_revoked(hosts, status, tmp_path):
     for name in ("kafka1", "kafka8"):
         (anchor / "header-backups" / f"{name}.fake.test").mkdir(parents=True)
     start = int(NOW.timestamp()) - 86400
+    hosts.inventory.data("kafka3")["volumes_host"] = "kafka7.fake.test"
+
+    def revoke(name, kept):
+        subjects = revoked_hosts.list_own_subjects(CLUSTER, name)
+        entries = [RevocationEntry(it, "", start, (kept,)) for it in subjects]
+        revoked_hosts.add_revoked_host(anchor, name, entries)
+        listed = [
+            str(it) for own in revoked_hosts.load_revoked_hosts(anchor).values() for it in own
+        ]
+        for own in hosts.differences.values():
+            own.setdefault("stores", {})["revocations"] = {"entries": listed}
+
     subjects = [f"CN=kafka{it}.fake.test,OU=brokers,O={CLUSTER}" for it in (2, 9)]
     uses = [
         CertificateUse("INTERNAL", it, "CN=CA", "a1", "", start, start + 10**7, start * 1000, 0)
         for it in subjects
     ]
     hosts.differences["kafka1"]["stores"] = {"uses": uses}
+    revoke("kafka8.fake.test", "a1")  # with --superseded, before it left
     commands = [table.list_commands(it)[0] for it in status(0, part="notes")]
     assert [it.partition(" --host ")[2] for it in commands] == [
+        "kafka7.fake.test",
         "kafka8.fake.test",
         "kafka9.fake.test",
     ]
     for command in commands:
-        revoked_hosts.add_revoked_host(anchor, command.split()[-1], [_ENTRY])
-    for own in hosts.differences.values():
-        own.setdefault("stores", {})["revocations"] = {"entries": [str(_ENTRY)]}
+        revoke(command.split()[-1], "0")
     assert status(0, part="notes") == []
 
 

@@ -343,22 +343,24 @@ def test_restart_two_brokers_in_one_batch(cluster, tmp_path):
 
 
 @takes_long
-def test_remove_the_two_brokers_and_revoke_one(cluster):
+def test_remove_the_two_brokers_and_so_revoke_them(cluster):
     brokers, hostname = cluster.brokers[:3], "kafka4.lab.test"
     records = sorted(support.records(cluster, "batched"))
     stolen = revocation.steal_broker_keystore(cluster, "kafka4")
     early = cluster.python("-m", "strongbox", "revoke", "--host", hostname)
     assert "the cluster needs its certificates" in early.stderr
-    assert f"--host {hostname}" in cluster.deploy("move_partitions", move_off="kafka4,kafka5")
+    assert "revoke its certificates" in cluster.deploy("move_partitions", move_off="kafka4,kafka5")
     cluster.hang_up("kafka4", "kafka5")
     cluster.resize(*hosts_of(KRAFT), "--workers", "1")
     until(lambda: support.in_sync_replicas(cluster, "batched") == [{1, 2, 3}] * 2, "full ISRs", 1)
     assert sorted(support.records(cluster, "batched")) == records != []
-    processes = support.processes(cluster)
+    findings = answers(verify(cluster, "--limit", "kafka1")[0], "finding")
+    assert f"--host {hostname}" in findings["stores.revoked", "kafka1"][0]
+    processes = cluster.pids(brokers)
     with cluster.loses_nothing():
         held = revocation.hold_internal_ports(cluster, brokers, stolen)
-        cluster.strongbox("revoke", "--host", hostname)
+        assert f"revoked the certificates of the removed host {hostname}" in cluster.deploy("site")
         assert [it.close_and_list_served() for it in held] == [set()] * len(held)
-    assert support.processes(cluster) == processes
+    assert cluster.pids(brokers) == processes  # the worker's list of brokers has changed
     assert not [it for it in revocation.list_findings(cluster) if it[0].startswith("revocation.")]
     support.assert_connector_continues(cluster)

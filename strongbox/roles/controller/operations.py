@@ -40,7 +40,6 @@ from strongbox.services.host.quorum_admin import (
 )
 from strongbox.services.lifecycle import (
     ServiceLifecycle,
-    advise_revoking_predecessor,
     poll_until_no_problem,
 )
 from strongbox.services.restart_order import ONE_AT_A_TIME
@@ -160,9 +159,6 @@ def _format_controller_storage(controllers: Controllers, after_others: bool) -> 
             f"{host.name}: not started, as the first controller, which bootstraps the cluster, has "
             "no data yet: run again with all controllers, without --limit and --exclude"
         )
-    voters = {voter.id for it in observed.values() if it.quorum for voter in it.quorum.voters}
-    if node.settings.id in voters and not node.ensemble:  # a migration's voters are static
-        advise_revoking_predecessor(node.common.hostname)
     yield CallCommand(node.quorum.format_storage_call(node, node.properties, is_new, node.ensemble))
 
 
@@ -329,11 +325,6 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
         yield _change_quorum(
             host_call(unregister_departed, node.quorum.client, departed), *departed
         )
-        if state.is_executing:
-            add_next_step(
-                "revoke the certificates of each removed controller, by its common_hostname: "
-                "strongbox revoke -i INVENTORY --host HOST"
-            )
     # A skipped host may still have the older release.
     if (
         state.is_executing

@@ -69,7 +69,6 @@ from strongbox.services.host.own_broker import BrokerReport
 from strongbox.services.lifecycle import (
     BatchRestartHooks,
     ServiceLifecycle,
-    advise_revoking_predecessor,
 )
 from strongbox.services.restart_batches import ReplicaPlacement
 
@@ -176,7 +175,6 @@ def _prepare_empty_broker_start(brokers: Brokers, after_others: bool) -> Command
     node = brokers[host.name]
     if after_others:
         _require_out_of_isrs(node, brokers)
-        advise_revoking_predecessor(node.common.hostname)
     if node.is_kraft_mode and node.quorum:
         yield CallCommand(node.quorum.format_storage_call(node, node.properties))
 

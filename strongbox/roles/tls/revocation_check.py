@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import gevent
@@ -20,13 +21,16 @@ from strongbox.services.host.service_state import RELOAD_S
 
 @dataclass(frozen=True)
 class CheckInput:
+    """:param describe_unrevoked: returns a line for each former host that is not revoked."""
+
     scope: RevocationScope
     certificates: HostCertificates
+    describe_unrevoked: Callable[[], list[str]] = list
 
 
 @define_check(
     "stores.revoked",
-    "The running services have loaded every certificate revocation, and no declared CRL is stale",
+    "Former hosts are revoked, the services have loaded every revocation, and no CRL is stale",
     "PCI 4.2.1", "SC-17", where=lambda it: it.certificates.name in it.scope.hosts,
 )  # fmt: skip
 def check_revoked_certificates(it: CheckInput) -> CheckResult:
@@ -41,7 +45,7 @@ def check_revoked_certificates(it: CheckInput) -> CheckResult:
     findings = [f"it {line}: run deploys/site.py" for line in plan.plan_host(name, seen)[0]]
     findings += describe_unenforced_revocations(seen)
     if name in it.scope.brokers:
-        findings += [*plan.problems, *plan.stale]
+        findings += [*plan.problems, *plan.stale, *it.describe_unrevoked()]
     entries = count_with_noun(len(seen.entries), "entry", "entries")
     return CheckResult(
         findings, f"its list has {entries} and {count_with_noun(len(seen.crls), 'CRL')}"

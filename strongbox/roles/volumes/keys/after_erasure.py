@@ -122,7 +122,7 @@ def _list_steps_for_host(keys: VolumesHost, unerased: list[str]) -> Iterator[str
     elif keys.settings.decommission:
         yield (
             f"if the cluster stays, remove {keys.hostname} from the inventory, then revoke its "
-            f"certificates: strongbox revoke -i INVENTORY --host {keys.hostname}"
+            "certificates: pyinfra INVENTORY deploys/site.py"
         )
     if keys.settings.unlock != "boot":
         return

@@ -431,11 +431,3 @@ def test_old_voters_are_removed_only_if_they_are_known_and_all_new_ones_vote():
         remove(old=[8])
     assert quorum_change(remove(old=[])[-1]) == "remove_from_voters 9"
     assert remove(ours=[1004], of_ours=True) == []
-
-
-@pytest.mark.parametrize("was_voter", [False, True])
-def test_revocation_is_advised_only_if_an_empty_controller_replaces_a_voter(monkeypatch, was_voter):
-    advised, known = [], WELL if was_voter else replace(WELL, voters=WELL.voters[1:])
-    monkeypatch.setattr(operations, "advise_revoking_predecessor", advised.append)
-    started(NAMES[0], EMPTY | {name: said(name, known) for name in NAMES[1:]}, after_others=True)
-    assert advised == ["c1.example.test"] * was_voter

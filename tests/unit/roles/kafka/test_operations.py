@@ -319,19 +319,6 @@ def test_empty_broker_starts_at_once_if_it_is_in_no_isr(
     assert "systemctl start" in found[0]
 
 
-@pytest.mark.parametrize("after_others", [True, False])
-def test_broker_that_joins_empty_is_followed_by_revoking_its_predecessor(nodes, after_others):
-    seen = {name: observed(node) for name, node in nodes.items()}
-    seen[NAMES[0]] = empty(nodes[NAMES[0]])
-    with Run(answers(seen, described(isr=(2, 3)))) as run:
-        steps = collect_next_steps(run.state)
-        run.commands(
-            NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes, after_others=after_others
-        )
-    command = "--host kafka1.example.test --superseded"
-    assert [step.endswith(command) for step in steps] == [True] * after_others
-
-
 @pytest.mark.parametrize("leaves", [True, False])
 def test_empty_broker_starts_only_after_leaving_all_isrs(
     nodes: dict[str, BrokerHost], leaves: bool

@@ -1,0 +1,199 @@
+"""The steps of ``deploys/site.py`` that list each host's certificates, and revoke former ones.
+
+A revocation that is not safe yet does not fail the run. It stays listed in the trust anchor, where
+the next run, ``verify`` and ``readiness`` find it.
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
+
+from gevent.pool import Pool
+from pyinfra import host, inventory, logger, state
+from pyinfra.api.command import FunctionCommand
+from pyinfra.api.operation import operation
+
+from strongbox.engine.host_calls import NoResponseError
+from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.operations import (
+    Commands,
+    barrier,
+    host_error,
+    is_host_in_limit,
+    once_per_run,
+    report_change,
+)
+from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
+from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
+from strongbox.roles.tls.store_specs import HostCertificates
+from strongbox.runtime import revocation
+from strongbox.runtime.cli_host_queries import HostConnections
+from strongbox.services.lifecycle import advise_revoking_predecessor
+from strongbox.wiring import HostContext, former_hosts, stale_folder
+from strongbox.wiring.former_hosts import Departure
+
+_T = TypeVar("_T")
+
+
+class _RunConnections(HostConnections):
+    """The connections of a deploy, for use within one of its operations."""
+
+    def query(self, name: str, question: Callable[[Any], _T]) -> _T:
+        if name in self.cluster.excluded_down_hosts:
+            raise NoResponseError("it is skipped")
+        return super().query(name, question)
+
+    def query_all(
+        self, names: Iterable[str], question: Callable[[Any], _T]
+    ) -> dict[str, _T | NoResponseError]:
+        pool = Pool(self.state.config.PARALLEL or None)  # the operation may fill pyinfra's
+        return dict(pool.map(lambda it: (it, self._query_or_return_error(it, question)), names))
+
+
+def note_replaced_host(here: HostContext) -> None:
+    """Record that the current host has replaced another. Call it before keystores are written, as
+    nothing shows that afterwards.
+    """
+    if _is_replacement(here):
+        _list_certificates(name="TLS: note the replaced host", here=here, is_replacement=True)
+    elif _joins_unlisted_cluster(here):
+        advise_revoking_predecessor(here.node.common.hostname)
+
+
+def _joins_unlisted_cluster(here: HostContext) -> bool:
+    """Whether the host is empty, in a cluster that only earlier releases have deployed."""
+    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+
+    def has_keystore(of: HostCertificates) -> bool:
+        return any(it.keystore for it in get_keystores_at_run_start(of).stores.values())
+
+    if has_keystore(here.certificates) or trust_anchor.list_subjects(anchor, certified_hosts.KIND):
+        return False
+    return any(
+        has_keystore(it) for it in here.certificates.all_hosts() if is_host_in_limit(it.name)
+    )
+
+
+def list_host_certificates(here: HostContext) -> None:
+    """Add the current host's subjects to the trust anchor. Call it once it has its keystores."""
+    if not _load(here).holds.issuperset(_map_subjects(here).values()):
+        _list_certificates(name="TLS: list the host in the trust anchor", here=here)
+
+
+def _map_subjects(here: HostContext) -> dict[str, str]:
+    return former_hosts.map_listed_subjects(here.certificates)
+
+
+def _load(here: HostContext) -> certified_hosts.CertifiedHost:
+    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+    try:
+        return certified_hosts.load_certified_host(anchor, here.node.common.hostname)
+    except OperatorError as error:
+        raise host_error(str(error)) from None
+
+
+def _is_replacement(here: HostContext) -> bool:
+    """Whether the host has no trace of the keystores that a host of its name was given."""
+    held = _load(here).holds
+    bases = [base for base, subject in _map_subjects(here).items() if subject in held]
+    stores = (get_keystores_at_run_start(here.certificates).stores[it] for it in bases)
+    return bool(bases) and not any(it.keystore or it.truststore or it.left_over for it in stores)
+
+
+@operation()
+def _list_certificates(here: HostContext, is_replacement: bool = False) -> Commands:
+    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+    if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists():
+        listed = _load(here)
+        if is_replacement:
+            listed.replaced |= listed.holds
+        else:
+            listed.holds.update(_map_subjects(here).values())
+        try:
+            certified_hosts.save_certified_host(anchor, here.node.common.hostname, listed)
+        except OperatorError as error:
+            raise host_error(str(error)) from None
+        add_next_step(f"commit {anchor}")
+    host.noop("nothing to do on the host")
+    yield from ()
+
+
+def revoke_former_certificates(here: HostContext) -> None:
+    """Revoke what removed and replaced hosts, services and connectors had. Call on every host,
+    once all services run with their current keystores.
+    """
+    cluster = here.cluster
+    present = sorted(cluster.nodes.keys() - cluster.excluded_down_hosts)
+    in_run = [here.cluster_context.hosts[it] for it in present if is_host_in_limit(it)]
+
+    def foresee() -> list[Departure]:
+        replaced = [it.node.common.hostname for it in in_run if _is_replacement(it)]
+        found = {it: Departure(it, (), is_removed=False, is_replaced=True) for it in replaced}
+        return [*(found | {it.hostname: it for it in _find_departures(cluster)}).values()]
+
+    if not (due := once_per_run("former certificates", foresee)):
+        return
+    overrides = inventory.get_override_data()  # type: ignore[no-untyped-call]
+    # The revocation changes all servers, and must know all workers.
+    if len(in_run) < len(present) or overrides.get(stale_folder.CONFIRM):
+        for item in due:
+            add_next_step(f"revoke {item}: {item.command}")
+        return
+    barrier(name="wait for all hosts: services are up to date", label="services are up to date")
+    if host.name == present[0]:
+        _revoke(name="TLS: revoke former certificates", cluster=cluster, due=due)
+
+
+def _find_departures(cluster: Cluster) -> list[Departure]:
+    try:
+        return former_hosts.find_departures(cluster)
+    except OperatorError as error:
+        raise host_error(str(error)) from None
+
+
+@operation()
+def _revoke(cluster: Cluster, due: list[Departure]) -> Commands:
+    for item in due:
+        report_change(f"revoke {item}")
+    yield FunctionCommand(_revoke_all, (cluster,), {})
+
+
+def _revoke_all(state: Any, host: Any, cluster: Cluster) -> bool:
+    hosts, tried = _RunConnections(cluster, state), set[str]()
+    # One worker's revocation may settle the others'.
+    while item := next((it for it in _find_departures(cluster) if it.hostname not in tried), None):
+        tried.add(item.hostname)
+        try:
+            _revoke_departure(hosts, item)
+        except OperatorError as error:
+            reason = str(error).removesuffix(f" {revocation.UNCHANGED}")
+            add_next_step(f"{item} are not revoked: {reason} To revoke them: {item.command}")
+    for line in former_hosts.describe_zookeeper_exposure(cluster):
+        add_next_step(line)
+    return True
+
+
+def _revoke_departure(hosts: HostConnections, item: Departure) -> None:
+    cluster, now = hosts.cluster, datetime.datetime.now(datetime.UTC)
+    own = revoked_hosts.list_own_subjects(cluster.name, item.hostname)
+    if not (item.is_removed or item.is_replaced):
+        own = [it for it in own if it in item.subjects]
+    shared = revocation.select_shared_subjects(cluster, item.subjects)
+    target = revocation.RevocationTarget(
+        item.hostname, own, shared, item.is_removed, is_in_run=True
+    )
+    result = revocation.revoke_target(hosts, target, cluster.excluded_down_hosts, now)
+    if result.failures:
+        add_next_step(f"{item} may still work ({result.failures[0]}): {item.command}")
+    elif result.kept:
+        logger.info(f"revoked {item}")
+    for line in result.warnings:
+        add_next_step(line)
+    was_broker = any(",OU=brokers," in it for it in item.subjects)
+    if was_broker and cluster.any_host.tls.client_issuer == "external":
+        add_next_step(f"have the external CA revoke {item}, which applications still accept")
+    add_next_step(f"commit {former_hosts.locate_cluster_anchor(cluster)}")

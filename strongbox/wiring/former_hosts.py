@@ -1,0 +1,140 @@
+"""Finds the hosts and services that have left the cluster, and whose certificates still work.
+
+It compares the trust anchor with the inventory, and contacts no host. An outdated clone lacks a
+newer host in both, and so does not take it for a removed one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from pathlib import Path
+
+from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.custody import header_backup_list
+from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
+from strongbox.roles.tls.pki.certificate_profiles import CaName
+from strongbox.roles.tls.pki.certified_hosts import ZOOKEEPER
+from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
+from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
+from strongbox.wiring.host_context import get_host_context
+
+
+@dataclass(frozen=True)
+class Departure:
+    """A host that was removed or replaced, or that a service or connector has left.
+
+    :param subjects: those of its former certificates.
+    """
+
+    hostname: str
+    subjects: Collection[str]
+    is_removed: bool
+    is_replaced: bool
+
+    @property
+    def command(self) -> str:
+        option = "" if self.is_removed else " --superseded"
+        return f"strongbox revoke -i INVENTORY --host {self.hostname}{option}"
+
+    def __str__(self) -> str:
+        if self.is_removed:
+            return f"the certificates of the removed host {self.hostname}"
+        if self.is_replaced:
+            return f"the certificates of the host or disk that {self.hostname} has replaced"
+        return f"{self.hostname}'s former certificates of {abbreviate(sorted(self.subjects), 3)}"
+
+
+def locate_cluster_anchor(cluster: Cluster) -> Path:
+    return trust_anchor.locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)
+
+
+def map_listed_subjects(certificates: HostCertificates) -> dict[str, str]:
+    """Return, by base path, what the anchor lists for each keystore of a host's Java services."""
+
+    def name(store: StoreSpec) -> str:
+        spec = store.spec
+        return ZOOKEEPER if spec.authority is CaName.ZOOKEEPER else spec.subject.rfc4514_string()
+
+    return {base: name(certificates.stores[base]) for base in certificates.list_service_stores()}
+
+
+def _map_declared_subjects(cluster: Cluster) -> dict[str, set[str]]:
+    """A host that stays deletes its keys for ZooKeeper itself, so they count as declared."""
+    declared: dict[str, set[str]] = {}
+    for name, node in cluster.nodes.items():
+        subjects = map_listed_subjects(get_host_context(cluster, name).certificates)
+        declared.setdefault(node.common.hostname, {ZOOKEEPER}).update(subjects.values())
+    return declared
+
+
+def find_departures(cluster: Cluster) -> list[Departure]:
+    listed = certified_hosts.load_certified_hosts(locate_cluster_anchor(cluster))
+    declared = _map_declared_subjects(cluster) if listed else {}
+    return [
+        Departure(name, subjects, name not in declared, bool(host.replaced))
+        for name, host in listed.items()
+        if (subjects := host.list_unrevoked(declared.get(name, ())))
+    ]
+
+
+def record_revocation(cluster: Cluster, hostname: str, subjects: Collection[str]) -> None:
+    """Drop the lines that a revocation has settled, for any host, as workers share subjects."""
+    anchor, declared = locate_cluster_anchor(cluster), _map_declared_subjects(cluster)
+    for name, host in certified_hosts.load_certified_hosts(anchor).items():
+        own, settled = declared.get(name, set()), {*subjects}
+        if name == hostname and ZOOKEEPER in host.list_unrevoked(own):
+            settled.add(ZOOKEEPER)
+            host.exposed = _list_trusted_zookeeper_cas(cluster)
+        host.replaced -= settled
+        host.holds -= settled - own
+        certified_hosts.save_certified_host(anchor, name, host)
+
+
+def _list_trusted_zookeeper_cas(cluster: Cluster) -> set[str]:
+    if not cluster.zookeepers:
+        return set()
+    cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
+    generations = cas.generations.get(CaName.ZOOKEEPER, ())
+    return {it.id for it in generations if it.stage is not RotationStage.RETIRED}
+
+
+def describe_zookeeper_exposure(cluster: Cluster) -> list[str]:
+    """Return a line, with its fix, if ZooKeeper still trusts the CA of a former host."""
+    listed = certified_hosts.load_certified_hosts(locate_cluster_anchor(cluster))
+    exposed = {name: it.exposed for name, it in listed.items() if it.exposed}
+    trusted = _list_trusted_zookeeper_cas(cluster) if exposed else set()
+    if not (names := [name for name in exposed if exposed[name] & trusted]):
+        return []
+    return [
+        "ZooKeeper checks no revocations, and accepts the former certificates of "
+        f"{abbreviate(names)} until its CA is rotated: pyinfra INVENTORY deploys/rotate_certs.py "
+        "--data rotate=ca --data rotate_ca=zookeeper"
+    ]
+
+
+def describe_unrevoked_hosts(cluster: Cluster, suspects: Collection[str] = ()) -> list[str]:
+    """Return a line, with its fix, for each former host whose certificates still work.
+
+    A host that an earlier release has removed is known only by its header backups.
+
+    :param suspects: further names that may be those of removed hosts.
+    """
+    anchor, departures = locate_cluster_anchor(cluster), find_departures(cluster)
+    lines = [f"{it} are not revoked: {it.command}" for it in departures]
+    names = {it.name for it in (anchor / header_backup_list.FOLDER).glob("[!.]*") if it.is_dir()}
+    names -= {it.volumes_host for it in cluster.nodes.values()}  # it need not be a host's name
+    names = names.union(suspects) - {it.common.hostname for it in cluster.nodes.values()}
+    names -= {it.hostname for it in departures}
+    revoked = revoked_hosts.load_revoked_hosts(anchor) if names else {}
+    for name in () if cluster.joins else sorted(names):  # a takeover has undeclared servers
+        # An entry from --superseded has kept a certificate.
+        entries = filter(None, revoked.get(name, ()))
+        ended = {it.subject for it in entries if it.kept == (revoked_hosts.NO_SERIAL,)}
+        if not ended.issuperset(revoked_hosts.list_own_subjects(cluster.name, name)):
+            lines.append(
+                f"{name} is not in the inventory, and its certificates are not revoked. If it has "
+                f"left the cluster: strongbox revoke -i INVENTORY --host {name}"
+            )
+    return lines + describe_zookeeper_exposure(cluster)
