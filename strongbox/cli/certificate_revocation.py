@@ -21,7 +21,12 @@ from strongbox.roles.tls.host.revocation_file import (
     read_host_revocations,
 )
 from strongbox.roles.tls.keystore_diff import is_issued_by
-from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, issued_client_certs
+from strongbox.roles.tls.pki import (
+    certificate_profiles,
+    cluster_cas,
+    issued_client_certs,
+    revoked_clients,
+)
 from strongbox.roles.tls.pki.client_keys import ClientKeys
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.pki.revoked_certificates import (
@@ -121,9 +126,9 @@ def revoke_certificates(
         plan.entries |= entries
         records = TrustedRecords.locate(scope.folder, cluster.any_host.tls.trust_dir)
         suspended, failures = set[str](), []
-        keys, has_keys, surviving = ClientKeys(records.folder, records.anchor), False, list[str]()
+        keys, surviving = ClientKeys(records.folder, records.anchor), list[str]()
         try:
-            has_keys, surviving = keys.revoke_by_entries(principal, plan.entries, now, dry=dry)
+            _, surviving = keys.revoke_by_entries(principal, plan.entries, now, dry=dry)
         except TrustError as error:
             failures.append(f"its keys are not listed as revoked: {error}")
         try:
@@ -131,6 +136,13 @@ def revoke_certificates(
             records.suspend(() if dry else suspended)
         except TrustError as error:  # it must not delay the revocation
             failures.append(f"its renewal is not suspended: {error}")
+        try:
+            lines = () if dry else map(str, entries)
+            revoked_clients.update_anchored_revocations(
+                records.anchor, revoked_clients.CERTIFICATES, lines
+            )
+        except TrustError as error:
+            failures.append(f"the trust anchor lacks the revocation: {error}")
         failures += [] if dry else deliver_revocations(hosts, plan, seen, replies, skipped)
     if failures:
         heading = f"{principal}'s certificates are revoked (commit {FILE}), but may still work:"
@@ -150,8 +162,7 @@ def revoke_certificates(
         yield f"the delivery of {name} {state} suspended until you renew it by name"
     yield from (f"warning: {line}" for line in (*plan.problems, *list_open_doors(cluster)))
     if not dry:
-        anchor = f" and {records.anchor}" if suspended or has_keys else ""
-        yield f"commit {scope.folder / FILE}{anchor}"
+        yield f"commit {scope.folder / FILE} and {records.anchor}"
     if surviving:
         raise RevokeError("\n".join(surviving))
     if superseded:

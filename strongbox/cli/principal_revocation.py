@@ -7,7 +7,6 @@ import shlex
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
@@ -65,6 +64,7 @@ from strongbox.wiring.access import (
     load_cluster_revocations,
     super_user_probes,
 )
+from strongbox.wiring.former_hosts import locate_cluster_anchor
 from strongbox.wiring.shared_role_inputs import declared_scram_users, external_auth_apps_by_listener
 
 _MAX_BROKERS_TRIED = 3  # each takes a minute to fail while there is no controller
@@ -200,7 +200,7 @@ def _enforce_revocation(
     unconfirmed: list[str] = []
     try:
         if not dry:  # after the ACLs, so that an unwritable folder cannot delay them
-            _add_to_revocation_list(cluster.ca_folder, principal)
+            _add_to_revocation_list(cluster, principal)
             _suspend_renewals(cluster, principal)
             # Also without a change, as a rerun must not hide a broker that still lags.
             unconfirmed = _confirm_acls(hosts, broker, "the DENY ACLs", wanted, skipped)
@@ -263,7 +263,8 @@ def lift_revocation(
                 f"the revocation cannot be lifted while access_acls denies {principal} everything: "
                 "remove its may_not entries first"
             )
-        listed = principal in revocation_list.load(folder).principals
+        anchor = locate_cluster_anchor(hosts.cluster)
+        listed = principal in revocation_list.load(folder, anchor).principals
         brokers = _rank_brokers(hosts, skipped)
         broker, listing = query_any_broker_for_access(
             hosts, "no broker answered, so nothing was lifted", brokers
@@ -284,7 +285,7 @@ def lift_revocation(
             heading = f"{principal} may still be denied{stays if is_revoked else ''}:"
             raise RevokeError("\n".join([heading, *lines]))
         if is_revoked:
-            revocation_list.update(folder, remove=[principal])
+            revocation_list.update(folder, remove=[principal], anchor=anchor)
     return principal, is_revoked or on_workers
 
 
@@ -403,9 +404,11 @@ def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
     return False
 
 
-def _add_to_revocation_list(folder: Path, principal: str) -> None:
+def _add_to_revocation_list(cluster: Cluster, principal: str) -> None:
     try:
-        revocation_list.update(folder, add=[principal])
+        revocation_list.update(
+            cluster.ca_folder, [principal], anchor=locate_cluster_anchor(cluster)
+        )
     except RevocationListError as error:
         raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
 

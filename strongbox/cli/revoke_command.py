@@ -130,7 +130,7 @@ def _block_or_unblock_name(
         verb = "would no longer be" if dry else "is no longer"
         click.echo(f"{principal} {verb} revoked: all its valid credentials work again")
         if not dry:
-            click.echo(f"commit {FILE}: a deploy from an older copy revokes it again")
+            click.echo(f"commit {FILE} and ca-trust/: a deploy from an older copy revokes it again")
         return
     try:
         done = principal_revocation.revoke_principal(inventory, name, operator, dry, skipped)

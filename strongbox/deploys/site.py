@@ -41,6 +41,7 @@ from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.runtime.former_host_revocation import (
+    anchor_client_revocations,
     list_host_certificates,
     note_replaced_host,
     revoke_former_certificates,
@@ -172,6 +173,7 @@ def site(cluster: Cluster | None = None) -> None:
 
     remove_departed_services(host_site)
     revoke_former_certificates(host_site)
+    anchor_client_revocations(name="TLS: revocations in the trust anchor", plan=revoked)
     remove_undeclared_crls(revoked, host_site.certificates)
     clean_up_stores_and_check_csrs(host_site.certificates)
     require_confirmations(deferred)

@@ -27,8 +27,10 @@ from strongbox.engine.operations import (
 )
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.access import revocation_list
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
-from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
+from strongbox.roles.tls.pki import certified_hosts, revoked_clients, revoked_hosts, trust_anchor
+from strongbox.roles.tls.revocation_plan import RevocationPlan
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.runtime import revocation
 from strongbox.runtime.cli_host_queries import HostConnections
@@ -197,3 +199,28 @@ def _revoke_departure(hosts: HostConnections, item: Departure) -> None:
     if was_broker and cluster.any_host.tls.client_issuer == "external":
         add_next_step(f"have the external CA revoke {item}, which applications still accept")
     add_next_step(f"commit {former_hosts.locate_cluster_anchor(cluster)}")
+
+
+@operation()
+def anchor_client_revocations(plan: RevocationPlan) -> Commands:
+    """Copy to the trust anchor what earlier releases and other clones have revoked."""
+
+    def copy() -> None:
+        anchor = plan.scope.anchor
+        if not (anchor and (anchor / trust_anchor.MAIN_FILE).exists()):
+            return
+        lists: dict[str, Iterable[str]] = {
+            revoked_clients.CERTIFICATES: map(str, plan.entries - plan.anchored),
+            revoked_clients.PRINCIPALS: revocation_list.load(plan.scope.folder).principals,
+        }
+        for name, lines in lists.items():
+            if revoked_clients.update_anchored_revocations(anchor, name, lines):
+                add_next_step(f"commit {anchor}")
+
+    if state.is_executing:
+        try:
+            once_per_run("anchored revocations", copy)
+        except OperatorError as error:
+            add_next_step(str(error))
+    host.noop("nothing to do on the host")
+    yield from ()

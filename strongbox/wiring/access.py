@@ -28,6 +28,7 @@ from strongbox.roles.connect.host.operator_revocations import are_operators_bloc
 from strongbox.roles.kafka.shell_commands import (
     build_broker_connection,
 )
+from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.services.broker_confirmation import (
     is_new_host_error,
     make_ranking_call,
@@ -118,6 +119,7 @@ def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
         cluster.ca_folder, declared.acls, declared.untouched, has_plaintext_port,
         (lambda names: _block_operators(cluster, names)) if cluster.connect_workers else None,
         lambda names: _confirm_operators_blocked(cluster, names),
+        locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir),
     )  # fmt: skip
 
 

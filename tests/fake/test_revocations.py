@@ -435,3 +435,17 @@ def test_run_on_workers_alone_is_refused_if_the_revocation_list_lacks_an_operato
     ended(pyinfra(inventory, *words), 1, "anna@operators is revoked in Kafka, but missing")
     revocation_list.update(folder, add=["anna@operators"])
     ended(pyinfra(inventory, *words), 0)
+
+
+def test_restore_blocks_a_name_that_was_deleted_from_the_ca_directory(
+    inventory, pyinfra, folder, step
+):
+    revocation_list.update(folder, add=["billing"])
+    kafka_has(inventory, DENIED)
+    ended(pyinfra(inventory, "billing", before=REVOKE), 0)
+    (folder / FILE).unlink()
+    ended(pyinfra(inventory, step, "--dry"), 0, f"add billing to {folder / FILE}")
+    kafka_has(inventory, [], change=answer(None))
+    ended(pyinfra(inventory, step, "--dry"), 0, "restore the DENY ACLs of billing")
+    ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 0, "no longer revoked")
+    assert "billing" not in ended(pyinfra(inventory, step, "--dry"), 0)

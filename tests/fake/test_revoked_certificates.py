@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 from pyinfra.api.exceptions import OperationError
 
+from strongbox.inventory.cluster import build_cluster
 from strongbox.roles.tls.certificates_in_use import judge_certificates_in_use
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import HostRevocations
@@ -16,11 +17,13 @@ from strongbox.roles.tls.pki.client_keys import ClientKeys
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.pki.private_keys import spki_sha256
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
+from strongbox.roles.tls.revocation_plan import plan_revocations
 from strongbox.roles.tls.rotation import operations
 from strongbox.roles.tls.rotation.deploy import advance_cas_and_update_anchor, check_old_cas_unused
 from strongbox.roles.tls.rotation.settings import RotateSettings
+from strongbox.wiring.client_certificates import build_revocation_scope
 from tests.fake.conftest import ended
-from tests.fake.recorded_certificates import NOW, YEAR
+from tests.fake.recorded_certificates import FAKE_KEYS, NOW, YEAR
 from tests.fake.rotation_support import Replaced
 from tests.support.hosts.call_replies import answer
 from tests.support.pki.crls import DAY
@@ -137,6 +140,7 @@ def test_renewal_is_suspended_unless_the_listed_certificate_stays_valid(recorded
 
     # A record that was changed can hide which certificate is the newest.
     records.resume("orders")
+    (records.anchor / "revoked-clients/certificates.list").unlink()
     (folder / revoked_certificates.FILE).unlink()
     issued_client_certs.save_issued_cert_record(folder, replace(record, trusts=()))
     ended(revoke("orders", "--superseded"), 1, "may not be the newest")
@@ -241,3 +245,11 @@ def test_revoked_key_is_listed_and_its_other_certificates_are_named(recorded, re
     shutil.rmtree(folder / issued_client_certs.FOLDER)
     (folder / revoked_certificates.FILE).unlink()
     assert keys.find_revoked_owner(spki_sha256(twin), (), NOW) == "orders"
+
+
+def test_new_host_gets_a_revocation_that_was_deleted_from_the_ca_directory(recorded, revoke):
+    ended(revoke("orders", "--serial", "a1"), 0)
+    (recorded.authorities.folder / revoked_certificates.FILE).unlink()
+    scope = build_revocation_scope(build_cluster(recorded._declared(), FAKE_KEYS))
+    plan = plan_revocations(scope, {}, NOW)
+    assert [*map(str, plan.entries)] == [f"serial a1 {_SUBJECT}"] == [*map(str, plan.unlisted)]

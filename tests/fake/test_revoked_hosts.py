@@ -9,6 +9,7 @@ import pytest
 
 from strongbox.inventory.cluster import build_cluster
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
+from strongbox.roles.access import revocation_list
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.clock_probe import ClockReading
@@ -16,6 +17,7 @@ from strongbox.roles.tls.host.revocation_file import HostRevocations, Revocation
 from strongbox.roles.tls.pki import (
     certified_hosts,
     revoked_certificates,
+    revoked_clients,
     revoked_hosts,
     trust_anchor,
 )
@@ -304,11 +306,15 @@ from pyinfra import host
 from strongbox.runtime import former_host_revocation as steps
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
+from strongbox.roles.tls.revocation_sync import get_revocation_plan
+from strongbox.wiring.client_certificates import build_revocation_scope
 
 here = get_host_context(begin_deploy(), host.name)
 steps.note_replaced_host(here)
 steps.list_host_certificates(here)
 steps.revoke_former_certificates(here)
+scope = build_revocation_scope(here.cluster)
+steps.anchor_client_revocations(get_revocation_plan(scope, here.certificates))
 """
 
 
@@ -437,3 +443,12 @@ def test_former_host_of_a_zookeeper_cluster_is_reported_until_that_ca_is_retired
     assert "zk4.fake.test" in line and line.endswith("rotate_ca=zookeeper")
     (folder / "zookeeper-g1.crt").rename(folder / "zookeeper-g1.retired.crt")
     assert not _describe_unrevoked(recorded)
+
+
+def test_run_anchors_the_clients_that_an_earlier_release_has_revoked(cluster, site):
+    entry = RevocationEntry(f"CN=orders,OU=clients,O={CLUSTER}", "a1")
+    revoked_certificates.add_revoked_certificates(cluster.authorities.folder, [entry])
+    revocation_list.update(cluster.authorities.folder, add=["billing"])
+    site()
+    for name, line in {"certificates": str(entry), "principals": "billing"}.items():
+        assert revoked_clients.read_anchored_revocations(cluster.anchor, name) == {line}

@@ -1,14 +1,15 @@
 """The revocation list: revoked principals, in ``revoked.txt`` beside the cluster's CAs.
 
 A revocation is stored twice, here and as DENY ACLs in Kafka, and each copy restores the other. The
-list needs no signature: it only ever adds DENY ACLs, so writing to it grants no access.
+list needs no signature: it only ever adds DENY ACLs, so writing to it grants no access. The
+trust anchor has a third copy, for when both are lost.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from strongbox.operator_io import atomic_write
@@ -17,6 +18,12 @@ from strongbox.operator_io.text import decode_text
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import find_revocation_acls, revocation_acls
+from strongbox.roles.tls.pki.revoked_clients import (
+    PRINCIPALS,
+    read_anchored_revocations,
+    update_anchored_revocations,
+)
+from strongbox.roles.tls.pki.trust_anchor import TrustError
 from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
 
 FILE = "revoked.txt"
@@ -38,11 +45,13 @@ class RevocationList:
 
     :param principals: without ``User:``.
     :param invalid: numbers of the lines that name no principal that can be revoked.
+    :param deleted: the principals that the trust anchor has, and the file lacks.
     """
 
     path: Path
     principals: frozenset[str] = frozenset()
     invalid: tuple[int, ...] = ()
+    deleted: frozenset[str] = frozenset()
 
     @property
     def deny_acls(self) -> frozenset[Acl]:
@@ -56,14 +65,13 @@ class RevocationList:
     def find_unlisted_revoked_principals(
         self, acls: Iterable[Acl], declared: Collection[Acl]
     ) -> list[str]:
-        """Return the principals that DENY ACLs in Kafka block completely, but that the revocation
-        list lacks.
+        """Return the principals that DENY ACLs in Kafka or the trust anchor block completely, but
+        that the file lacks.
 
         Principals that the ``access_acls`` setting already blocks completely are left out.
         """
-        return sorted(
-            revoked_principals({*acls, *declared}) - revoked_principals(declared) - self.principals
-        )
+        in_kafka = revoked_principals({*acls, *declared}) - revoked_principals(declared)
+        return sorted((in_kafka - self.principals) | self.deleted)
 
 
 def is_revocable(principal: str) -> bool:
@@ -82,8 +90,21 @@ def revoked_principals(acls: Iterable[Acl]) -> set[str]:
     return set(filter(is_revocable, (name.removeprefix("User:") for name in users)))
 
 
-def load(folder: Path) -> RevocationList:
-    """Read the revocation list in a cluster's CA folder. A missing file is an empty list."""
+def load(folder: Path, anchor: Path | None = None) -> RevocationList:
+    """Read the revocation list in a cluster's CA folder. A missing file is an empty list.
+
+    :param anchor: the trust anchor, whose copy then counts too.
+    """
+    listed = _read_file(folder)
+    try:
+        anchored = read_anchored_revocations(anchor, PRINCIPALS) if anchor else set()
+    except TrustError as error:
+        raise RevocationListError(str(error)) from None
+    deleted = frozenset(filter(is_revocable, anchored)) - listed.principals
+    return replace(listed, principals=listed.principals | deleted, deleted=deleted)
+
+
+def _read_file(folder: Path) -> RevocationList:
     path = folder / FILE
     # Git stores links, and one to a secret would have it printed and committed as a principal.
     if path.is_symlink():
@@ -112,12 +133,26 @@ def load(folder: Path) -> RevocationList:
     )
 
 
-def update(folder: Path, add: Iterable[str] = (), remove: Iterable[str] = ()) -> None:
+def update(
+    folder: Path, add: Iterable[str] = (), remove: Iterable[str] = (), anchor: Path | None = None
+) -> None:
     """Add and remove principals in the revocation list, and drop invalid lines. Writes only on a
     change.
+
+    :param anchor: the trust anchor, whose copy is then changed too.
     """
-    before = load(folder)
-    principals = before.principals.union(filter(is_revocable, add)).difference(remove)
+    added, removed = {*filter(is_revocable, add)}, {*remove}
+    _update_file(folder, added, removed)
+    if anchor:
+        try:
+            update_anchored_revocations(anchor, PRINCIPALS, added, removed)
+        except TrustError as error:
+            raise RevocationListError(str(error)) from None
+
+
+def _update_file(folder: Path, added: set[str], removed: set[str]) -> None:
+    before = _read_file(folder)
+    principals = (before.principals | added) - removed
     if principals == before.principals and not before.invalid:
         return
     text = _HEADER + "".join(f"{name}\n" for name in sorted(principals))

@@ -50,6 +50,7 @@ class RevocationContext:
     :param block_on_workers: blocks operators at Connect's REST API, where ACLs do not apply; None
         if the cluster has no workers.
     :param confirm_on_workers: returns a line for each worker that may accept one of the operators.
+    :param anchor: the trust anchor, which has a copy of the list.
     """
 
     folder: Path
@@ -58,10 +59,11 @@ class RevocationContext:
     suspended: bool = False
     block_on_workers: Callable[[Sequence[str]], None] | None = None
     confirm_on_workers: Callable[[Sequence[str]], list[str]] | None = None
+    anchor: Path | None = None
 
     def load_revocation_list(self) -> RevocationList:
         try:
-            return revocation_list.load(self.folder)
+            return revocation_list.load(self.folder, self.anchor)
         except RevocationListError as error:
             raise OperationError(str(error)) from None
 

@@ -23,7 +23,13 @@ from strongbox.roles.tls.host.revocation_file import (
     index_crl_lines,
     parse_revocation_entry,
 )
-from strongbox.roles.tls.pki import external_crls, revoked_certificates, revoked_hosts
+from strongbox.roles.tls.pki import (
+    external_crls,
+    revoked_certificates,
+    revoked_clients,
+    revoked_hosts,
+    trust_anchor,
+)
 from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW
 from strongbox.roles.tls.pki.external_ca import read_external_client_cas
 from strongbox.services.restart_order import ONE_AT_A_TIME
@@ -150,6 +156,7 @@ def plan_revocations(
     except OperatorError as error:
         plan.problems.append(str(error))
     _add_anchored_entries(plan)
+    _restore_client_entries(plan)
     for name in sorted(seen.keys() & scope.sources):
         _add_host_entries(plan, name, seen[name])
     _report_unanchored_entries(plan, seen)
@@ -203,6 +210,28 @@ def _add_anchored_entries(plan: RevocationPlan) -> None:
                 "the file from Git"
             )
     plan.entries |= plan.anchored
+
+
+def _restore_client_entries(plan: RevocationPlan) -> None:
+    """Add the clients' entries that the trust anchor has, and the CA directory has lost."""
+    anchor, name = plan.scope.anchor, revoked_clients.CERTIFICATES
+    if anchor is None:
+        return
+    try:
+        parsed = {
+            *map(parse_revocation_entry, revoked_clients.read_anchored_revocations(anchor, name))
+        }
+    except OperatorError as error:
+        plan.problems.append(str(error))
+        return
+    valid = {it for it in parsed if it and plan.scope.allows(it, plan.now)}
+    if valid != parsed:
+        plan.problems.append(
+            f"{trust_anchor.locate_list(anchor, revoked_clients.KIND, name)} has a line that is "
+            "invalid, names one of the cluster's servers, or is dated in the future: remove it"
+        )
+    plan.unlisted |= valid - plan.entries
+    plan.entries |= valid
 
 
 def _report_unanchored_entries(plan: RevocationPlan, seen: Mapping[str, HostRevocations]) -> None:
