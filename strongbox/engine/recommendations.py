@@ -78,8 +78,12 @@ def judge_remote_server(url: str) -> str:
     return f"names {name}, which is the host itself" if is_local else judge_server(url)
 
 
+def is_no_operation(words: Sequence[str]) -> bool:
+    return words[0].rpartition("/")[2] in _NO_OPERATIONS
+
+
 def judge_command(words: Sequence[str]) -> str:
     """Return why a command on the operator's machine cannot do its job, or ""."""
-    if words[0].rpartition("/")[2] in _NO_OPERATIONS:
+    if is_no_operation(words):
         return f"runs {words[0]}, which looks nothing up"
     return "" if shutil.which(words[0]) else f"runs {words[0]}, which this machine does not have"

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from strongbox.compliance.gap_types import Condition
 from strongbox.engine.host_identity import list_pin_paths
-from strongbox.engine.recommendations import judge_remote_server
+from strongbox.engine.recommendations import is_no_operation, judge_remote_server
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io import git
 from strongbox.roles.kafka.settings import ClientListener
@@ -93,12 +94,25 @@ def _has_unlisted_records(cluster: Cluster) -> bool:
     return _has_anchor(cluster) and not records.is_complete
 
 
+def list_own_receivers(cluster: Cluster) -> list[str]:
+    """Return the names and addresses in ``audit_siem`` that are those of the cluster's hosts."""
+    own = {
+        name.lower()
+        for it in cluster.nodes.values()
+        for name in (it.common.hostname, it.common.hostname.partition(".")[0], *it.common.addresses)
+    }
+    names = (urlsplit(it.audit.siem).hostname for it in cluster.service_nodes if it.audit.siem)
+    return sorted(own.intersection(it.removesuffix(".") for it in names if it))
+
+
 def _lacks_siem(cluster: Cluster) -> bool | None:
-    """The folder does not show whether a receiver on the host itself passes the events on."""
+    """The folder does not show whether a receiver on one of the hosts passes the events on."""
     receivers = [node.audit.siem for node in cluster.service_nodes]
     if not all(receivers):
         return True
-    return None if any(map(judge_remote_server, receivers)) else False
+    return (
+        None if any(map(judge_remote_server, receivers)) or list_own_receivers(cluster) else False
+    )
 
 
 ALWAYS = _when("", lambda cluster: True)
@@ -200,7 +214,8 @@ SHARED_EXPORTER_NAME = _on_a_host(
 )
 NO_SIEM = _when("A host sends its audit log to no SIEM", _lacks_siem)
 NO_SIEM_SEARCH = _on_a_host(
-    "Verification cannot search the SIEM", lambda node: node.audit.siem and not node.audit.found
+    "Verification cannot search the SIEM",
+    lambda node: node.audit.siem and (not node.audit.found or is_no_operation(node.audit.found)),
 )
 UNSIGNED_REPORTS = _when(
     "Reports are not signed", lambda cluster: not cluster.any_host.evidence.signing_key

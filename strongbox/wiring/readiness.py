@@ -33,6 +33,7 @@ from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor, read_scram_salt
 from strongbox.wiring import _signers
 from strongbox.wiring.former_hosts import describe_unrevoked_hosts
+from strongbox.wiring.gap_conditions import list_own_receivers
 from strongbox.wiring.known_gaps import find_risks, list_known_gaps
 from strongbox.wiring.setting_places import Paste, SettingPlaces
 from strongbox.wiring.verification_inputs import list_weaker_settings
@@ -276,6 +277,9 @@ def _refine_cryptoperiods(found: _Assessment) -> None:
 
 
 def _refine_siem(found: _Assessment) -> None:
+    for name in list_own_receivers(found.cluster):
+        found.problems.append(f"audit_siem names {name}, which is one of the cluster's hosts")
+        found.before.append("Name a receiver that the cluster's operators do not control.")
     for path in sorted({node.audit.siem_authority for node in found.cluster.nodes.values()}):
         if path and not Path(path).expanduser().is_file():
             found.problems.append(f"audit_siem_ca_file names {path}, which does not exist")

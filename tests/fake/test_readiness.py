@@ -449,3 +449,8 @@ def test_manual_has_the_recommended_settings_and_their_pages():
     assert render_settings_table() in page, "paste the output of `strongbox readiness --markdown`"
     for item in (*(it.advice for it in list_recommended_settings()), *list_all_questions()):
         assert (PROJECT / f"docs/{item.page}.md").is_file()
+
+
+def test_broker_is_no_siem(folder):
+    folder.add(audit_siem="relp://kafka2:2514")
+    assert "one of the cluster's hosts" in " ".join(folder.items()["audit_siem"]["problems"])

@@ -181,7 +181,13 @@ def test_pcrs_that_do_not_measure_the_boot_leave_the_risk(pcrs):
     assert risks(**BOOT, volumes_unlock_pcrs=pcrs)["tpm-serves-any-system"] is True
 
 
-@pytest.mark.parametrize("receiver", ["localhost", "127.0.0.1", "siem.example.com"])
+@pytest.mark.parametrize(
+    "receiver", ["localhost", "127.0.0.1", "siem.example.com", "NODE2.test", "node2"]
+)
 def test_receiver_that_may_be_no_siem_leaves_the_risk_as_assumed(receiver):
     assert risks(audit_siem=f"relp://{receiver}:2514")["audit-log-only-on-hosts"] is False
     assert "audit-log-only-on-hosts" not in risks(**SIEM)
+
+
+def test_command_that_looks_nothing_up_leaves_the_delivery_unconfirmed():
+    assert risks(**SIEM, audit_found=["/bin/echo", "{id}"])["siem-delivery-unconfirmed"] is True
