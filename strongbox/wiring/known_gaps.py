@@ -117,7 +117,7 @@ _GAPS = (
     KnownGap(
         "storage-deceives-start-guard",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.LUKS,
         statement="If root opens a substituted disk by hand, storage that changes between two "
         "reads can deceive the test that keeps services from starting on it.",
@@ -159,7 +159,7 @@ _GAPS = (
     KnownGap(
         "disk-trusted-on-first-use",
         Severity.MEDIUM,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.LUKS,
         statement="A host that has no record of a volume's header, as after the disk was moved, "
         "takes the disk and the holders that its key backups name on trust. It formats the disk "
@@ -190,7 +190,7 @@ _GAPS = (
     KnownGap(
         "former-plaintext",
         Severity.MEDIUM,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.unknown("A host had swap or unencrypted data before"),
         statement="Former swap areas, and a disk from which data was moved to an encrypted "
         "volume, are not erased.",
@@ -403,7 +403,7 @@ _GAPS = (
     KnownGap(
         "unverified-email",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.OIDC_PEOPLE,
         statement="Brokers believe a user's e-mail address if the token does not say whether the "
         "identity provider has verified it.",
@@ -442,7 +442,7 @@ _GAPS = (
     KnownGap(
         "cut-off-broker",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.ALWAYS,
         statement="A broker that cannot reach the controllers or ZooKeeper keeps serving with its "
         "former ACLs and passwords. Runs fail and name it, unless it is skipped or belongs to a "
@@ -454,7 +454,7 @@ _GAPS = (
     KnownGap(
         "unlisted-cut-off-broker",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.ALWAYS,
         statement="Runs do not see a broker that is both cut off from the cluster and missing "
         "from the inventory, so it keeps its former ACLs and passwords. Your own deploy gets no "
@@ -682,7 +682,7 @@ _GAPS = (
     KnownGap(
         "operators-reset-checkpoints",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.ALWAYS,
         statement="Any operator can reset the checkpoints that reveal changes to the audit log, "
         "under a name that is not authenticated.",
@@ -703,7 +703,7 @@ _GAPS = (
     KnownGap(
         "checks-sample-and-trust-hosts",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.ALWAYS,
         statement="Checks sample records and znodes, skip some mirrored topics, trust files' "
         "change times, and ignore an external CA's revocations. They miss a systemd override that "
@@ -766,7 +766,7 @@ _GAPS = (
     KnownGap(
         "secrets-in-git-history",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.ALWAYS,
         statement="Git's history is not searched for secrets. A secret outside `secrets/` that no "
         "setting names is not kept out of Git.",
@@ -787,7 +787,7 @@ _GAPS = (
     KnownGap(
         "tracked-secrets-missed",
         Severity.LOW,
-        GapKind.INHERENT,
+        GapKind.DEFECT,
         when.ALWAYS,
         statement="A password that Git tracks is not recognized in a README, in an example file, "
         "or under an unusual name in a partly encrypted SOPS file.",
