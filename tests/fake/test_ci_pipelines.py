@@ -58,10 +58,11 @@ def test_no_github_job_waits_behind_an_unanswered_approval(tmp_path):
     workflow = yaml.safe_load((tmp_path / "payments" / PIPELINES["github"]).read_text())
     jobs = workflow["jobs"]
     assert not [it for it in (workflow, *jobs.values()) if "concurrency" in it]
-    first, second = (it["cron"] for it in workflow[True]["schedule"])  # YAML reads `on` as true
-    for name, other in {"renew": second, "drift": first, "verify": first}.items():
-        assert "needs" not in jobs[name]
-        assert jobs[name]["if"].endswith(f"== 'schedule' && github.event.schedule != '{other}'")
+    assert "needs" not in jobs["renew"]
+    # GitHub may start a schedule hours late, so a second one would not order the jobs.
+    assert len(workflow[True]["schedule"]) == 1  # YAML reads `on` as true
+    for name in ("drift", "verify"):
+        assert jobs[name]["needs"] == "renew" and "!cancelled()" in jobs[name]["if"]
 
 
 @pytest.mark.parametrize("service", PIPELINES)

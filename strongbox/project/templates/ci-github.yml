@@ -18,10 +18,8 @@ on:
         description: For audit-reset, the hosts (AUDIT_RESET)
       reason:
         description: For audit-reset, the reason (AUDIT_RESET_REASON)
-  # If you change a time, change it in the jobs' conditions too.
   schedule:
-    - cron: "17 5 * * *" # renew
-    - cron: "17 7 * * *" # drift and verify, which would report a renewal that is still due
+    - cron: "17 5 * * *"
 
 permissions:
   contents: read
@@ -92,7 +90,7 @@ jobs:
             custody
 
   renew:
-    if: github.event_name == 'schedule' && github.event.schedule != '17 7 * * *'
+    if: github.event_name == 'schedule'
     runs-on: [self-hosted, kafka]
     environment: kafka-renew
     timeout-minutes: 1440
@@ -119,7 +117,8 @@ jobs:
             custody
 
   drift:
-    if: github.event_name == 'schedule' && github.event.schedule != '17 5 * * *'
+    if: ${{ !cancelled() && github.event_name == 'schedule' }}
+    needs: renew
     runs-on: [self-hosted, kafka]
     environment: kafka
     steps:
@@ -131,7 +130,8 @@ jobs:
           SSH_KEY: ${{ secrets.SSH_KEY }}
 
   verify:
-    if: github.event_name == 'schedule' && github.event.schedule != '17 5 * * *'
+    if: ${{ !cancelled() && github.event_name == 'schedule' }}
+    needs: renew
     runs-on: [self-hosted, kafka]
     environment: kafka
     steps:
