@@ -52,7 +52,12 @@ def staggered(inventory):
 
 
 def test_oldest_controller_and_newer_broker_lose_their_copies(inventory, pyinfra, staggered):
-    output = ended(pyinfra(inventory, *RESTORE, "-y"), 0, "is newer than the controllers'")
+    output = ended(
+        pyinfra(inventory, *RESTORE, "-y"),
+        0,
+        "is newer than the controllers'",
+        "may stay out of sync",
+    )
     assert _list_deleted(output) == [("c1", "kafka-controller"), ("kafka2", "kafka")]
 
 
