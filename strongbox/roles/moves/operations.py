@@ -150,7 +150,4 @@ def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Co
     )
     if state.is_executing and not wanted.old:
         add_next_step(f"remove {wanted.format_broker_names(wanted.off)} from the inventory")
-        for hostname in wanted.off_hostnames:
-            add_next_step(
-                f"then revoke its certificates: strongbox revoke -i INVENTORY --host {hostname}"
-            )
+        add_next_step("then revoke its certificates: pyinfra INVENTORY deploys/site.py")
