@@ -638,11 +638,12 @@ _GAPS = (
     ),
     KnownGap(
         "audit-lacks-details",
-        Severity.MEDIUM,
+        Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
-        statement="Audit events lack the new value of a changed setting, and the name in a failed "
-        "login. Reads of Connect's REST API are not logged.",
+        statement="Audit events lack new values that are free text, those of groups, quotas and "
+        "connectors, and whose quota or password changed. Reads of Connect's REST API are not "
+        "logged.",
         fix="Make changes through Git.",
         page="audit.md#kafka-events",
     ),

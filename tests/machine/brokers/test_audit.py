@@ -227,12 +227,14 @@ def test_reads_writes_and_changes_are_audited_without_message_content(
 
     who, as_broker = ("admin@operators", "admin-1"), ("broker@cluster", "cli-alice")
     by_shop, cluster = ("shop", "shop-1"), "CLUSTER kafka-cluster"
+    threads = f"CONFIG broker {number}: log.cleaner.threads=2"
     may = "ACL User:shop may {} {} {} from *"
     changes = {
         (*who, "CreateTopics", "TOPIC audited", "TOPIC audited-2", True),
         (*who, "CreatePartitions", "TOPIC audited", True),
-        (*who, "IncrementalAlterConfigs", "TOPIC audited", True),
-        (*who, "IncrementalAlterConfigs", cluster, True),
+        (*who, "IncrementalAlterConfigs", "CONFIG topic audited: retention.ms=1000000",
+         "TOPIC audited", True),
+        (*who, "IncrementalAlterConfigs", cluster, threads, True),
         (*who, "CreateAcls", may.format("READ", "GROUP", "auditors"),
          may.format("READ", "TOPIC", "audited"), may.format("WRITE", "TOPIC", "audited"),
          "GROUP auditors", "TOPIC audited", True),
@@ -253,7 +255,9 @@ def test_reads_writes_and_changes_are_audited_without_message_content(
     until(lambda: changes | uses <= {*count_api_events(broker)}, "every record")
     told = count_api_events(broker)
     # A KRaft broker authorizes a change of its own configuration, and then the controller does.
-    twice = {(*who, "IncrementalAlterConfigs", cluster, True): 2} if broker.node.quorum else {}
+    twice = (
+        {(*who, "IncrementalAlterConfigs", cluster, threads, True): 2} if broker.node.quorum else {}
+    )
     assert {change: told[change] for change in changes} == dict.fromkeys(changes, 1) | twice
 
     def ours(items: Iterable[tuple[Any, ...]]) -> set[tuple[Any, ...]]:
@@ -289,8 +293,56 @@ def test_broker_log_level_change_is_audited(broker: Running, libs: Path) -> None
     until(lambda: count_api_events(broker)[wanted] == 1, "the record")
 
 
+def test_new_values_are_audited_only_if_they_cannot_be_secret(broker, tmp_path):
+    bundle = broker.bundle(tmp_path, "admin", "INTERNAL") / "librdkafka.properties"
+    operator = AdminClient(read_properties(bundle) | {"client.id": "values"})
+    secret = f"hidden{os.urandom(8).hex()}"
+
+    def change(kind, name, values, **options):
+        resource = ConfigResource(kind, name)
+        for key, value in values.items():
+            how = AlterConfigOpType.DELETE if value is None else AlterConfigOpType.SET
+            resource.add_incremental_config(ConfigEntry(key, value, incremental_operation=how))
+        (result,) = operator.incremental_alter_configs([resource], **options).values()
+        return result.exception(HANGS_S)
+
+    def list_logged():
+        events = [it for it in count_api_events(broker) if it[:2] == ("admin@operators", "values")]
+        return {it for event in events for it in event[3:-1] if it.startswith("CONFIG")}
+
+    topic = NewTopic("valued", 1, 1, config={"cleanup.policy": "compact,delete"})
+    operator.create_topics([topic])["valued"].result(HANGS_S)
+    change("topic", "valued", {"compression.type": "lz4", "cleanup.policy": None})
+    change("topic", "valued", {"retention.ms": "5"}, validate_only=True)
+    assert change(
+        "topic", "valued", dict.fromkeys(("segment.ms", "compression.type", secret), secret)
+    )
+    assert change("topic", "valued", {f"{secret}{it}": "1" for it in range(150)})
+    password, number = "listener.name.client.ssl.key.password", broker.node.settings.broker_id
+    assert change("broker", str(number), {password: "123456", "log.dirs": secret})
+    free_text = "max.connections.per.ip.overrides"
+    for value in ("127.0.0.9:5", None):
+        assert not change("broker", str(number), {free_text: value})
+    operator.delete_topics(["valued"])["valued"].result(HANGS_S)
+    of_topic = (
+        "cleanup.policy=compact,delete", "compression.type=lz4", "cleanup.policy deleted",
+        "only validated", "segment.ms=(withheld)", "compression.type=(withheld)",
+        "an unknown setting",
+    )  # fmt: skip
+    wanted = {f"CONFIG topic valued: {it}" for it in of_topic}
+    wanted |= {f"CONFIG broker {number}: {free_text}{it}" for it in ("=(withheld)", " deleted")}
+    # A broker may refuse an invalid change before it authorizes it.
+    refused = {f"CONFIG broker {number}: {it}=(withheld)" for it in (password, "log.dirs")}
+    deleted = ("admin@operators", "values", "DeleteTopics", "TOPIC valued", True)
+    until(lambda: count_api_events(broker)[deleted], "the last event")
+    assert list_logged()
+    until(lambda: list_logged() >= wanted, "the events of both servers")
+    assert list_logged() - refused == wanted
+    assert secret.encode() not in b"".join(read_audit_lines(broker))
+
+
 def test_failed_logins_are_audited_without_passwords(broker: Running, tmp_path: Path) -> None:
-    """If Kafka reports no user name, only the address identifies the client."""
+    """A name that is no user's may be a password, so only the address identifies that client."""
     password = canary()
     slot = {"SCRAM-SHA-512": password}
     broker.users("set", **{"guest": slot, "guest@operators": slot})
@@ -304,6 +356,7 @@ def test_failed_logins_are_audited_without_passwords(broker: Running, tmp_path: 
     foreign.write_bytes(untrusted_keystore())
     unlisted = signed(tmp_path, x509.Name.from_rfc4514_string("CN=guest,O=Example Bank"))
     assert not gets_in(guest | {"sasl.password": canary()})
+    assert not gets_in(guest | {"sasl.username": password})
     assert not gets_in(guest | {"sasl.username": "guest@operators"})
     assert not let_in(broker, settings.client_port, foreign)
     assert not let_in(broker, company, unlisted)
@@ -313,6 +366,7 @@ def test_failed_logins_are_audited_without_passwords(broker: Running, tmp_path: 
 
     wanted = {
         ("PARTNERS", "", "invalid credentials"),
+        ("PARTNERS", "guest", "invalid credentials"),
         ("PARTNERS", "guest@operators", "its name could be that of somebody else"),
         ("CLIENT", "", "SSL handshake failed"),
         ("COMPANY", "", "not among the applications of COMPANY: CN=guest,O=Example Bank"),

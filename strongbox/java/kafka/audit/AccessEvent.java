@@ -25,6 +25,13 @@ record AccessEvent(
         return request.equals(LOGIN);
     }
 
+    /** Returns an event of the same request, for a detail of what it changes. */
+    AccessEvent withResource(String type, String name) {
+        return new AccessEvent(
+                principal, listener, address, clientId, "", request, operation, type, name,
+                allowed);
+    }
+
     /**
      * Returns the event without its resource and library, as a key that groups a client's events of
      * one request type.

@@ -73,6 +73,7 @@ final class Audit {
                 (principal, address, reason) ->
                         logLogin(principal, RejectedTokens.currentListener(), address, "", reason);
         KafkaYammerMetrics.defaultRegistry().addListener(topics);
+        ScramUsers.install();
         LogTap.attach(LOGINS_LOGGER, this::onLoginLogLine);
         if (isKraftBroker) {
             LogTap.attach(LEVELS_LOGGER, this::onLevelLogLine);
@@ -103,6 +104,12 @@ final class Audit {
         }
         if (isKraftBroker && logged.size() == 1 && altersServer(logged.get(0))) {
             lastAlterConfigs.set(logged.get(0));
+        }
+        for (int index = 0, count = logged.size(); index < count; index++) {
+            AccessEvent event = logged.get(index);
+            for (String setting : RequestedSettings.take(event)) {
+                logged.add(event.withResource("CONFIG", setting));
+            }
         }
         log.record(logged);
     }
@@ -166,8 +173,9 @@ final class Audit {
             if (match.group(3).contains("{\"status\":")) { // OAUTHBEARER's error response
                 tokens.acknowledge();
             }
+            String user = ScramUsers.takeFailedUser();
             logLogin(
-                    "",
+                    match.group(3).contains("with SASL mechanism SCRAM") ? user : "",
                     listenersByPort.getOrDefault(match.group(2), ""),
                     match.group(1),
                     "",
@@ -184,19 +192,8 @@ final class Audit {
         AccessEvent event = lastAlterConfigs.get();
         if (event != null && match.find()) {
             pinLoggers();
-            log.record(
-                    List.of(
-                            new AccessEvent(
-                                    event.principal(),
-                                    event.listener(),
-                                    event.address(),
-                                    event.clientId(),
-                                    "",
-                                    event.request(),
-                                    event.operation(),
-                                    "LOGGER",
-                                    UsageTracker.truncate(match.group(1)),
-                                    true)));
+            String change = UsageTracker.truncate(match.group(1));
+            log.record(List.of(event.withResource("LOGGER", change)));
         }
     }
 
