@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
 import pyinfra_cli.util as pyinfra_cli
+from gevent.pool import Pool
 from paramiko import SSHException
 from pyinfra.api.config import Config
 from pyinfra.api.exceptions import PyinfraError
@@ -139,6 +140,21 @@ class HostConnections:
             return self.query(name, question)
         except NoResponseError as reason:
             return reason
+
+
+class RunConnections(HostConnections):
+    """The connections of a deploy, for use within one of its operations."""
+
+    def query(self, name: str, question: Callable[[Any], T]) -> T:
+        if name in self.cluster.excluded_down_hosts:
+            raise NoResponseError("it is skipped")
+        return super().query(name, question)
+
+    def query_all(
+        self, names: Iterable[str], question: Callable[[Any], T]
+    ) -> dict[str, T | NoResponseError]:
+        pool = Pool(self.state.config.PARALLEL or None)  # the operation may fill pyinfra's
+        return dict(pool.map(lambda it: (it, self._query_or_return_error(it, question)), names))
 
 
 def _with_detected_takeover_phase(hosts: HostConnections) -> HostConnections:

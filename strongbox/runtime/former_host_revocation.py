@@ -7,15 +7,13 @@ the next run, ``verify`` and ``readiness`` find it.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Callable, Iterable
-from typing import Any, TypeVar
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
 
-from gevent.pool import Pool
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.host_calls import NoResponseError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -33,27 +31,12 @@ from strongbox.roles.tls.pki import certified_hosts, revoked_clients, revoked_ho
 from strongbox.roles.tls.revocation_plan import RevocationPlan
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.runtime import revocation
-from strongbox.runtime.cli_host_queries import HostConnections
 from strongbox.services.lifecycle import advise_revoking_predecessor
 from strongbox.wiring import HostContext, former_hosts, stale_folder
 from strongbox.wiring.former_hosts import Departure
 
-_T = TypeVar("_T")
-
-
-class _RunConnections(HostConnections):
-    """The connections of a deploy, for use within one of its operations."""
-
-    def query(self, name: str, question: Callable[[Any], _T]) -> _T:
-        if name in self.cluster.excluded_down_hosts:
-            raise NoResponseError("it is skipped")
-        return super().query(name, question)
-
-    def query_all(
-        self, names: Iterable[str], question: Callable[[Any], _T]
-    ) -> dict[str, _T | NoResponseError]:
-        pool = Pool(self.state.config.PARALLEL or None)  # the operation may fill pyinfra's
-        return dict(pool.map(lambda it: (it, self._query_or_return_error(it, question)), names))
+if TYPE_CHECKING:  # importing it monkey-patches the standard library
+    from strongbox.runtime.cli_host_queries import HostConnections
 
 
 def note_replaced_host(here: HostContext) -> None:
@@ -165,7 +148,9 @@ def _revoke(cluster: Cluster, due: list[Departure]) -> Commands:
 
 
 def _revoke_all(state: Any, host: Any, cluster: Cluster) -> bool:
-    hosts, tried = _RunConnections(cluster, state), set[str]()
+    from strongbox.runtime.cli_host_queries import RunConnections
+
+    hosts, tried = RunConnections(cluster, state), set[str]()
     # One worker's revocation may settle the others'.
     while item := next((it for it in _find_departures(cluster) if it.hostname not in tried), None):
         tried.add(item.hostname)

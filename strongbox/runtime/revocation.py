@@ -11,12 +11,18 @@ import ipaddress
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 
 from strongbox.engine.fact_cache import HostQuery
-from strongbox.engine.host_calls import HostCall, advise_making_reachable, host_call, run_calls
+from strongbox.engine.host_calls import (
+    HostCall,
+    NoResponseError,
+    advise_making_reachable,
+    host_call,
+    run_calls,
+)
 from strongbox.engine.host_identity import get_pin, list_pin_paths
 from strongbox.engine.run_session import LOCK
 from strongbox.inventory.cluster import Cluster
@@ -53,14 +59,13 @@ from strongbox.roles.tls.revocation_plan import (
     describe_unenforced_revocations,
     plan_revocations,
 )
-from strongbox.runtime.cli_host_queries import (
-    HostConnections,
-    NoResponseError,
-)
 from strongbox.services.broker_confirmation import is_new_host_error
 from strongbox.wiring import get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope, format_worker_subject
 from strongbox.wiring.former_hosts import record_revocation
+
+if TYPE_CHECKING:  # importing it monkey-patches the standard library
+    from strongbox.runtime.cli_host_queries import HostConnections
 
 _LIMIT_S = 60
 _READ = (
