@@ -3,7 +3,9 @@
     python -m bench.broker [--rounds 3] [--warm-up 120] [--only distance|partitions]
                            [--compare PROPERTY=VALUE ...]
 
-Runs Kafka 4.4 without a lab. strongbox's brokers have its properties, classes, audit log and
+Runs Kafka 4.4 without a lab, and writes up to 30 GB to /var/tmp.
+
+strongbox's brokers have its properties, classes, audit log and
 metrics. Stock brokers have the same JVM options, mTLS and ACLs, and Kafka's defaults for flushing
 and socket buffers. --compare adds strongbox brokers with that kafka_config. Clients are librdkafka,
 with acks=all and uncompressed JSON messages of 1 KiB.
@@ -12,9 +14,10 @@ Distance: ten partitions with two replicas. A client produces as fast as it can,
 at each round-trip time, which applies to clients and replication. The variants take turns. CPU time
 is that of both brokers.
 
-Partitions: one replica, and 2,000 messages a second to random partitions. The variants run at the
-same time, each on its own XFS volume, without LUKS. A round lasts 30 seconds and ends with a sync,
-as the kernel's writeback has that period. Disk writes are the volume's write requests.
+Partitions: one replica, and 2,000 messages a second to random partitions, from a producer for every
+200. The variants run at the same time, each on its own XFS volume, without LUKS. A round lasts 30
+seconds and ends with a sync, as the kernel's writeback has that period. Disk writes are the volume's
+write requests.
 
 CPU time is that of all of a broker's threads except the JIT compiler's, so without the kernel's
 writeback. Ratios are paired by round, with a 95% confidence interval; all rounds use the same JVMs.
@@ -45,6 +48,8 @@ from tests.machine.local_cluster_support import LocalCluster
 
 _STOCK = "Stock Kafka"
 _PARTITIONS_PER_TOPIC = 10
+# librdkafka visits all its partitions for each request, and would be the bottleneck.
+_TOPICS_PER_PRODUCER = 20
 _BUSY_PARTITIONS = (10, 1000, 4000)
 _RATE, _ROUND_S, _TIMEOUT_S = 2000, 30, 120
 # The messages of one turn, by round-trip time in milliseconds.
@@ -104,7 +109,7 @@ def _mount_volume(cluster: LocalCluster, target: Path) -> None:
 
 
 class _Sender:
-    """A connected producer that records the latency of sampled messages."""
+    """Connected producers that record the latency of sampled messages."""
 
     def __init__(self, variant: _Variant, topics: Sequence[str]) -> None:
         self._latencies: list[float] = []
@@ -112,24 +117,31 @@ class _Sender:
         self._messages = itertools.cycle(make_orders())
         self.partitions = [*itertools.product(topics, range(_PARTITIONS_PER_TOPIC))]
         # Java's producer has a buffer of this size.
-        self.producer = Producer(variant.client | {"queue.buffering.max.kbytes": 32 << 10})
+        config = variant.client | {"queue.buffering.max.kbytes": 32 << 10}
+        self._producers = [Producer(config) for _ in topics[::_TOPICS_PER_PRODUCER]]
+        self._producer_by_topic = dict(zip(topics, itertools.cycle(self._producers)))
         for topic, partition in self.partitions:
             self.send(topic, partition)
         self.finish()
 
     def send(self, topic: str, partition: int, count: int = 1) -> None:
         """Send messages, of which the last is the sample."""
+        producer = self._producer_by_topic[topic]
         while count:
             callback = self._record if count == 1 else None
             try:
-                self.producer.produce(topic, next(self._messages), None, partition, callback)
+                producer.produce(topic, next(self._messages), None, partition, callback)
                 count -= 1
             except BufferError:
-                self.producer.poll(0.001)
+                producer.poll(0.001)
+
+    def poll(self) -> None:
+        for producer in self._producers:
+            producer.poll(0)
 
     def finish(self) -> float:
         """Wait for all acknowledgements, and return the p99 latency in milliseconds."""
-        if self.producer.flush(_TIMEOUT_S) or self._errors:
+        if any(it.flush(_TIMEOUT_S) for it in self._producers) or self._errors:
             raise SystemExit(f"not all messages were stored: {self._errors[:1]}")
         latencies, self._latencies = sorted(self._latencies), []
         return latencies[len(latencies) * 99 // 100] * 1000
@@ -164,7 +176,7 @@ def _measure_transfer(variant: _Variant, count: int) -> _Figures:
         cpu_before, start = [*map(read_cpu_ns, brokers)], time.monotonic()
         for topic, partition in itertools.islice(itertools.cycle(sender.partitions), count // 200):
             sender.send(topic, partition, 200)
-            sender.producer.poll(0)
+            sender.poll()
         p99, produced = sender.finish(), time.monotonic()
         consumer.assign(positions)
         _consume(consumer, count)
@@ -187,7 +199,7 @@ def _send_steadily(senders: Sequence[_Sender], seconds: int) -> None:
             time.sleep(max(0, start + number / _RATE - time.monotonic()))
             order.reverse()
             for sender in order:
-                sender.producer.poll(0)
+                sender.poll()
 
 
 def _measure_steady_load(senders: Mapping[_Variant, _Sender], seconds: int) -> dict[str, _Figures]:
