@@ -149,11 +149,13 @@ def write_bundle(
     keyring: CaKeyring | None = None,
     new_signing_key: bool = False,
     csr: Path | None = None,
+    is_brief: bool = False,
 ) -> None:
     """Issue or renew a client's bundle, deliver it if that is declared, and print what it holds.
 
     :param keyring: shared by several calls, so that each CA key is opened once.
     :param csr: the file with the CSR of a client that keeps its private key.
+    :param is_brief: do not print the certificate's fields.
     """
     folder = cluster.ca_folder
     with _wait_for_other_issuers(folder):
@@ -226,7 +228,7 @@ def write_bundle(
             new_compression="" if renew else recipient.compression,
             has_replaced_signing_key=new_signing_key and bool(signing_keys),
         )
-    _print_bundle(bundle, recipient, bool(declared), is_location_unknown)
+    _print_bundle(bundle, recipient, bool(declared), is_location_unknown, is_brief)
     for line in notes:
         echo_advice(f"  {line}")
 
@@ -307,7 +309,11 @@ def _list_bundle_notes(
 
 
 def _print_bundle(
-    bundle: Bundle, recipient: BundleClient, is_delivered: bool, is_location_unknown: bool
+    bundle: Bundle,
+    recipient: BundleClient,
+    is_delivered: bool,
+    is_location_unknown: bool,
+    is_brief: bool,
 ) -> None:
     click.echo(f"{'delivered' if is_delivered else bundle.folder}: {bundle.principal}")
     if bundle.place != str(bundle.folder):
@@ -323,7 +329,7 @@ def _print_bundle(
         click.echo(f"  {bundle.login.next_step_hint}")
     elif recipient.outside:
         click.echo(f"  put its key and certificate into {client_bundle.OWN}: see the properties")
-    elif recipient.gets_certificate:
+    elif recipient.gets_certificate and not is_brief:
         for line in summarize_certificate(bundle.certificate):
             click.echo(f"  {line}")
 

@@ -60,6 +60,8 @@ from strongbox.roles.tls.pki.revoked_certificates import (
 from strongbox.roles.tls.pki.trust_anchor import SIGN, locate_anchor
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
 
+_MAX_CERTIFICATES_SHOWN = 10
+
 
 @click.group()
 def clients() -> None:
@@ -433,10 +435,11 @@ def _renew_each(
 ) -> None:
     """Renew as many of the bundles as possible, then raise for the others and for *refusals*."""
     renewed, failures = 0, [*refusals]
+    is_brief = len(selected) > _MAX_CERTIFICATES_SHOWN
     for item in selected:
         own = options | {"operator": item.operator, "listener": item.listener}
         try:
-            write_bundle(cluster, inventory, item.name, renew=True, **own)
+            write_bundle(cluster, inventory, item.name, renew=True, is_brief=is_brief, **own)
             renewed += 1
         except DeliveryError as error:
             failures.append(f"{item.bundle_name}: {error}")

@@ -220,3 +220,25 @@ def test_bundle_of_a_killed_delivery_is_deleted_but_not_one_in_use(delivered, te
         run(delivered, *words)
         assert sorted(temporary.iterdir()) == [top, Path(f"{top}-link")]
         assert (in_use / "keystore.pem").exists() and RECORD.exists()
+
+
+@pytest.mark.parametrize("out", ["clients", "elsewhere"])
+def test_renewal_reads_no_other_clients_record(site, monkeypatch, out):
+    for name in ("stock", "stock-2"):
+        run(site, "clients", "issue", name, "--out", out)
+    run(site, "clients", "renew", "--all")
+    read, names = issued_client_certs._read_issued_cert_record, set()
+    monkeypatch.setattr(
+        issued_client_certs,
+        "_read_issued_cert_record",
+        lambda path, name: names.add(name[2]) or read(path, name),
+    )
+    run(site, "clients", "renew", "stock")
+    assert names == {"stock"}
+
+
+def test_renewal_of_many_bundles_prints_a_line_for_each(site):
+    for number in range(11):
+        run(site, "clients", "issue", f"app{number}")
+    *lines, total = run(site, "clients", "renew", "--all").splitlines()
+    assert (len(lines), total) == (11, "11 bundles renewed")

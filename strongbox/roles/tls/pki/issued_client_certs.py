@@ -19,9 +19,10 @@ from __future__ import annotations
 
 import datetime
 import difflib
+import glob
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
@@ -227,19 +228,27 @@ def _supersede_record(folder: Path, path: Path, successor: x509.Certificate | No
                 keep_as_superseded(folder, previous)
 
 
-def _find_superseded_files(folder: Path) -> Iterator[tuple[Path, re.Match[str]]]:
-    for path in sorted((folder / FOLDER / _SUPERSEDED).glob("[!.]*.pem")):
-        if name := _FILE.fullmatch(path.name.partition("-")[2]):
-            yield path, name
+def _list_names(folder: Path) -> list[str]:
+    """Return the names of a folder's visible files. Building a path for each takes far longer."""
+    return sorted(glob.glob("*", root_dir=folder))  # noqa: PTH207
+
+
+def _find_superseded_files(
+    folder: Path, skipped: Container[str] = ()
+) -> Iterator[tuple[Path, re.Match[str]]]:
+    """:param skipped: the file names of records whose certificates are left out."""
+    for file in _list_names(folder / FOLDER / _SUPERSEDED):
+        record = file.partition("-")[2]
+        if record not in skipped and (name := _FILE.fullmatch(record)):
+            yield folder / FOLDER / _SUPERSEDED / file, name
 
 
 def _delete_expired_certificates(folder: Path, record: Path, now: datetime.datetime) -> None:
     """Delete the expired, superseded certificates of one record, and of forgotten clients."""
-    for path, name in _find_superseded_files(folder):
-        if name[0] == record.name or not record.with_name(name[0]).exists():
-            with suppress(IssuedRecordError):
-                if _read_issued_cert_record(path, name).is_expired(now):
-                    path.unlink(missing_ok=True)
+    for path, name in _find_superseded_files(folder, {*_list_names(record.parent)} - {record.name}):
+        with suppress(IssuedRecordError):
+            if _read_issued_cert_record(path, name).is_expired(now):
+                path.unlink(missing_ok=True)
 
 
 def load_superseded_certificates(folder: Path, now: datetime.datetime) -> list[ClientIdentity]:
@@ -415,9 +424,12 @@ def load_certs_issued_to_principal(
 
     :param listener: None for all listeners.
     """
-    issued = load_issued_cert_records(folder)
-    get_client_by_principal(issued, principal)
-    records = [identity for identity in issued if identity.principal == principal]
+    _reject_linked_folders(folder)
+    name = principal.partition("@")[0]
+    files = (_FILE.fullmatch(it) for it in _list_names(folder / FOLDER) if name in it)
+    own = _read_records((folder / FOLDER / it[0], it) for it in files if it and it[2] == name)
+    records = [identity for identity in own if identity.principal == principal]
+    records = records or [get_client_by_principal(load_issued_cert_records(folder), principal)]
     matching = [identity for identity in records if listener in (None, identity.listener)]
     if not matching:
         commands = " and ".join(f"`{identity.command}`" for identity in records)
