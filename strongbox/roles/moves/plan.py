@@ -1,11 +1,20 @@
-"""Plans a replica placement that balances the brokers with as little copying as possible. Pure."""
+"""Plans a replica placement that balances the brokers with as little copying as possible. Pure.
+
+1. Give each partition its number of replicas, on eligible brokers and in different racks.
+2. Balance bytes, then replica counts, against the shares that the racks allow.
+3. Spread the leaders of each topic that has moved, then balance all leaders.
+
+Each step prefers the moves that spread a topic, as one topic may have most of the traffic.
+"""
 
 from __future__ import annotations
 
-from bisect import bisect_right, insort
-from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+import math
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
+from itertools import permutations
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -15,8 +24,9 @@ from strongbox.protocol.kafka_api import LogDir
 TOLERATED, LITTLE = 0.1, 16 << 20
 _PASSES, _AT_ONCE_S = 20, 60
 _MIN_WORTHWHILE_GAP = 0.6  # at a gap of half a partition, a move only reverses the imbalance
-#: Moves one item of at most the given amount from source to target; returns whether it found one.
-Move = Callable[[int, int, float], bool]
+# Limits for `_measure_skew`, tried in turn: moves that spread a topic, keep its spread, others.
+_SPREADS, _KEEPS_SPREAD = -0.5, 0.5
+_SKEW_LIMITS = (_SPREADS, _KEEPS_SPREAD, 1.5, 4.5, math.inf)
 
 
 class TopicPartition(NamedTuple):
@@ -67,7 +77,7 @@ def plan_replica_placement(
     :param even: whether to balance bytes, replicas and leaders across the brokers.
     :param stay: topics whose leaders change only if their replicas move.
     """
-    planner = _PlacementPlanner(partitions, brokers, stay)
+    planner = _PlacementPlanner(partitions, brokers, stay, copies)
     for name in sorted(partitions, key=lambda name: (-partitions[name].size, name)):
         planner.fix_replica_count_and_racks(
             name, (copies or {}).get(name, len(partitions[name].replicas))
@@ -154,18 +164,23 @@ class _PlacementPlanner:
         partitions: Mapping[TopicPartition, ReplicaSet],
         brokers: Mapping[int, BrokerCapacity],
         stay: Collection[str] = (),
+        copies: Mapping[TopicPartition, int] | None = None,
     ) -> None:
         self.brokers, self.stay = brokers, stay
         self.size = {name: item.size for name, item in partitions.items()}
+        self.by_size = sorted(partitions, key=lambda name: (self.size[name], name))
         self.replicas = {name: [*item.replicas] for name, item in partitions.items()}
         self.bytes = dict.fromkeys(brokers, 0)
         self.count = dict.fromkeys(brokers, 0)
+        self.by_topic = {id_: Counter[str]() for id_ in brokers}
+        self.moved_topics = set[str]()
         for name, replicas in self.replicas.items():
             for broker in replicas:
                 self._adjust_broker_load(broker, name, 1)
         self.racks = {item.rack for item in brokers.values()}
-        self.whole = sum(self.bytes.values()) or 1
-        self.copies = sum(self.count.values()) or 1
+        wanted = {name: (copies or {}).get(name, len(it)) for name, it in self.replicas.items()}
+        self.whole = sum(self.size[name] * count for name, count in wanted.items()) or 1
+        self.copies = sum(wanted.values()) or 1
         capacity = sum(item.capacity for item in brokers.values())
         self.share = {id_: item.capacity / capacity for id_, item in brokers.items()}
 
@@ -173,6 +188,7 @@ class _PlacementPlanner:
         if broker in self.brokers:
             self.bytes[broker] += more * self.size[name]
             self.count[broker] += more
+            self.by_topic[broker][name.topic] += more
 
     def fix_replica_count_and_racks(self, name: TopicPartition, copies: int) -> None:
         """Give a partition *copies* replicas, all on eligible brokers and in as many racks as
@@ -190,12 +206,9 @@ class _PlacementPlanner:
         for broker in [*replicas]:
             if broker not in self.brokers:
                 self._replace_replica(
-                    name, broker, self._choose_broker_for_replica(replicas, without=broker)
+                    name, broker, self._choose_broker_for_replica(name, without=broker)
                 )
-        while (
-            len(replicas) < copies
-            and (new := self._choose_broker_for_replica(replicas)) is not None
-        ):
+        while len(replicas) < copies and (new := self._choose_broker_for_replica(name)) is not None:
             self._replace_replica(name, None, new)
         for broker in reversed([*replicas]):
             racks = Counter(self._get_rack(item) for item in replicas)
@@ -203,7 +216,7 @@ class _PlacementPlanner:
                 break
             if racks[self._get_rack(broker)] > 1:
                 self._replace_replica(
-                    name, broker, self._choose_broker_for_replica(replicas, without=broker)
+                    name, broker, self._choose_broker_for_replica(name, without=broker)
                 )
 
     def _get_rack(self, broker: int) -> str | None:
@@ -227,16 +240,25 @@ class _PlacementPlanner:
         return load / self.share[broker]
 
     def _choose_broker_for_replica(
-        self, replicas: Sequence[int], without: int | None = None
+        self, name: TopicPartition, without: int | None = None
     ) -> int | None:
-        """Return the best broker for another replica: in an unused rack if possible, and least
-        loaded.
+        """Return the best broker for another replica.
+
+        The order is: an unused rack, not too full, the fewest replicas of the topic, least loaded.
         """
+        replicas = self.replicas[name]
         racks = {self._get_rack(item) for item in replicas if item != without}
         free = self.brokers.keys() - {*replicas}
+        free = {id_ for id_ in free if self._get_rack(id_) not in racks} or free
+        fill = {id_: (self.bytes[id_] + self.size[name]) / self.share[id_] for id_ in free}
+        limit = max(self.whole, min(fill.values(), default=0)) * (1 + TOLERATED / 2)
         return min(
-            free,
-            key=lambda id_: (self.brokers[id_].rack in racks, self._relative_load(id_), id_),
+            (id_ for id_ in free if fill[id_] <= limit + LITTLE / self.share[id_]),
+            key=lambda id_: (
+                round(self.by_topic[id_][name.topic] / self.share[id_] / len(self.brokers)),
+                self._relative_load(id_),
+                id_,
+            ),
             default=None,
         )
 
@@ -249,52 +271,79 @@ class _PlacementPlanner:
         replicas = self.replicas[name]
         at = len(replicas) if old is None else replicas.index(old)
         replicas[at : at + 1] = [] if new is None else [new]
+        self.moved_topics.add(name.topic)
         for broker, more in ((old, -1), (new, 1)):
             if broker is not None:
                 self._adjust_broker_load(broker, name, more)
 
-    def _movable_partitions(self, old: int, new: int) -> Collection[TopicPartition]:
-        """Return the partitions worth trying to move from broker *old* to broker *new*.
-
-        Between racks, only partitions with fewer replicas than racks qualify: trying all takes too
-        long in a large cluster.
-        """
-        return self.size if self._get_rack(old) == self._get_rack(new) else self.some_racks
-
     def _can_move_replica(self, name: TopicPartition, old: int, new: int) -> bool:
         replicas = self.replicas[name]
-        if new in replicas:
+        if new in replicas or old not in replicas:
             return False
         others = {self._get_rack(item) for item in replicas if item != old}
         return self._get_rack(new) == self._get_rack(old) or self._get_rack(new) not in others
 
-    def _fair_shares_and_tolerances(
-        self, whole: int, least: float
-    ) -> tuple[dict[int, float], dict[int, float]]:
-        """Divide the total *whole* (bytes or a count) among the brokers, and return each one's
-        target and allowed deviation from it.
+    def _measure_skew(
+        self, held: Mapping[int, Counter[str]], topic: str, source: int, target: int
+    ) -> float:
+        """Return how much more of a topic the target has after a move than the source had before.
 
-        :param least: the minimum for the allowed deviation.
+        :param held: each broker's replicas or leaders by topic. They are weighted by capacity.
         """
-        shares = {id_: share * whole for id_, share in self.share.items()}
-        return shares, {id_: max(least, TOLERATED * share) for id_, share in shares.items()}
+        given, taken = held[source].get(topic, 0), held[target].get(topic, 0)
+        skew = (taken + 0.5) / self.share[target] - (given - 0.5) / self.share[source]
+        return (skew if taken else min(skew, 0)) / len(self.brokers)
 
-    def _index_replicas_by_broker(self) -> dict[int, list[tuple[int, TopicPartition]]]:
-        """Return each broker's partitions, sorted by size.
+    def _can_change_racks(self, name: TopicPartition) -> bool:
+        return len(self.replicas[name]) < len(self.racks)
 
-        Also updates ``some_racks``, the set of partitions with fewer replicas than there are racks.
+    def _compute_shares(self, weights: Mapping[TopicPartition, int]) -> dict[int, float]:
+        """Divide the weight of all replicas among the brokers by capacity, as far as racks allow.
+
+        A rack keeps the replicas that cannot leave it, and takes at most one of any other.
         """
-        by_broker: dict[int, list[tuple[int, TopicPartition]]] = {id_: [] for id_ in self.brokers}
-        self.some_racks = {
-            name for name, replicas in self.replicas.items() if len(replicas) < len(self.racks)
+        fixed, movable, total = Counter[str | None](), 0, 0
+        for name, weight in weights.items():
+            total += weight * len(self.replicas[name])
+            if self._can_change_racks(name):
+                movable += weight
+            else:
+                for broker in self.replicas[name]:
+                    fixed[self._get_rack(broker)] += weight
+        capacity = Counter[str | None]()
+        for item in self.brokers.values():
+            capacity[item.rack] += item.capacity
+        # Bisect for the level to which the racks fill, each within its limits.
+        low, high = 0.0, total / min(capacity.values(), default=1)
+        for _ in range(64):
+            level = (low + high) / 2
+            of_rack = {
+                rack: min(max(level * size, fixed[rack]), fixed[rack] + movable)
+                for rack, size in capacity.items()
+            }
+            low, high = (level, high) if sum(of_rack.values()) < total else (low, level)
+        return {
+            id_: round(of_rack[item.rack] * item.capacity / capacity[item.rack], 6)
+            for id_, item in self.brokers.items()
         }
-        for name, replicas in self.replicas.items():
-            for broker in replicas:
-                if broker in by_broker:
-                    by_broker[broker].append((self.size[name], name))
-        for items in by_broker.values():
-            items.sort()
-        return by_broker
+
+    def _index_replicas(self) -> Callable[[int, int], list[TopicPartition]]:
+        """Return a function that lists the partitions that one broker may give another, by size."""
+        held: dict[int, list[TopicPartition]] = {id_: [] for id_ in self.brokers}
+        for name in self.by_size:
+            for broker in self.replicas[name]:
+                held[broker].append(name)
+        between_racks = {id_: [*filter(self._can_change_racks, held[id_])] for id_ in held}
+        return lambda old, new: (
+            held[old] if self._get_rack(old) == self._get_rack(new) else between_racks[old]
+        )
+
+    def _try_move(self, name: TopicPartition, source: int, target: int, max_skew: float) -> bool:
+        skew = self._measure_skew(self.by_topic, name.topic, source, target)
+        if skew > max_skew or not self._can_move_replica(name, source, target):
+            return False
+        self._replace_replica(name, source, target)
+        return True
 
     def balance_disk_usage(self) -> int:
         """Move replicas to balance the brokers' disk usage, and return the number of moves.
@@ -302,119 +351,140 @@ class _PlacementPlanner:
         Each move takes the largest partition that overshoots neither broker's share, or else the
         smallest that helps.
         """
-        shares, slack = self._fair_shares_and_tolerances(sum(self.bytes.values()), LITTLE)
-        by_broker = self._index_replicas_by_broker()
+        balance = _Balance(self.bytes, self._compute_shares(self.size), LITTLE)
+        list_candidates = self._index_replicas()
 
-        def move(source: int, target: int, half: float) -> bool:
-            if not (candidates := self._movable_partitions(source, target)):
-                return False
-            excess = self.bytes[source] - shares[source]
-            lack = shares[target] - self.bytes[target]
-            items = by_broker[source]
-            fits = bisect_right(items, min(excess, lack), key=lambda item: item[0])
-            for at in (*range(fits - 1, -1, -1), *range(fits, len(items))):
-                size, name = items[at]
-                if size > half:
-                    return False
-                if size and name in candidates and self._can_move_replica(name, source, target):
-                    insort(by_broker[target], items.pop(at))
-                    self._replace_replica(name, source, target)
-                    return True
-            return False
+        def move(source: int, target: int, max_skew: float) -> Iterator[bool]:
+            names = list_candidates(source, target)
+            for name in reversed(names):
+                room = min(balance.get_excess(source), -balance.get_excess(target))
+                if room <= 0 or not self.size[name]:
+                    break
+                if self.size[name] <= room and self._try_move(name, source, target, max_skew):
+                    yield True
+            for name in names:
+                if self.size[name] > balance.get_half_gap(source, target):
+                    break
+                if self.size[name] and self._try_move(name, source, target, max_skew):
+                    yield True
 
-        return _balance_greedily(self.bytes, shares, slack, move)
+        return balance.restore(move, _SKEW_LIMITS)
 
     def balance_replica_counts(self) -> int:
-        """Move the smallest partitions to balance replica counts, and return the number
-        of moves.
+        """Move the smallest partitions to balance replica counts, and return the number of moves.
+
+        No topic's spread is given up for that.
         """
-        shares, slack = self._fair_shares_and_tolerances(sum(self.bytes.values()), LITTLE)
-        by_broker = self._index_replicas_by_broker()
+        usage = _Balance(self.bytes, self._compute_shares(self.size), LITTLE)
+        balance = _Balance(self.count, self._compute_shares(dict.fromkeys(self.size, 1)), 1)
+        list_candidates = self._index_replicas()
 
-        def move(source: int, target: int, half: float) -> bool:
-            candidates = self._movable_partitions(source, target)
-            if half < _MIN_WORTHWHILE_GAP or not candidates:
-                return False
-            for at, (size, name) in enumerate(by_broker[source]):
-                if (
-                    self.bytes[target] + size > shares[target] + slack[target]
-                    or self.bytes[source] - size < shares[source] - slack[source]
-                ) and size:
-                    return False
-                if name in candidates and self._can_move_replica(name, source, target):
-                    insort(by_broker[target], by_broker[source].pop(at))
-                    self._replace_replica(name, source, target)
-                    return True
-            return False
+        def move(source: int, target: int, max_skew: float) -> Iterator[bool]:
+            for name in list_candidates(source, target):
+                if balance.get_half_gap(source, target) < _MIN_WORTHWHILE_GAP:
+                    break
+                if (size := self.size[name]) and (
+                    usage.get_excess(target) + size > usage.slack[target]
+                    or usage.get_excess(source) - size < -usage.slack[source]
+                ):
+                    break
+                if self._try_move(name, source, target, max_skew):
+                    yield True
 
-        return _balance_greedily(
-            self.count, *self._fair_shares_and_tolerances(sum(self.count.values()), 1), move
-        )
+        return balance.restore(move, [_KEEPS_SPREAD])
 
     def balance_leaders(self) -> int:
         """Reorder replicas to balance the preferred leaders, and return the number of changes."""
-        led_by: dict[int, list[TopicPartition]] = {id_: [] for id_ in self.brokers}
         leading = dict.fromkeys(self.brokers, 0)
-        for name, replicas in self.replicas.items():
-            if replicas and replicas[0] in led_by:
-                leading[replicas[0]] += 1
-                if name.topic not in self.stay:
-                    led_by[replicas[0]].append(name)
+        by_topic = {id_: Counter[str]() for id_ in self.brokers}
+        shared = defaultdict[tuple[int, int], list[TopicPartition]](list)
+        unsettled = defaultdict[str, list[TopicPartition]](list)
 
-        def move(source: int, target: int, half: float) -> bool:
-            if half < _MIN_WORTHWHILE_GAP:
+        def count(name: TopicPartition, more: int) -> None:
+            for leader in self.replicas[name][:1]:
+                leading[leader] += more
+                by_topic[leader][name.topic] += more
+
+        def try_leader(name: TopicPartition, target: int, max_skew: float) -> bool:
+            replicas = self.replicas[name]
+            if self._measure_skew(by_topic, name.topic, replicas[0], target) > max_skew:
                 return False
-            for at, name in enumerate(led_by[source]):
-                replicas = self.replicas[name]
-                if target in replicas:
-                    other = replicas.index(target)
-                    replicas[0], replicas[other] = replicas[other], replicas[0]
-                    led_by[target].append(led_by[source].pop(at))
-                    leading[source] -= 1
-                    leading[target] += 1
-                    return True
-            return False
+            count(name, -1)
+            replicas[replicas.index(target)], replicas[0] = replicas[0], target
+            count(name, 1)
+            return True
 
-        return _balance_greedily(
-            leading, *self._fair_shares_and_tolerances(len(self.replicas), 1), move
-        )
+        for name, replicas in self.replicas.items():
+            count(name, 1)
+            if name.topic not in self.stay:
+                for pair in permutations(replicas, 2):
+                    shared[pair].append(name)
+                if name.topic in self.moved_topics:
+                    unsettled[name.topic].append(name)
+        self.moved_topics.clear()
+        for names in unsettled.values():
+            while sum(try_leader(it, to, _SPREADS) for it in names for to in self.replicas[it][1:]):
+                pass
+        shares = {id_: share * len(self.replicas) for id_, share in self.share.items()}
+        balance = _Balance(leading, shares, 1)
+
+        def move(source: int, target: int, max_skew: float) -> Iterator[bool]:
+            for name in shared[source, target]:
+                if balance.get_half_gap(source, target) < _MIN_WORTHWHILE_GAP:
+                    break
+                if self.replicas[name][0] == source and try_leader(name, target, max_skew):
+                    yield True
+
+        return balance.restore(move, _SKEW_LIMITS)
 
 
-def _balance_greedily(
-    has: Mapping[int, int], shares: Mapping[int, float], slack: Mapping[int, float], move: Move
-) -> int:
-    """Call *move* from the most to the least loaded broker until all are balanced or nothing moves.
+class _Balance:
+    """The brokers' bytes, replicas or leaders, compared with their shares.
 
-    :param has: each broker's load, which *move* updates.
-    :return: the number of moves.
+    :param has: each broker's load, which moves update.
+    :param least: the minimum for the tolerated deviation from a share.
     """
-    changes = dict.fromkeys(shares, 0)
-    tried: dict[tuple[int, int], tuple[int, int]] = {}
 
-    def try_one_move() -> bool:
-        excess = {id_: has[id_] - share for id_, share in shares.items()}
+    def __init__(self, has: Mapping[int, int], shares: Mapping[int, float], least: float) -> None:
+        self.has, self.shares = has, shares
+        self.slack = {id_: max(least, TOLERATED * share) for id_, share in shares.items()}
+
+    def get_excess(self, broker: int) -> float:
+        return self.has[broker] - self.shares[broker]
+
+    def get_half_gap(self, source: int, target: int) -> float:
+        return (self.get_excess(source) - self.get_excess(target)) / 2
+
+    def restore(
+        self, move: Callable[[int, int, float], Iterator[bool]], skew_limits: Sequence[float]
+    ) -> int:
+        """Move load until all brokers are balanced or nothing moves. Return the number of moves.
+
+        :param move: gets a source, a target and a limit, and yields after each move. It is resumed
+            for the pair's next move, as searching from the start would take quadratic time.
+        """
+        moved = 0
+        for limit in skew_limits:
+            for is_direct in (True,) if limit == _SPREADS else (True, False):
+                resume = cache(move)
+                while any(next(resume(*it, limit), False) for it in self._list_pairs(is_direct)):
+                    moved += 1
+        return moved
+
+    def _list_pairs(self, is_direct: bool) -> Iterator[tuple[int, int]]:
+        """Yield each source and target of which one is out of balance, the emptiest target first.
+
+        :param is_direct: only from above a share to below one, so that nothing is passed on again.
+        """
+        excess = {id_: self.get_excess(id_) for id_ in self.shares}
         order = sorted(excess, key=lambda id_: (excess[id_], id_))
         for target in order:
             for source in reversed(order):
-                half = (excess[source] - excess[target]) / 2
-                if half <= 0:
+                if source == target or (is_direct and not excess[target] < 0 < excess[source]):
                     break
-                if excess[source] <= slack[source] and -excess[target] <= slack[target]:
+                if excess[source] <= self.slack[source] and -excess[target] <= self.slack[target]:
                     break
-                versions = changes[source], changes[target]
-                if tried.get((source, target)) == versions:
-                    continue
-                if move(source, target, half):
-                    changes[source] += 1
-                    changes[target] += 1
-                    return True
-                tried[source, target] = versions
-        return False
-
-    moved = 0
-    while try_one_move():
-        moved += 1
-    return moved
+                yield source, target
 
 
 def plan_log_dirs(
@@ -441,7 +511,8 @@ def plan_log_dirs(
     for name in sorted(new, key=lambda name: (-new[name], name)):
         usage = [(planner.bytes[at] + new[name]) / disk.total for at, disk in enumerate(disks)]
         planner._replace_replica(name, None, usage.index(min(usage)))
-    planner.balance_disk_usage()
+    while planner.balance_disk_usage():
+        pass
     return {
         name: disks[at].path
         for name, (at,) in planner.replicas.items()

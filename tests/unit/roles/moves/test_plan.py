@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import random
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -139,6 +141,68 @@ def test_adding_a_broker_moves_only_its_share_and_only_to_it(
     share = sum(held.values()) / count
     assert all(abs(held[id_] - share) <= max(1, TOLERATED * share) + 0.01 for id_ in brokers)
     assert len(moved) <= share + 1
+
+
+def plan_resize(seed, count, racks, sigma=1, topics=30, lengths=(12, 24, 48)):
+    """Plan for *count* brokers instead of 12, over which topics of unequal size are spread."""
+    chance, partitions = random.Random(seed), {}
+    for topic in range(topics):
+        size, first = round(GIB * chance.lognormvariate(0, sigma)), chance.randrange(12)
+        for at in range(chance.choice(lengths)):
+            gap = 3 * (topic + at // 12)
+            replicas = [(first + at + step) % 12 for step in (0, gap + 1, gap + 2)]
+            partitions[TopicPartition(f"t{topic}", at)] = ReplicaSet(replicas, size)
+    brokers = {id_: BrokerCapacity(GIB, str(id_ % racks)) for id_ in range(count)}
+    return partitions, brokers, plan_replica_placement(partitions, brokers)
+
+
+@examples(20)
+@given(st.integers(), st.integers(9, 18), st.sampled_from([1, 3]))
+def test_each_topic_and_its_leaders_stay_spread(seed, count, racks):
+    partitions, brokers, goal = plan_resize(seed, count, racks)
+    placed = after(partitions, goal)
+    in_rack = Counter(it.rack for it in brokers.values())
+    of_topic = Counter(name.topic for name in placed)
+    held = Counter((name.topic, id_) for name, it in placed.items() for id_ in it.replicas)
+    led = Counter((name.topic, it.replicas[0]) for name, it in placed.items())
+    for (topic, id_), replicas in held.items():
+        share = 3 * of_topic[topic] / racks / in_rack[brokers[id_].rack]
+        assert replicas <= max(math.ceil(share), 3 * of_topic[topic] / 12) + 1
+        assert led[topic, id_] <= math.ceil(of_topic[topic] / min(count, 12)) + 1
+    assert plan_replica_placement(placed, brokers) == {}
+
+
+@examples(20)
+@given(st.integers(), st.integers(13, 18), st.sampled_from([1, 3]))
+def test_only_new_brokers_receive_data_and_each_its_share_of_its_rack(seed, count, racks):
+    partitions, brokers, goal = plan_resize(seed, count, racks)
+    received, in_rack = Counter(), Counter(it.rack for it in brokers.values())
+    for name, added in find_added_replicas(goal, partitions).items():
+        received.update(dict.fromkeys(added, partitions[name].size))
+    of_rack = 3 * sum(it.size for it in partitions.values()) / racks
+    shares = {id_: of_rack / in_rack[brokers[id_].rack] for id_ in range(12, count)}
+    assert received == pytest.approx(shares, rel=TOLERATED)
+
+
+@examples(20)
+@given(st.integers(), st.integers(9, 11), st.sampled_from([1, 3]))
+def test_removing_brokers_copies_only_their_replicas(seed, count, racks):
+    partitions, brokers, goal = plan_resize(seed, count, racks)
+    lost = sum(id_ not in brokers for it in partitions.values() for id_ in it.replicas)
+    assert sum(map(len, find_added_replicas(goal, partitions).values())) == lost
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_unequal_racks_cause_no_further_copying(seed):
+    partitions, _, goal = plan_resize(seed, 11, 3, sigma=2, topics=250, lengths=(1, 3, 6, 12, 48))
+    lost = sum(11 in it.replicas for it in partitions.values())
+    assert sum(map(len, find_added_replicas(goal, partitions).values())) <= 1.1 * lost
+
+
+def test_bytes_are_balanced_even_if_that_concentrates_a_topic():
+    there = {TopicPartition("t", at): ReplicaSet([at % 2], at % 2 * GIB) for at in range(40)}
+    placed = after(there, plan_replica_placement(there, dict.fromkeys((0, 1), BrokerCapacity())))
+    assert 9 * GIB <= sum(it.size for it in placed.values() if 0 in it.replicas) <= 11 * GIB
 
 
 def test_replicas_are_distributed_by_broker_capacity() -> None:
