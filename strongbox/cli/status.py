@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 import json
 import sys
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
 from typing import Any
@@ -22,6 +23,8 @@ from strongbox.cli.common import (
 from strongbox.cli.status_findings import ClusterStatus, Finding, HostStatus, list_findings
 from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unprintable
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
+
+_MAX_CLIENTS_SHOWN = 10
 
 
 @click.command(cls=InventoryFirstCommand)
@@ -99,7 +102,7 @@ def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Itera
     """Yield the lines of the findings, of a table of hosts, and of the cluster's totals."""
     if all(item.severity == "note" for item in findings):
         yield f"{observed.name}: healthy"
-    for item in findings:
+    for item in _summarize_clients(findings):
         hosts = f"{abbreviate(item.hosts)}: " if item.hosts else ""
         yield f"{item.severity}: {hosts}{item.problem}"
         if item.fix:
@@ -131,6 +134,25 @@ def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Itera
         is_partial = any(it.unreachable or it.unknown or it.locked_volumes for it in observed.hosts)
         scope = " among the certificates that could be read" if is_partial else ""
         yield f"Next expiry{scope}: {expiry[0]:%Y-%m-%d} ({when}), {expiry[1]}"
+
+
+def _summarize_clients(findings: Sequence[Finding]) -> Iterator[Finding]:
+    """Yield the findings, but of those that hundreds of clients may share only the first."""
+
+    def get_kind(item: Finding) -> tuple[str, bool] | None:
+        is_of_client = item.id == "certificate.in_use" or "strongbox clients renew" in item.fix
+        return (item.id, "expired" in item.problem) if is_of_client else None
+
+    totals, seen = Counter(map(get_kind, findings)), Counter[object]()
+    for item in findings:
+        seen[kind := get_kind(item)] += 1
+        if not kind or seen[kind] <= _MAX_CLIENTS_SHOWN:
+            yield item
+        elif seen[kind] == totals[kind]:
+            more = totals[kind] - _MAX_CLIENTS_SHOWN
+            state = "expired" if kind[1] else "outdated"
+            count = count_with_noun(more, f"more {state} client certificate")
+            yield replace(item, problem=f"and {count}, which --json lists", fix="")
 
 
 def _format_host(host: HostStatus) -> tuple[str, str, str, str]:

@@ -1,7 +1,8 @@
 """Observes a cluster for ``strongbox status``: two calls to each host, and one more to a broker.
 
 Hosts query only those that answered over SSH, so that a dead one delays nothing else. A host
-whose services are reloading is asked again.
+whose services are reloading is asked again. So are a quorum and partitions that are out of sync
+while all servers run, as that also follows a pause, an election or a new topic.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import datetime
 import os
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -23,7 +25,7 @@ from strongbox.cli.certs_query import report_host_keystores
 from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.host_calls import HostCall, host_call, run_calls
+from strongbox.engine.host_calls import HostCall, HostCallError, host_call, run_calls
 from strongbox.engine.host_identity import get_pin
 from strongbox.engine.operations import make_paths_probe
 from strongbox.inventory.cluster import Cluster, DeclaredHost
@@ -38,6 +40,7 @@ from strongbox.roles.kafka.host.partition_state import read_partition_state
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.kafka.shell_commands import build_broker_access
 from strongbox.roles.migration import plan as migration
+from strongbox.roles.moves.host.added_replicas import list_added_replicas
 from strongbox.roles.tls import expiry_report
 from strongbox.roles.tls.clock_offset import offset_beyond_round_trip
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
@@ -123,7 +126,9 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
             replies |= hosts.query_all(
                 asked, lambda it: _observe(it, contexts[it.name], dead_names)
             )
-            if not (asked := {name for name in asked if _may_be_reloading(replies[name])}):
+            asked = {name for name in asked if _may_be_reloading(replies[name])}
+            asked |= _list_unsettled_voters(cluster, replies)
+            if not asked:
                 break
         observed = {name: it for name, it in replies.items() if isinstance(it, _Observed)}
         services = [here for context in contexts.values() for here in context.services]
@@ -139,7 +144,10 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
         quorums = _describe_quorums(cluster, observed, unread)
         report = ClusterReport(None)
         if all(quorum.leader or not quorum.is_known for quorum in quorums):
-            report = _read_partitions(hosts, contexts, states)
+            for _attempt in poll(RELOAD_S, 3):
+                report = _read_partitions(hosts, contexts, states)
+                if not _may_be_catching_up(report, states):
+                    break
         states = [
             _describe_host(here, observed[state.name], report.partitions or ())
             if state.volume_problems
@@ -269,6 +277,41 @@ def _may_be_reloading(reply: _Observed | NoResponseError) -> bool:
         for unit, state in reply.services.items()
         if state.running and not state.silent
     )
+
+
+def _list_unsettled_voters(
+    cluster: Cluster, replies: Mapping[str, _Observed | NoResponseError]
+) -> set[str]:
+    """Return the members of each quorum that is out of sync, although all of them run."""
+    observed = {name: it for name, it in replies.items() if isinstance(it, _Observed)}
+    return {
+        name
+        for quorum in _describe_quorums(cluster, observed, ())
+        if len(quorum.in_sync) < len(quorum.members)
+        and all(
+            it in observed and observed[it].services[quorum.unit].running for it in quorum.members
+        )
+        for name in quorum.members
+    }
+
+
+def _may_be_catching_up(report: ClusterReport, states: Collection[HostStatus]) -> bool:
+    """Return whether partitions are out of sync, although all brokers run."""
+    return all(it.service == "running" for it in states if it.unit == KAFKA.unit) and any(
+        it.leader is None or len(it.isr) < len(it.replicas) for it in report.partitions or ()
+    )
+
+
+def _without_unfinished_replicas(
+    report: ClusterReport, added: Mapping[str, Collection[int]]
+) -> ClusterReport:
+    """Leave out the replicas that a reassignment is still copying, as Kafka's own metric does."""
+    partitions = []
+    for item in report.partitions or ():
+        copying = {*added.get(str(item), ())} - item.isr
+        replicas = tuple(it for it in item.replicas if it not in copying)
+        partitions.append(replace(item, replicas=replicas))
+    return replace(report, partitions=partitions)
 
 
 def _get_broker_id(here: HostContext) -> int | None:
@@ -511,7 +554,12 @@ def _read_partitions(
             controllers=_exclude(access.controllers, list_failed(CONTROLLER.unit)),
         )  # fmt: skip
         call = host_call(read_partition_state, access).within(_LIMIT_S)
-        return build_cluster_report(call.run_on(host))
+        report = build_cluster_report(call.run_on(host))
+        if _may_be_catching_up(report, states):
+            with suppress(HostCallError):  # they then count as out of sync
+                added = host_call(list_added_replicas, access.connection).within(_LIMIT_S)
+                report = _without_unfinished_replicas(report, added.run_on(host))
+        return report
 
     try:
         return hosts.query_first_available([*brokers][:2], read)[1]

@@ -255,6 +255,60 @@ def test_only_servers_that_do_not_reload_in_time_are_reported(hosts, pyinfra):
     assert "sudo systemctl stop kafka;" in findings[0]["fix"]
 
 
+# A replica and a ZooKeeper server are out of sync in their first replies.
+_FLAPPING = """
+from dataclasses import replace
+from strongbox.cli import main, status_query as query
+
+def observe(host, *arguments, read=query._observe, lags=iter(range({replies}))):
+    seen = read(host, *arguments)
+    if host.name == "@fake/zk2" and next(lags, None) is not None:
+        state = seen.services["zookeeper"]
+        state = replace(state, answer=state.answer.replace("broadcast", "synchronization"))
+        return replace(seen, services=dict(zookeeper=state))
+    return seen
+
+def report(reply, build=query.build_cluster_report, lags=iter(range({replies}))):
+    if next(lags, None) is not None:
+        reply.topics[0].partitions[0].isr.remove(3)
+    return build(reply)
+
+query._observe, query.build_cluster_report, query.poll = observe, report, lambda *_: range(3)
+main()
+"""
+
+
+@pytest.mark.parametrize(
+    ("replies", "stopped", "expected"),
+    [
+        (2, [], set()),
+        (3, [], {"quorum.degraded", "partitions.under-replicated"}),
+        (
+            1,
+            ["zk2", "kafka3"],
+            {"service.stopped", "quorum.degraded", "partitions.under-replicated"},
+        ),
+    ],
+)
+def test_lag_is_reported_if_it_lasts_or_has_a_cause(hosts, pyinfra, replies, stopped, expected):
+    for name in stopped:
+        hosts.differences[name]["service"] = {"running": False}
+    hosts.record()
+    script = _FLAPPING.format(replies=replies)
+    result = pyinfra(hosts.inventory, "--json", before=("-c", script, "status"))
+    ended(result, 2 if expected else 0)
+    assert {it["id"] for it in json.loads(result.stdout)["findings"]} == expected
+
+
+@pytest.mark.parametrize(("added", "code"), [(3, 0), (2, 2)])
+def test_replica_that_a_reassignment_adds_may_be_out_of_sync(hosts, pyinfra, added, code):
+    hosts.record()
+    replies = hosts.inventory.data("kafka1")["fake_responses"]
+    replies[".list_added_replicas"] = answer({"orders-0": [added]})
+    script = _FLAPPING.format(replies=3).replace("@fake/zk2", "none")
+    ended(pyinfra(hosts.inventory, before=("-c", script, "status")), code)
+
+
 def test_replacement_of_keys_that_has_not_reached_a_host_is_not_healthy(hosts, status):
     for host, base in [*hosts.leaves]:
         hosts.issue(host, base, age=datetime.timedelta(days=2))

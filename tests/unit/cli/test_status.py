@@ -162,6 +162,19 @@ def test_unreachable_shared_host_is_one_finding_and_a_failing_service_is_named()
     assert findings[1].problem == "kafka-controller is not responding"
 
 
+def test_hundreds_of_due_clients_are_summarized_and_hide_no_expired_one():
+    fix, kind = "strongbox clients renew NAME", CertificateLocation.IDENTITY
+    clients = [
+        CertificateStatus(kind, "", f"app{at}", None, None, problem, fix)
+        for at, problem in enumerate(["is due"] * 500 + ["expired"])
+    ]
+    status = replace(HEALTHY, certificates=clients)
+    assert [*format_status(status, list_findings(status))][20:22] == [
+        "warning: and 490 more outdated client certificates, which --json lists",
+        "warning: certificate app500: expired",
+    ]
+
+
 def test_a_sole_broker_is_healthy_but_has_no_redundancy():
     status = replace(HEALTHY, hosts=HOSTS[1:])
     healthy, note, *_ = format_status(status, list_findings(status))
