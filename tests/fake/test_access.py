@@ -33,9 +33,10 @@ def test_added_and_removed_acls_and_undeclared_topics_are_listed(inventory, pyin
 
 
 def test_long_list_of_changes_is_cut_off_after_50(inventory, pyinfra):
-    answer(inventory, changes=[f"+ a{number}: Read topic a" for number in range(60)])
+    changes = [f"+ a{number}: Read topic a" for number in range(60)]
+    answer(inventory, changes=changes, replicas=[f"t{it} lacks replicas" for it in range(70)])
     brief = ended(pyinfra(inventory, ACCESS, "--dry"), 0, "and 10 more, which -v prints")
-    assert brief.count("Read topic a") == 50
+    assert brief.count("Read topic a") == brief.count("lacks replicas") == 50
     ended(pyinfra(inventory, ACCESS, "--dry", "-v"), 0, "+ a59: Read topic a")
 
 

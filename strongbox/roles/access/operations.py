@@ -188,12 +188,12 @@ def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess)
 def _log_diff(found: AccessDiff) -> None:
     for line in found.losses:
         logger.warning(f"{host.print_prefix}{line}. This cannot be undone")
-    verbose = host.state.print_noop_info
-    changes = found.changes if verbose else found.changes[:_MAX_CHANGES_SHOWN]
-    omitted = len(found.changes) - len(changes)
-    rest = [f"and {omitted} more, which -v prints"] if omitted else []
-    for line in (*changes, *rest, *found.replicas):
-        logger.info(f"{host.print_prefix}{line}")
+    for lines in (found.changes, found.replicas):
+        shown = lines if host.state.print_noop_info else lines[:_MAX_CHANGES_SHOWN]
+        omitted = len(lines) - len(shown)
+        rest = [f"and {omitted} more, which -v prints"] if omitted else []
+        for line in (*shown, *rest):
+            logger.info(f"{host.print_prefix}{line}")
     if found.lasts_s > _LONG_S:
         logger.info(
             f"{host.print_prefix}controller_mutation_rate applies to brokers too, so new "
