@@ -84,6 +84,9 @@ from strongbox.services.record_retention import (
 
 _ASSUMED_PARTITIONS = 100  # assumed for a topic that declares none; above the brokers' default
 _SETTLES_S, _PAUSE_S = 60.0, 0.2
+# A broker applies no later change until it has created the logs of new partitions, and reports no
+# progress meanwhile.
+_PER_PARTITION_S, _MANY_PARTITIONS, _BUSY_PAUSE_S = 0.1, 300, 5.0
 _TOO_FAST = 89
 _REFILLS_S = 5  # lets the mutation quota refill, so that Kafka accepts more than one item
 # Retriable errors: a timeout, the controller has moved, the topic is being reassigned, the mutation
@@ -341,9 +344,11 @@ def reconcile_access(question: ServerConnection, wanted: DesiredAccess, holder: 
     """Apply changes until Kafka has the desired state.
 
     :raises CallError: if Kafka rejects one permanently.
-    :raises OSError, ProtocolError: if there has been no progress for a minute.
+    :raises OSError, ProtocolError: if there has been no progress for a minute, or longer after
+        creating many partitions.
     """
     changes = before = None
+    busy_s = 0.0
     deadline = time.monotonic() + _SETTLES_S
     while True:
         problem: Exception
@@ -351,7 +356,8 @@ def reconcile_access(question: ServerConnection, wanted: DesiredAccess, holder: 
             current = query_any_server(question, partial(fetch_access_state, [*wanted.topics]))
             changes = plan_access_changes(current, wanted)
             if not changes:
-                return
+                break
+            busy_s = max(busy_s, _estimate_creation_s(current, changes))
             refused, delay_s = send_changes(question, current, changes, False, holder)
             if lines := non_retriable_error_messages(refused):
                 raise CallError("\n".join(lines))
@@ -369,9 +375,29 @@ def reconcile_access(question: ServerConnection, wanted: DesiredAccess, holder: 
         # Sending many changes takes minutes, so the timeout restarts after any progress.
         if changes != before:
             before, deadline = changes, time.monotonic() + _SETTLES_S
-        elif time.monotonic() > deadline:
+        elif time.monotonic() > deadline + busy_s:
             raise problem
-        time.sleep(_PAUSE_S)
+        time.sleep(_BUSY_PAUSE_S if busy_s else _PAUSE_S)
+    if busy_s:
+        _wait_for_busy_brokers(ServerConnection.of(question), wanted, busy_s)
+
+
+def _estimate_creation_s(found: ObservedAccess, changes: AccessChanges) -> float:
+    """Return how long a slow broker may need for the new partitions; 0 if they are few."""
+    count = sum(item.partitions or 1 for item in changes.topics.values())
+    count += sum(it - len(found.topics[name].replicas) for name, it in changes.partitions.items())
+    return count * _PER_PARTITION_S if count >= _MANY_PARTITIONS else 0
+
+
+def _wait_for_busy_brokers(brokers: ServerConnection, wanted: DesiredAccess, wait_s: float) -> None:
+    """Give the other brokers time too. `confirm_access` reports those that stay behind."""
+    deadline, fetch = time.monotonic() + wait_s, partial(fetch_access_state, [*wanted.topics])
+    for server in brokers.servers:
+        with suppress(OSError):
+            while time.monotonic() < deadline and plan_access_changes(
+                query_any_server(brokers.to(server), fetch), wanted
+            ):
+                time.sleep(_BUSY_PAUSE_S)
 
 
 def fetch_access_listing(ask: Transport) -> AccessListing:

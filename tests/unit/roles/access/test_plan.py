@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 
 from strongbox.engine import run_session
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.codec import ResponseReader, parse_schema
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format, admin_requests
@@ -321,6 +322,26 @@ def of_topics(delay_s: float, **codes: int) -> bytes:
     """Return a CreateTopics response."""
     told = [(name, code, None, 1, 1, None) for name, code in codes.items()]
     return answered(admin_requests.CREATE_TOPICS, told, delay_ms=int(1000 * delay_s))
+
+
+def test_brokers_get_time_to_create_thousands_of_partitions(monkeypatch):
+    """Until then, they list the topic but not the ACLs that followed it."""
+    wanted = DesiredAccess({"a": Topic(3600, 1, {})}, acls=frozenset({right("a")}))
+    kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
+    kafka.answers = {CREATE_TOPICS: lambda: of_topics(0, a=0), CREATE_ACLS: lambda: of_acls(0)}
+    ready_s = {"own:1": 200, "slow:1": 300}
+
+    def observe(connection, _query):
+        if connection.servers[0] not in ready_s:
+            raise OSError("connection refused")
+        topics = {"a": ExistingTopic([[1]] * 3600)} if kafka.asked else {}
+        acls = wanted.acls if kafka.now >= ready_s[connection.servers[0]] else frozenset()
+        return replace(kafka.found, topics=topics, acls=acls)
+
+    monkeypatch.setattr(reconcile, "query_any_server", observe)
+    reconcile.reconcile_access(ServerConnection(servers=("own:1", "down:1", "slow:1")), wanted)
+    assert 300 <= kafka.now < 310
+    assert kafka.asked.count(CREATE_ACLS) < 60
 
 
 def test_topic_creation_waits_for_the_controller_mutation_quota(
