@@ -156,7 +156,7 @@ def plan_resize(seed, count, racks, sigma=1, topics=30, lengths=(12, 24, 48)):
     return partitions, brokers, plan_replica_placement(partitions, brokers)
 
 
-@examples(20)
+@examples(10, most=100)
 @given(st.integers(), st.integers(9, 18), st.sampled_from([1, 3]))
 def test_each_topic_and_its_leaders_stay_spread(seed, count, racks):
     partitions, brokers, goal = plan_resize(seed, count, racks)
@@ -172,7 +172,7 @@ def test_each_topic_and_its_leaders_stay_spread(seed, count, racks):
     assert plan_replica_placement(placed, brokers) == {}
 
 
-@examples(20)
+@examples(10, most=100)
 @given(st.integers(), st.integers(13, 18), st.sampled_from([1, 3]))
 def test_only_new_brokers_receive_data_and_each_its_share_of_its_rack(seed, count, racks):
     partitions, brokers, goal = plan_resize(seed, count, racks)
@@ -184,7 +184,7 @@ def test_only_new_brokers_receive_data_and_each_its_share_of_its_rack(seed, coun
     assert received == pytest.approx(shares, rel=TOLERATED)
 
 
-@examples(20)
+@examples(10, most=100)
 @given(st.integers(), st.integers(9, 11), st.sampled_from([1, 3]))
 def test_removing_brokers_copies_only_their_replicas(seed, count, racks):
     partitions, brokers, goal = plan_resize(seed, count, racks)
