@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.roles.kafka.host import broker_readiness
 from strongbox.services.host import readiness
 from strongbox.services.host.readiness import NotReadyError, StartWait, wait_until_ready
 from strongbox.services.systemd_commands import start_unit_commands
@@ -118,6 +119,20 @@ def test_disk_activity_that_leads_nowhere_has_an_upper_limit(service, fault):
         service.step = lambda: setattr(service, "pid", 7 + service.now // 100)
     assert "did not come back" in service.error(check)
     assert service.now <= 460
+
+
+@pytest.mark.parametrize("serving", [["INTERNAL"], ["INTERNAL", "CLIENT"]], ids=" and ".join)
+def test_a_brokers_reads_are_progress_only_until_it_serves(service, monkeypatch, serving):
+    """Its CLIENT listener fails, or it is not reported as live, while its peers cause reads."""
+
+    def are_serving(listeners):
+        return service.now >= 600 and {*listeners} <= {*serving}
+
+    monkeypatch.setattr(broker_readiness, "are_listeners_serving", are_serving)
+    monkeypatch.setattr(broker_readiness, "count_isrs_to_join", lambda _: None)
+    service.reads = 1 << 20
+    with pytest.raises(CallError, match="did not come back within 960 s"):
+        broker_readiness.wait_until_broker_ready(WAIT, ["INTERNAL", "CLIENT"], None)
 
 
 def test_wait_continues_while_one_large_partition_is_copied(service):
