@@ -55,7 +55,7 @@ _DAY_S = 86_400
 #: How far back chains are checked, unless the last report is older.
 CHAIN_DAYS = 7
 _READ_LIMIT_S = 3600
-# For each log. A host that sends events forever must not hold up the report on all the others.
+# For all logs of a host. One that sends events forever must not hold up the report on the others.
 _CHAIN_LIMIT_S = 2 * 3600
 # A line in the baseline of `audit.written`: a reported loss, with the time of its end.
 _OPEN_LOSS = re.compile(r"open loss (\d{1,15}): (.*)", re.DOTALL)
@@ -112,12 +112,12 @@ def verify_recent_chains(
 
     :param failing_since: see `ChainBaseline`.
     """
-    since = _compute_read_start(checkpoints, failing_since)
+    since, began = _compute_read_start(checkpoints, failing_since), time.monotonic()
 
     def verify(folders: Mapping[str, str]) -> dict[str, ChainReport]:
         target, known = inventory.get_host(name), checkpoints_by_log(checkpoints)
         return {
-            unit: verify_readable_part(target, folder, known, since, _CHAIN_LIMIT_S)
+            unit: verify_readable_part(target, folder, known, since, _CHAIN_LIMIT_S, began)
             for unit, folder in folders.items()
             if folder
         }

@@ -51,14 +51,15 @@ class _PartialReadError(HostCallError):
 
 def verify_remote_chain(
     host: Any, folder: str, checkpoints: Checkpoints, since: int = 0,
-    limit_s: int = WHOLE_LOG_LIMIT_S,
+    limit_s: int = WHOLE_LOG_LIMIT_S, began: float | None = None,
 ) -> ChainReport:  # fmt: skip
     """Fetch the log in a folder of a pyinfra host, and verify its hash chain.
 
     :param since: the time, in milliseconds since 1970, to read back to.
+    :param began: when *limit_s* began, on the monotonic clock, if several logs share it.
     :raises HostCallError: if the log could not be read within *limit_s* seconds.
     """
-    deadline = time.monotonic() + limit_s
+    deadline = (time.monotonic() if began is None else began) + limit_s
 
     def fetch(start: Position | None) -> LogPage:
         if start and time.monotonic() > deadline:
@@ -104,11 +105,11 @@ def verify_paged_chain(
 
 def verify_readable_part(
     host: Any, folder: str, checkpoints: Checkpoints, since: int = 0,
-    limit_s: int = WHOLE_LOG_LIMIT_S,
+    limit_s: int = WHOLE_LOG_LIMIT_S, began: float | None = None,
 ) -> ChainReport:  # fmt: skip
     """Like `verify_remote_chain`, but return a failure in `ChainReport.unread`."""
     try:
-        return verify_remote_chain(host, folder, checkpoints, since, limit_s)
+        return verify_remote_chain(host, folder, checkpoints, since, limit_s, began)
     except _PartialReadError as error:
         return error.report
     except HostCallError as error:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from strongbox.roles.audit import remote_chain
+from strongbox.roles.audit import evidence, remote_chain
 from strongbox.roles.audit.host import log_pages
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.log_files import apply_log_retention
@@ -251,7 +251,16 @@ def test_host_that_sends_events_forever_delays_the_report_by_two_hours(log, monk
         return log_pages.LogPage(page.packed, ("audit", 0), 0)
 
     monkeypatch.setattr(remote_chain, "PAGE_BYTES", 1)
-    monkeypatch.setattr(remote_chain, "time", SimpleNamespace(monotonic=lambda: 60 * sum(minutes)))
+    clock = SimpleNamespace(monotonic=lambda: 60 * sum(minutes), time=time.time)
+    for module in (evidence, remote_chain):
+        monkeypatch.setattr(module, "time", clock)
     monkeypatch.setattr(evidence_support, "local_host", lambda: local_host(reply))
     assert "could not be read within" in log.check().unclear[0]
     assert sum(minutes) == 130
+    # Each further log adds only its first page.
+    minutes.clear()
+    services = [SimpleNamespace(service=it, records=it, is_idle=False) for it in ("b", "c")]
+    shared = SimpleNamespace(host_log_folder="a", services=services)
+    chains = evidence.verify_recent_chains("a", shared, ())
+    assert all("within 120 minutes" in it.unread[0] for it in chains.values())
+    assert (len(chains), sum(minutes)) == (3, 150)
