@@ -242,3 +242,10 @@ def test_operator_revocation_is_written_to_the_worker_or_reported_as_ineffective
     assert run(lift_operator_revocation, dry=True) and revoked.exists()
     assert run(lift_operator_revocation) and not revoked.exists()
     assert not run(lift_operator_revocation) and not is_blocked()
+
+
+@pytest.mark.parametrize("name", ["receive", "consumer.receive", "producer.send"])
+def test_the_kernel_sizes_socket_buffers_unless_connect_config_does(name):
+    key = f"{name}.buffer.bytes"
+    assert configured(host())[key] == "-1"
+    assert configured(host(connect_config={key: 65536}))[key] == "65536"

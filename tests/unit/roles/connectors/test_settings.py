@@ -158,6 +158,7 @@ def test_mirror_expands_to_a_source_and_a_checkpoint_connector(tmp_path):
     copies = WORKERS.render_connector_config("mirror-payments", found["mirror-payments"], 1, {})
     assert copies["topics"] == "orders,shop[.].*"
     assert copies["source.consumer.isolation.level"] == "read_committed"
+    assert copies["source.consumer.receive.buffer.bytes"] == "-1"
     assert copies["value.converter"].endswith(".ByteArrayConverter")
     place = "/srv/secrets/mirror-payments/1/source.cluster.ssl.keystore.location"
     assert copies["source.cluster.ssl.keystore.location"] == place

@@ -561,3 +561,8 @@ def test_the_kernel_sizes_socket_buffers_unless_kafka_config_does(name):
     for config, expected in (({}, "-1"), ({key: 65536}, "65536")):
         text = files.render_server_properties(host(kafka_config=config)).decode()
         assert re.findall(rf"^{key}=(.*)", text, re.MULTILINE) == [expected]
+
+
+def test_a_large_broker_has_enough_open_files_and_time_to_stop():
+    unit = host_files.written(render_broker_files(host()), "kafka.service").content.decode()
+    assert {"LimitNOFILE=524288", "TimeoutStopSec=1200"} <= {*unit.splitlines()}
