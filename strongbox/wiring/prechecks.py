@@ -20,6 +20,7 @@ from strongbox.roles.volumes.operations import (
     has_volume_with_data,
 )
 from strongbox.wiring import hybrid_key_exchange_precheck
+from strongbox.wiring._metadata_version_precheck import refuse_archives_below_metadata_version
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.local_inputs import find_damaged_archives
 
@@ -43,15 +44,13 @@ def _collect_all_failures(cluster: Cluster) -> list[str]:
     names = sorted(filter(is_host_in_limit, cluster.nodes))
     failures = [line for name in names for line in _precheck_host_once(cluster, name)]
     failures += find_damaged_archives(cluster)
-    failures += _capture_error_lines(
-        partial(check_scram_passwords, get_host_context(cluster, host.name).brokers)
-    )
-    failures += _capture_error_lines(
-        partial(
-            hybrid_key_exchange_precheck.refuse_key_exchange_lockouts,
-            get_host_context(cluster, host.name),
-        )
-    )
+    here = get_host_context(cluster, host.name)
+    for check in (
+        partial(check_scram_passwords, here.brokers),
+        partial(hybrid_key_exchange_precheck.refuse_key_exchange_lockouts, here),
+        partial(refuse_archives_below_metadata_version, here),
+    ):
+        failures += _capture_error_lines(check)
     return failures + _find_unusable_volumes(cluster)
 
 

@@ -276,6 +276,14 @@ def test_upgrade_kafka(cluster):
     until(lambda: read_metadata_version(cluster) == "4.4", "the new metadata.version")
 
 
+def test_archive_below_the_finalised_metadata_version_is_refused(cluster):
+    before = cluster.pids()
+    cluster.declare(kafka_archive=str(cluster.lab.archives / KAFKA_3.archive))
+    assert "older than the cluster's finalised metadata.version" in cluster.refused("site")
+    assert cluster.pids() == before
+    cluster.declare(kafka_archive=str(cluster.lab.archives / KAFKA_4.archive))
+
+
 @takes_long
 def test_reboot(cluster):
     before = cluster.pids()

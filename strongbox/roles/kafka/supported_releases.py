@@ -21,12 +21,14 @@ class KafkaRelease:
     :param zookeeper: whether it includes and supports ZooKeeper; otherwise it needs KRaft.
     :param log4j: the major version of Log4j that it uses.
     :param tools: the tools that its `kafka-cli` offers.
+    :param metadata_level: the highest level of ``metadata.version`` that it can read; 0 if unknown.
     """
 
     name: str
     zookeeper: bool
     log4j: Literal[1, 2]
     tools: Sequence[CliTool] = field(repr=False, compare=False)
+    metadata_level: int = field(default=0, compare=False)
 
     def config_problems(
         self, config: Mapping[str, str], of: str = "broker", new: NewProperties = NO_NEW_PROPERTIES
@@ -44,8 +46,8 @@ class KafkaRelease:
         return list(filter(None, found))
 
 
-KAFKA_3 = KafkaRelease(kafka_config_validation.RELEASES[0], True, 1, TOOLS)
-KAFKA_4 = KafkaRelease(kafka_config_validation.RELEASES[1], False, 2, TOOLS_4)
+KAFKA_3 = KafkaRelease(kafka_config_validation.RELEASES[0], True, 1, TOOLS, metadata_level=21)
+KAFKA_4 = KafkaRelease(kafka_config_validation.RELEASES[1], False, 2, TOOLS_4, metadata_level=33)
 SUPPORTED_RELEASES = (KAFKA_3, KAFKA_4)
 MIN_MIGRATION_VERSION = (
     "3.9.2"  # the first release whose migration from ZooKeeper to KRaft is known to be safe
