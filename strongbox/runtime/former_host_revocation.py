@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -26,10 +29,10 @@ from strongbox.engine.operations import (
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access import revocation_list
+from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
 from strongbox.roles.tls.pki import certified_hosts, revoked_clients, revoked_hosts, trust_anchor
 from strongbox.roles.tls.revocation_plan import RevocationPlan
-from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.runtime import revocation
 from strongbox.services.lifecycle import advise_revoking_predecessor
 from strongbox.wiring import HostContext, former_hosts, stale_folder
@@ -44,29 +47,57 @@ def note_replaced_host(here: HostContext) -> None:
     nothing shows that afterwards.
     """
     if _is_replacement(here):
-        _list_certificates(name="TLS: note the replaced host", here=here, is_replacement=True)
-    elif _joins_unlisted_cluster(here):
+        _list_certificates(name="TLS: note the replaced host", hosts=[here], is_replacement=True)
+    elif (earlier := _find_unlisted_hosts(here)) and here.name not in earlier:
         advise_revoking_predecessor(here.node.common.hostname)
 
 
-def _joins_unlisted_cluster(here: HostContext) -> bool:
-    """Whether the host is empty, in a cluster that only earlier releases have deployed."""
-    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+def _find_unlisted_hosts(here: HostContext) -> list[str]:
+    """Return the hosts that may have certificates, if only earlier releases have deployed them."""
+    cluster = here.cluster
 
-    def has_keystore(of: HostCertificates) -> bool:
-        return any(it.keystore for it in get_keystores_at_run_start(of).stores.values())
+    def find() -> list[str]:
+        anchor = former_hosts.locate_cluster_anchor(cluster)
+        if trust_anchor.list_subjects(anchor, certified_hosts.KIND):
+            return []
+        seen = {name: _has_keystore(it) for name, it in here.cluster_context.hosts.items()}
+        return [name for name in seen if seen[name] is not False] if any(seen.values()) else []
 
-    if has_keystore(here.certificates) or trust_anchor.list_subjects(anchor, certified_hosts.KIND):
-        return False
-    return any(
-        has_keystore(it) for it in here.certificates.all_hosts() if is_host_in_limit(it.name)
-    )
+    return once_per_run("unlisted hosts", find)
+
+
+def _has_keystore(of: HostContext) -> bool | None:
+    """Return None if that is unknown. A host outside the run must not stop it."""
+    if _is_in_run(of):
+        return any(
+            it.keystore for it in get_keystores_at_run_start(of.certificates).stores.values()
+        )
+    if of.name not in of.cluster.excluded_down_hosts:
+        with suppress(HostCallError):
+            if report := get_cached_or_query(make_keystores_probe(of.certificates), of.name):
+                return any(it.keystore for it in report.stores.values())
+    return None
+
+
+def _is_in_run(of: HostContext) -> bool:
+    return of.name not in of.cluster.excluded_down_hosts and is_host_in_limit(of.name)
 
 
 def list_host_certificates(here: HostContext) -> None:
-    """Add the current host's subjects to the trust anchor. Call it once it has its keystores."""
+    """Add the current host's subjects to the trust anchor. Call it once it has its keystores.
+
+    The first run after an upgrade also adds the hosts that it leaves out: one that is down may be
+    replaced or removed before any run reaches it.
+    """
+    earlier = [here.cluster_context.hosts[name] for name in _find_unlisted_hosts(here)]
+    if earlier:
+        add_next_step(
+            "for each host that was removed before this run, and is not revoked yet: strongbox "
+            "revoke -i INVENTORY --host HOST"
+        )
     if not _load(here).holds.issuperset(_map_subjects(here).values()):
-        _list_certificates(name="TLS: list the host in the trust anchor", here=here)
+        hosts = [here, *(it for it in earlier if not _is_in_run(it))]
+        _list_certificates(name="TLS: list the host in the trust anchor", hosts=hosts)
 
 
 def _map_subjects(here: HostContext) -> dict[str, str]:
@@ -90,9 +121,9 @@ def _is_replacement(here: HostContext) -> bool:
 
 
 @operation()
-def _list_certificates(here: HostContext, is_replacement: bool = False) -> Commands:
-    anchor = former_hosts.locate_cluster_anchor(here.cluster)
-    if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists():
+def _list_certificates(hosts: list[HostContext], is_replacement: bool = False) -> Commands:
+    anchor = former_hosts.locate_cluster_anchor(hosts[0].cluster)
+    for here in hosts if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists() else ():
         listed = _load(here)
         if is_replacement:
             listed.replaced |= listed.holds

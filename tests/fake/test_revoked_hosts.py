@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import build_cluster
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.access import revocation_list
@@ -34,6 +35,7 @@ _HOUR = datetime.timedelta(hours=1)
 _GONE = "kafka4.fake.test"
 _LOADED = {"running": True, "stores": "a", "started_with": {"renewed": "a"}}
 _CONNECTOR = {"class": "org.example.Source", "produces": ["orders"]}
+_UNIT = "/etc/systemd/system/kafka.service"
 _INTERNAL = "/srv/strongbox/kafka/tls/internal"
 
 
@@ -77,6 +79,7 @@ class _Cluster(Recorded):
                 ".read_host_revocations": lists + answer(said["clock"]),
                 ".extend_host_revocations": answer(HostRevocations(said.get("after", ()))),
                 ".probe_properties_file": answer({}),
+                ".probe_paths": answer({_UNIT: PathState(PathKind.FILE)}),
                 ".probe_quorum": answer(said["probe_quorum"]),
                 ".read_broker_members": said.get("failure") or answer(said["read_broker_members"]),
             } | replies
@@ -360,6 +363,7 @@ def _remove_workers(cluster, *names):
 def test_run_revokes_a_removed_worker_unless_it_is_dry_partial_or_outdated(cluster, site, pyinfra):
     site("--dry")
     assert not certified_hosts.load_certified_hosts(cluster.anchor)
+    assert "that was removed before" in site()  # no list shows such a host
     assert "revoke" not in site().replace(str(cluster.folder.parent), "")
     stolen = _remove_workers(cluster, "w2")
     assert "TLS: revoke former certificates" in site("--dry")
@@ -372,6 +376,29 @@ def test_run_revokes_a_removed_worker_unless_it_is_dry_partial_or_outdated(clust
     assert all(map(cluster.is_revoked, stolen))
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert not _describe_unrevoked(cluster)
+
+
+@pytest.mark.parametrize("option", ["--data skip_hosts=@fake/kafka3", "--limit @fake/w1"])
+def test_first_run_after_an_upgrade_also_lists_the_hosts_that_it_leaves_out(cluster, site, option):
+    for key in [it for it in cluster.leaves if it[0] in ("@fake/w1", "@fake/w2")]:
+        del cluster.leaves[key]
+    assert "if w1.fake.test replaces a host" in site("-y", *option.split())
+    listed = certified_hosts.load_certified_hosts(cluster.anchor)
+    assert listed["kafka3.fake.test"].holds == {f"CN=kafka3.fake.test,OU=brokers,O={CLUSTER}"}
+    # Otherwise its installation would count as a replacement.
+    assert ("w2.fake.test" in listed) == ("--limit" not in option)
+
+
+def test_first_installation_advises_no_revocation(cluster, site):
+    cluster.leaves.clear()
+    assert "strongbox revoke" not in site()
+
+
+def test_run_spares_a_removed_worker_that_is_still_connected(cluster, site):
+    site()
+    uses = [_use(it, "10.0.9.2") for it in _remove_workers(cluster, "w2")]
+    assert "10.0.9.2 is connected" in site(kafka2={"uses": uses})
+    assert not cluster.list_entries()
 
 
 def test_run_spares_a_host_that_an_outdated_clone_never_knew(cluster, site):
