@@ -145,7 +145,10 @@ def revoke_certificates(
             failures.append(f"the trust anchor lacks the revocation: {error}")
         failures += [] if dry else deliver_revocations(hosts, plan, seen, replies, skipped)
     if failures:
-        heading = f"{principal}'s certificates are revoked (commit {FILE}), but may still work:"
+        heading = (
+            f"{principal}'s certificates are revoked (commit {FILE} and ca-trust/), but may still "
+            "work:"
+        )
         raise RevokeError(
             "\n".join([heading, *failures, *plan.problems, "Then run this command again."])
         )

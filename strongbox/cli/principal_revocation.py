@@ -221,8 +221,8 @@ def _refuse_incomplete_revocation(
     """Raise an error with the given lines on Kafka's servers and Connect's workers, if any."""
     if unconfirmed:
         heading = (
-            f"{principal} has its DENY ACLs and is in {revocation_list.FILE} (commit that), "
-            "but may still have access:"
+            f"{principal} has its DENY ACLs and is in {revocation_list.FILE} (commit that and "
+            "ca-trust/), but may still have access:"
         )
         raise RevokeError("\n".join([heading, *unconfirmed, *still_open]))
     if still_open:

@@ -45,10 +45,10 @@ def revoke(
 
     With --superseded or --serial, brokers, controllers and Connect workers refuse those
     certificates for good, also a super user's. NAME keeps its ACLs and offsets. After a leak, run
-    `strongbox clients renew NAME` first. Commit ca/CLUSTER/revoked-certificates.txt.
+    `strongbox clients renew NAME` first. Commit ca/ and ca-trust/.
 
     Without them, DENY ACLs block NAME with any credential, so its owner needs another name. ACLs do
-    not stop super users. Commit ca/CLUSTER/revoked.txt.
+    not stop super users. Commit ca/ and ca-trust/.
 
     With --host or --connector, they refuse the certificates of a removed host or a deleted
     connector. Add --superseded for one that was renewed or replaced, and is still declared. Commit

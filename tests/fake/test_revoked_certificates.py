@@ -161,7 +161,7 @@ def test_revocation_is_recorded_but_fails_until_every_server_confirms(recorded, 
     ended(revoke(*words, silent=("kafka",)), 1, "kafka2: kafka is starting, or runs the classes")
     assert _ENTRY in (recorded.authorities.folder / revoked_certificates.FILE).read_text()
     ended(revoke(*words, lagging=("kafka",)), 1, "has not loaded the current list")
-    ended(revoke(*words, entries=()), 1, "lacks 1 certificate revocation")
+    ended(revoke(*words, entries=()), 1, "lacks 1 certificate revocation", "and ca-trust/")
     recorded.inventory.move("kafka1", ssh_hostname="127.0.0.1", ssh_port=1)
     ended(revoke(*words), 1, "--skip-hosts kafka1")
     ended(revoke(*words, "--skip-hosts", "kafka1"), 0, "revoked: certificate a1", "stays valid")
