@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
+from itertools import chain
 from typing import Any, TypeVar
 
 import gevent
@@ -54,10 +56,11 @@ FAILURE_DETECTION_S = 30.0  # until the cluster notices that a broker has crashe
 def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
     """Call *act* until it raises no ProtocolError, and return its result.
 
-    :raises ProtocolError: if it still fails after *for_s* seconds.
+    :raises ProtocolError: if it still fails *for_s* seconds after the first failure, which may
+        itself take minutes if the connection was lost.
     """
     with track_wait_status("the brokers to answer") as wait:
-        for _ in poll(for_s, _PAUSE_S, gevent.sleep):
+        for _ in chain([None], poll(for_s, _PAUSE_S, gevent.sleep)):
             try:
                 return act()
             except ProtocolError as error:
@@ -128,8 +131,8 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment, host: Any) -> 
     partitions, controller = observed.partitions, observed.controller
     moving: Mapping[TopicPartition, Sequence[int]] = observed.moving
     total = sum(found.incoming_bytes_by_broker.values()) or 1
-    last_progress = time.monotonic()
-    progress = Progress(last_progress)
+    progress = Progress(time.monotonic())
+    deadline = math.inf  # set by the first of consecutive failures
     while pending or moving:
         wait_note = ""
         try:
@@ -146,9 +149,10 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment, host: Any) -> 
                 del pending[name]
             moving = moving or dict.fromkeys(batch, ())
             _check_moves_can_finish(ask, desired, moving)
-            last_progress = time.monotonic()
+            deadline = math.inf
         except ProtocolError as error:
-            if time.monotonic() > last_progress + _PATIENCE_S:
+            deadline = min(deadline, time.monotonic() + _PATIENCE_S)
+            if time.monotonic() > deadline:
                 raise
             wait_note = f"; waiting: {error}"
             controller = _find_controller_address(relay) or controller

@@ -94,6 +94,24 @@ def test_reassignment_completes_despite_a_failed_metadata_request(
     assert (kafka.looks, kafka.replicas) == (0, [2])
 
 
+@pytest.mark.parametrize("request_key", [REASSIGNMENTS, ELECT])
+def test_reassignment_survives_a_request_that_fails_after_minutes(monkeypatch, request_key):
+    """A connection that a jump host drops silently is noticed only at the call's time limit."""
+    kafka = Kafka(monkeypatch)
+    wanted, seen = DesiredPlacement(NAMES, off=[1]), admin_client.fetch_assignment(kafka.relay)
+    found = MoveAssessment(wanted, seen, {ORDERS: (2,)}, LeftoverThrottles((), (), ()))
+    usual = kafka.answers[request_key]
+
+    def hang():
+        kafka.answers[request_key] = usual
+        kafka.now += 360
+        raise ProtocolError("no reply")
+
+    kafka.answers[request_key] = hang
+    list(executor.execute_reassignment(kafka.relay, found))
+    assert kafka.now > 360 and kafka.replicas == [2]
+
+
 def test_no_reassignment_begins_during_an_urgent_run(monkeypatch: pytest.MonkeyPatch) -> None:
     kafka = Kafka(monkeypatch)
     monkeypatch.setattr(executor, "may_urgent_run_be_active", lambda _: kafka.now < 400)
