@@ -25,10 +25,11 @@ _ESCAPED = re.compile(r"\\(?:u([0-9A-Fa-f]{4})|(.))")  # in JSON
 _PKCS12 = re.compile(rb"\x30(?:\x80|\x82..|\x83...)\x02\x01\x03\x30", re.DOTALL)
 # PEM that was encoded in base64 once more, as in Kubernetes' objects.
 _ENCODED_PEM = re.compile(r"LS0tLS1CRUdJTi[A-Za-z0-9+/\s]*=*")
-# The start of a certificate or of PKCS#7 in DER. In BER, the length 0x80 means "up to an end mark".
+# The start of a certificate, CRL or PKCS#7 in DER. BER's length 0x80 means "up to an end mark".
 _DER = re.compile(
     rb"\x30(?:\x80|\x81.|\x82..|\x83...)"
-    rb"(?:\x30(?:\x81.|\x82..)[\xa0\x02]|\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02)",
+    rb"(?:\x30(?:\x81.|\x82..)[\xa0\x02]|\x30(?:[\0-\x7f]|\x83...)\x02\x01\x01\x30"
+    rb"|\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02)",
     re.DOTALL,
 )
 _UTF_16_PEM = "-----BEGIN".encode("utf-16-le")[:-1]  # in either byte order
@@ -58,7 +59,7 @@ def read_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
     if _PKCS12.match(data):
         raise CertificateFileError("is PKCS#12 (a keystore), not PEM or PKCS#7")
     blocks: list[bytes] = []
-    is_csr = False
+    is_csr = is_crl = False
     try:
         for part in _split_joined_files(data):
             if part.startswith(b"\x30") and b"-----BEGIN" not in part:
@@ -66,15 +67,28 @@ def read_certificates(data: bytes) -> tuple[x509.Certificate, ...]:
             else:
                 text = _decode_pem_text(part)
                 is_csr |= "CERTIFICATE REQUEST-----" in text
+                is_crl |= "X509 CRL-----" in text
                 blocks += _extract_der_blocks(text)
+        crls = [*filter(_is_crl, blocks)]
+        is_crl |= bool(crls)
+        blocks = [block for block in blocks if block not in crls]
         certificates = tuple(
             dict.fromkeys(item for block in blocks for item in _load_der_certificates(block))
         )
     except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
         raise CertificateFileError("holds a damaged certificate") from None
     if not certificates:
-        raise NoCertificateError(f"holds {'a CSR and ' if is_csr else ''}no certificate")
+        other = "a CSR and " if is_csr else "a CRL and " if is_crl else ""
+        raise NoCertificateError(f"holds {other}no certificate")
     return certificates
+
+
+def _is_crl(der: bytes) -> bool:
+    try:
+        x509.load_der_x509_crl(der[: _find_element_end(der, 0)])
+    except (ValueError, x509.InvalidVersion):
+        return False
+    return True
 
 
 def _split_joined_files(data: bytes) -> Iterator[bytes]:
@@ -111,11 +125,16 @@ def _find_element_end(data: bytes, at: int) -> int:
     return min(at, len(data))
 
 
+def unescape_json(text: str) -> str:
+    """Resolve the escapes of JSON strings in a text, as far as PEM and base64 need it."""
+    return _ESCAPED.sub(_unescape_json, text)
+
+
 def _decode_pem_text(data: bytes) -> str:
     if b"-----BEGIN" in data and _UTF_16_PEM in data:  # joined files; only their ASCII matters
         data = data.translate(None, b"\0\xfe\xff")
     try:
-        text = _ESCAPED.sub(_unescape_json, decode_text(data, "replace"))
+        text = unescape_json(decode_text(data, "replace"))
     except ValueError as error:
         raise CertificateFileError(str(error)) from None
     return _ENCODED_PEM.sub(_decode_base64_pem, text)

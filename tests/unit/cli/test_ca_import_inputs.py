@@ -97,6 +97,17 @@ def test_unreadable_file_is_named(content, message):
         read_certificates(content())
 
 
+def test_crl_is_named_and_hides_no_certificate():
+    builder = x509.CertificateRevocationListBuilder(ROOT.subject, NOW, NOW + DAY)
+    crl = builder.sign(ROOT.key, hashes.SHA256())
+    as_pem = crl.public_bytes(Encoding.PEM)
+    for data in (_der(crl), as_pem, as_pem.replace(b"X509 CRL", b"CERTIFICATE")):
+        with pytest.raises(CertificateFileError, match="holds a CRL and no certificate"):
+            read_certificates(data)
+        assert read_certificates(data + _der(FIRST)) == (FIRST,)
+        assert read_certificates(pem(FIRST) + data) == (FIRST,)
+
+
 def _without_key_ids(subject, signer):
     builder = x509.CertificateBuilder(
         signer.subject,

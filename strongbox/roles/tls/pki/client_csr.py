@@ -6,16 +6,19 @@ certificate, so a tool that encodes them unusually is not refused.
 
 from __future__ import annotations
 
+import html
 import re
 from base64 import b64decode
 from contextlib import suppress
 from pathlib import Path
+from urllib.parse import unquote
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_der_public_key
 
+from strongbox.operator_io.certificate_parser import unescape_json
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.pki.private_keys import PublicKey
 
@@ -27,6 +30,14 @@ _HASHES = (hashes.SHA256, hashes.SHA384, hashes.SHA512, hashes.SHA224, hashes.SH
 _INTEGER, _BITS, _OCTETS, _OID, _SEQUENCE = 0x02, 0x03, 0x04, 0x06, 0x30
 _REQUEST = re.compile(r"-+BEGIN (?:NEW )?CERTIFICATE REQUEST-+([^-]*)(-+END)?")
 _BARE = re.compile(r"\s*M[A-Za-z0-9+/=\s]{40,}")
+_ANY_PEM = re.compile(r"-----BEGIN [A-Z0-9 ]+-----[^-]*+")
+# Lines of base64 or base64url, of which the last may be short.
+_BASE64 = re.compile(r"(?:[\w+/-]{40,}+\s*+)++[\w+/-]*+", re.ASCII)
+_XML_ESCAPE = re.compile(r"&#(?:\d{1,3}|x[0-9A-Fa-f]{1,2});")
+_DER = re.compile(rb"(?s)\x30(?:[\x80-\x83]|.[\x02\x30])")
+_MAX_WRAPPINGS = 3
+_PKCS12_VERSION = b"\x02\x01\x03"
+_KEY_VERSIONS = ([b"\x02\x01\x00"], [b"\x02\x01\x01"])
 
 _HOW = "(see `strongbox help client-setup`)"
 _ASK = f"give --csr the request that `openssl req`, `keytool -certreq` or certreq wrote {_HOW}"
@@ -51,7 +62,7 @@ class ClientCsrError(OperatorError):
 
 
 def load_client_public_key(path: Path) -> PublicKey:
-    """Return the public key of the CSR in a file: PEM in any text encoding, base64 or DER.
+    """Return the public key of the CSR in a file: PEM or base64, however wrapped, or DER.
 
     :raises ClientCsrError: unless it is one CSR, signed by a key that clients and brokers support.
     """
@@ -73,26 +84,77 @@ def _extract_der(data: bytes) -> bytes:
         raise ClientCsrError(f"is too large for a CSR: {_ASK}")
     if data.startswith((b"\xfe\xed\xfe\xed", b"\xce\xce\xce\xce")):  # JKS and JCEKS
         raise ClientCsrError(_KEYSTORE)
-    # Only ASCII matters, so this reads UTF-16 too, with or without a byte-order mark.
-    text = data.replace(b"\0", b"").decode("ascii", "ignore")
-    if re.search(r"BEGIN [A-Z0-9 ]*PRIVATE KEY", text):
+    texts, bare = _unwrap(data)
+    text = "\n".join(texts)
+    if re.search(r"BEGIN [A-Z0-9 ]*PRIVATE KEY", text) or any(map(_is_private_key, bare)):
         raise ClientCsrError(_PRIVATE)
-    blocks = _REQUEST.findall(text)
-    if len(blocks) > 1:
-        raise ClientCsrError(f"holds {len(blocks)} CSRs: give --csr a file with one")
+    if any(_list_parts(der)[:1] == [_PKCS12_VERSION] for der in bare):
+        raise ClientCsrError(_KEYSTORE)
+    blocks = _REQUEST.findall(texts[0])
+    # A Kubernetes object repeats its request in an annotation.
+    blocks = blocks or [*dict.fromkeys(_REQUEST.findall(text))]
+    requests = [*dict.fromkeys(filter(_is_request, bare))]
+    if (count := len(blocks or requests)) > 1:
+        raise ClientCsrError(f"holds {count} CSRs: give --csr a file with one")
     if blocks:
         body, end = blocks[0]
         if not end:
             raise ClientCsrError(_DAMAGED)
         return b64decode(body)
+    if requests:
+        return requests[0]
     if _BARE.fullmatch(text):
         return b64decode(text)
-    if re.match(rb"(?s)\x30(?:[\x80-\x83]|.[\x02\x30])", data):
+    if _DER.match(data):
         return data
     for label, problem in _OTHER_LABELS.items():
         if re.search(rf"BEGIN [A-Z0-9 ]*{label}-", text):
             raise ClientCsrError(problem)
+    if bare:
+        return bare[0]  # reading it shows what it is
     raise ClientCsrError(f"holds no CSR: {_ASK}")
+
+
+def _unwrap(data: bytes, depth: int = 0) -> tuple[list[str], list[bytes]]:
+    """Return the file's text and each text that it has in base64, and the DER that lacks markers.
+
+    Tools hand out a CSR in JSON, YAML, XML or a URL, and Kubernetes encodes PEM once more.
+    """
+    # Only ASCII matters, so this reads UTF-16 too, with or without a byte-order mark.
+    text = data.replace(b"\0", b"").decode("ascii", "ignore")
+    text = unescape_json(re.sub(r"\\+", r"\\", text))  # also JSON within JSON
+    text = unquote(_XML_ESCAPE.sub(lambda found: html.unescape(found[0]), text))
+    texts, bare = [text], []
+    for run in _BASE64.findall(_ANY_PEM.sub(",", text)):
+        encoded = "".join(run.split()).replace("-", "+").replace("_", "/")
+        # The run may end with a word of the text that follows.
+        decoded = b64decode(encoded[: -1 if len(encoded) % 4 == 1 else None] + "==")
+        if _DER.match(decoded) and b"-----BEGIN" not in decoded:
+            bare.append(decoded)
+        elif depth < _MAX_WRAPPINGS:
+            inner_texts, inner_bare = _unwrap(decoded, depth + 1)
+            texts += [it for it in inner_texts if "-----BEGIN" in it]
+            bare += inner_bare
+    return texts, bare
+
+
+def _list_parts(der: bytes) -> list[bytes]:
+    """Like `_split_sequence`, but return nothing for what is not DER."""
+    try:
+        return _split_sequence(der)
+    except (ValueError, IndexError):
+        return []
+
+
+def _is_private_key(der: bytes) -> bool:
+    parts = _list_parts(der)
+    return parts[:1] in _KEY_VERSIONS or [part[0] for part in parts] == [_SEQUENCE, _OCTETS]
+
+
+def _is_request(der: bytes) -> bool:
+    parts = _list_parts(der)
+    is_signed = [part[0] for part in parts] == [_SEQUENCE, _SEQUENCE, _BITS]
+    return is_signed and len(_list_parts(parts[0])) <= 4  # a certificate has more fields
 
 
 def _locate_content(der: bytes, at: int = 0) -> tuple[int, int]:
@@ -121,7 +183,7 @@ def _split_sequence(der: bytes) -> list[bytes]:
 def _read_public_key(der: bytes) -> PublicKey:
     parts = _split_sequence(der)
     tags = [part[0] for part in parts]
-    if parts[0] == b"\x02\x01\x03":  # the version of PKCS#12
+    if parts[0] == _PKCS12_VERSION:
         raise ClientCsrError(_KEYSTORE)
     if tags[0] == _INTEGER or tags == [_SEQUENCE, _OCTETS]:
         raise ClientCsrError(_PRIVATE)

@@ -1,12 +1,19 @@
 """The CSRs that applications send, and what they send by mistake."""
 
 import base64
+import json
 import subprocess
+from urllib.parse import quote
 
 import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+)
 
 from strongbox.roles.tls.pki.client_csr import ClientCsrError, load_client_public_key
 from strongbox.roles.tls.pki.private_keys import private_key_to_pem
@@ -70,6 +77,43 @@ def to_pem(der):
 def test_certreq_request_is_read_however_it_was_saved(key, tmp_path, save):
     (tmp_path / "csr").write_bytes(save(make_certreq_request(key)))
     assert load_client_public_key(tmp_path / "csr") == key.public_key()
+
+
+def to_base64(data):
+    return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
+
+
+# Each takes the PEM and the DER.
+WRAPPINGS = {
+    "Vault": lambda pem, _: json.dumps({"data": {"csr": pem}}),
+    "JSON in JSON": lambda pem, _: json.dumps({"body": json.dumps({"csr": pem})}),
+    ".NET": lambda pem, _: json.dumps(pem).replace("+", r"\u002B").replace("/", r"\/"),
+    "cert-manager": lambda pem, _: f"spec:\n  request: {to_base64(pem)}\n  isCA: false\n",
+    "kubectl apply": lambda pem, _: f'last: "{to_base64(pem)}"\nrequest: {to_base64(pem)}\n',
+    "base64": lambda pem, _: base64.encodebytes(f"Request:\n{pem}".encode()).decode(),
+    "base64 twice": lambda pem, _: to_base64(to_base64(pem)),
+    "Key Vault": lambda _, der: json.dumps({"csr": to_base64(der), "request_id": "a1" * 32}),
+    "ACME": lambda _, der: json.dumps({"csr": base64.urlsafe_b64encode(der).decode().rstrip("=")}),
+    "mail": lambda _, der: f"Here it is\n\n{base64.encodebytes(der).decode()}\nRegards",
+    "XML": lambda pem, _: f"<csr>{pem.replace(chr(10), '&#10;')}</csr>",
+    "URL": lambda pem, _: f"csr={quote(pem)}",
+}
+
+
+@pytest.mark.parametrize("wrap", WRAPPINGS.values(), ids=WRAPPINGS)
+def test_wrapped_request_is_read_but_not_with_a_wrapped_private_key(key, tmp_path, wrap):
+    der, file = make_certreq_request(key), tmp_path / "csr"
+    request = wrap(to_pem(der), der)
+    file.write_text(request)
+    assert load_client_public_key(file) == key.public_key()
+    private = wrap(
+        private_key_to_pem(key).decode(),
+        key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()),
+    )
+    for text in (private, f"{request},{private}", f"{to_pem(der)},{private}"):
+        file.write_text(text)
+        with pytest.raises(ClientCsrError, match="holds a private key"):
+            load_client_public_key(file)
 
 
 def test_changed_or_truncated_request_is_refused(key, tmp_path):
