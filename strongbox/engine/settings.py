@@ -28,6 +28,7 @@ from pydantic import (
 from pydantic.config import JsonDict
 from pydantic.fields import FieldInfo
 
+from strongbox.engine._ansible_names import advise_on_ansible_name
 from strongbox.engine.name_suggestions import find_close_name, format_suggestion, suggest_number
 from strongbox.engine.recommendations import Recommended
 from strongbox.engine.setting_aliases import (
@@ -70,11 +71,32 @@ def _validate_hostname(value: str) -> str:
     if not HOSTNAME.fullmatch(value):
         refuse_long_name(value, 253, "host name")
         refuse_long_name(max(value.split("."), key=len), 63, "DNS label")
+        if fix := _suggest_hostname(value):
+            raise ValueError(f"{value!r} is not a host name: {fix}")
         raise ValueError(
             f"{value!r} is not a host name (lower-case letters, digits, '-' and '.'): use a DNS "
             "name such as kafka1.example.com"
         )
     return value
+
+
+def _suggest_hostname(value: str) -> str:
+    """Return how to write a host name that is in another usual notation; else an empty string."""
+    fixes = []
+    for pattern, fix in (
+        (r"^\s+|\s+$", "the blanks"),
+        (r"^\w+://|/$", "the URL's other parts"),
+        (r":\d+$", "the port"),
+        (r"\.$", "the final dot"),
+    ):
+        value, count = re.subn(pattern, "", value)
+        if count:
+            fixes.append(f"without {fix}")
+    if value != value.lower():
+        fixes.append("in lower case")
+    if not HOSTNAME.fullmatch(value.lower()):
+        return ""
+    return f"write {value.lower()!r}, {' and '.join(fixes)}"
 
 
 def refuse_long_name(name: str, limit: int, what: str) -> None:
@@ -419,7 +441,7 @@ def _format_unknown_setting(
 ) -> str:
     names = {name: name for name in known} | dict(elsewhere)
     close = find_close_name(key, names)
-    hint = (
+    hint = advise_on_ansible_name(key) or (
         format_suggestion(key, value, names[close])
         if close
         else "`strongbox help settings` lists all settings"
