@@ -14,7 +14,7 @@ import hashlib
 import logging
 import sys
 from collections.abc import Callable
-from functools import cache
+from functools import cache, wraps
 from importlib import import_module, metadata
 from inspect import Traceback, unwrap
 from traceback import walk_stack
@@ -52,6 +52,22 @@ def replace_inventory_readers(
     # It would parse a group_data file again for each of its variables. Each call starts a new
     # cache, as the files may have changed.
     inventory._get_imported_names = cache(unwrap(inventory._get_imported_names))
+
+
+def wrap_terraform_reader(wrapper: Function) -> None:
+    """Wrap how ``@terraform`` lists hosts, as pyinfra silently keeps only a host's last entry.
+
+    :param wrapper: takes pyinfra's function, and the name of Terraform's output.
+    """
+    from pyinfra.connectors.terraform import TerraformInventoryConnector as Connector
+
+    read = unwrap(Connector.make_names_data)
+
+    @wraps(read)
+    def read_wrapped(name: str | None = None) -> Any:
+        return wrapper(read, name)
+
+    Connector.make_names_data = staticmethod(read_wrapped)  # type: ignore[method-assign]
 
 
 @cache

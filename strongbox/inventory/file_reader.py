@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from itertools import chain
 from pathlib import Path
 from traceback import walk_tb
@@ -16,6 +16,7 @@ from pyinfra.api.exceptions import PyinfraError
 from pyinfra_cli.exceptions import UnexpectedExternalError
 
 from strongbox.engine import pyinfra_patches
+from strongbox.inventory import _lost_declarations
 from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.shared_hosts import ENTRIES
@@ -27,7 +28,16 @@ def patch_inventory_reader() -> None:
     pyinfra_patches.replace_inventory_readers(
         _open_decoded, _exec_settings_file, _read_inventory_groups
     )
+    pyinfra_patches.wrap_terraform_reader(_record_terraform_entries)
     pyinfra_patches.start_subprocess_timeouts_now()  # subprocess is gevent's from here on
+
+
+def _record_terraform_entries(read: pyinfra_patches.Function, output: str | None) -> Iterator[Any]:
+    for host, data, groups in read(output):
+        place = f"Terraform's {output or 'pyinfra_inventory.value'}"
+        place += "" if groups[-1] == "all" else f".{groups[-1]}"
+        _lost_declarations.TERRAFORM_ENTRIES.setdefault(host, {})[place] = data
+        yield host, data, groups
 
 
 def _open_decoded(file: str, **_: str) -> io.StringIO:
@@ -67,6 +77,7 @@ def _exec_settings_file(file: str, return_locals: bool = False) -> dict[str, Any
             raise PyinfraError(
                 f"{file}: {name} has a colon, which assigns nothing in Python: write {name} = …"
             )
+    _lost_declarations.VARIABLES[Path(file).resolve()] = variables
     return variables
 
 
@@ -99,6 +110,12 @@ def _read_inventory_groups(file: str) -> dict[str, Any]:
             if lists_all and name not in everyone:
                 logger.warning(f"{file}: {name} is ignored, as it is missing from the list `all`")
     found = {name: variables[name] for name, hosts in groups.items() if hosts is not None}
+    _lost_declarations.WRITTEN_GROUPS[Path(file).resolve()] = {
+        name: _lost_declarations.WrittenGroup(
+            groups[name] or [], dict(group[1]) if isinstance(group, tuple) else {}
+        )
+        for name, group in found.items()
+    }
     entries = {group: dict(groups.get(group) or []) for group in GROUPS}
     is_shared = len({*chain(*entries.values())}) < sum(map(len, entries.values()))
     return found | ({ENTRIES: ([], entries)} if is_shared else {})

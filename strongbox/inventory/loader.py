@@ -15,6 +15,7 @@ import click
 
 from strongbox.engine.pyinfra_patches import speed_up_inventory_loading
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory._lost_declarations import find_ineffective_settings, find_lost_declarations
 from strongbox.inventory.cluster import ROLES, Cluster, RawInventoryHost, build_cluster
 from strongbox.inventory.host_names import expand_host_names
 from strongbox.inventory.role_hosts import SingleRolesError, uses_single_roles
@@ -35,6 +36,7 @@ _UNRELATED = (
     "patch_",
     *(f"{it.settings.prefix}_config" for it in SERVICES),
 )
+_WARNED: set[str] = set()
 
 
 def cluster_from_inventory(inventory: Any, path: str, *, is_essential: bool = False) -> Cluster:
@@ -64,15 +66,20 @@ def cluster_from_inventory(inventory: Any, path: str, *, is_essential: bool = Fa
     }
     if conflicts := [line for host in inventory for line in _find_conflicts(inventory, host)]:
         raise SettingsError("\n".join(conflicts))
+    # Before validation, as a lost declaration may be why a setting is missing.
+    _warn_once(find_lost_declarations(inventory, path, places))
     # --limit narrows what is done, never what is checked: a role needs to know all hosts.
     hosts = {host.name: RawInventoryHost(host.groups, read_host_data(host)) for host in inventory}
     hosts = {name: _drop_inherited_pcrs(inventory, name, it) for name, it in hosts.items()}
     try:
-        return expand_host_names(build_cluster(hosts, keys))
+        cluster = expand_host_names(build_cluster(hosts, keys))
     except SettingsError as error:
         if not is_essential:
             raise
         problems = error
+    else:
+        _warn_once(find_ineffective_settings(cluster))
+        return cluster
     try:
         cluster = build_cluster({name: _drop_unrelated(it) for name, it in hosts.items()}, keys)
     except SettingsError:
@@ -81,6 +88,14 @@ def cluster_from_inventory(inventory: Any, path: str, *, is_essential: bool = Fa
     for line in str(problems).splitlines():
         click.echo(f"warning: {escape_controls(line)}", err=True)
     return cluster
+
+
+def _warn_once(lines: Iterable[str]) -> None:
+    """Print the warnings that are new, as a command may load its inventory several times."""
+    for line in lines:
+        if line not in _WARNED:
+            _WARNED.add(line)
+            click.echo(f"warning: {escape_controls(line)}", err=True)
 
 
 def _drop_unrelated(host: RawInventoryHost) -> RawInventoryHost:

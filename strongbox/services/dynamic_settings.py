@@ -139,6 +139,29 @@ def describe_unread(host: str, problem: str) -> str:
     return f"{UNREAD} {host} could not be read ({problem}); run again when it serves"
 
 
+def find_overridden_fallbacks(declared: Mapping[str, str]) -> list[str]:
+    """Return a line for each declared property that Kafka ignores for another with another value.
+
+    :param declared: validated broker properties.
+    """
+    lines = []
+    for first, fallbacks in _FALLBACKS.items():
+        # Any negative retention means no limit.
+        in_ms = {
+            name: max(int(declared[name]) * factor, -1)
+            for name, factor in {first: 1, **fallbacks}.items()
+            if name in declared
+        }
+        winner = next(iter(in_ms), "")
+        lines += [
+            f"{name}={declared[name]} is ignored, as {winner}={declared[winner]} overrides it: "
+            "remove one"
+            for name in in_ms
+            if in_ms[name] != in_ms[winner]
+        ]
+    return lines
+
+
 def _format_scope(broker: int | None) -> str:
     return "all brokers" if broker is None else f"broker {broker}"
 

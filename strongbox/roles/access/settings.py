@@ -12,6 +12,7 @@ from pydantic import (
     BeforeValidator,
     Field,
     ValidationInfo,
+    field_validator,
     model_validator,
 )
 
@@ -127,6 +128,12 @@ class Topic(Settings):
         description="Topic properties by their Kafka names, such as retention.ms. They can also "
         "be written directly next to `partitions`, or under `config`.",
     )
+
+    @field_validator("partitions", "replicas", mode="before")
+    @classmethod
+    def _accept_default_count(cls, value: object) -> object:
+        """In Kafka's API, -1 selects the brokers' default."""
+        return None if value in (-1, "-1") else value
 
 
 class PrincipalAcls(Settings):
@@ -417,3 +424,38 @@ def problems(
         f"access_acls: {name} is a super user and bypasses ACLs: remove the entry"
         for name in sorted({*super_users} & {*settings.rights})
     ]
+
+
+def find_regex_like_prefixes(
+    settings: AccessSettings, encrypted: Iterable[str], other_topics: Iterable[str]
+) -> list[str]:
+    """Return a warning for each name that ends in ``.*`` and seems meant as a regular expression.
+
+    :param encrypted: the names in messages_topics.
+    :param other_topics: the names and prefixes of topics that are declared elsewhere.
+    """
+    topics = [*settings.topics, *other_topics]
+    patterns = [
+        (f"access_acls: {principal}", *acl[:3])
+        for principal, item in settings.rights.items()
+        for acl in item.to_kafka_acls(principal)
+    ]
+    patterns += [
+        ("messages_topics", "TOPIC", name[:-1], "PREFIXED")
+        for name in encrypted
+        if name.endswith("*")
+    ]
+    warnings = []
+    for place, kind, prefix, pattern_type in sorted({*patterns}):
+        if pattern_type != "PREFIXED" or not prefix.endswith("."):
+            continue
+        stem, known = prefix[:-1], topics if kind == "TOPIC" else []
+        if any(name.startswith(prefix) for name in known):
+            continue
+        if not stem or stem.endswith(("-", "_", ".")) or any(it.startswith(stem) for it in known):
+            warnings.append(
+                f"{place}: '{prefix}*' is no regular expression, and matches only names that begin "
+                f"with {prefix!r}{', as no declared topic does' if known else ''}: for all that "
+                f"begin with {stem!r}, write '{stem}*'"
+            )
+    return warnings
