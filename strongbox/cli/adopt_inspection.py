@@ -44,8 +44,8 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
 
     \b
     Examples:
-      strongbox adopt kafka1.example:9092 >>group_data/all.py
-      strongbox adopt --topics kafka1.example:9092 >>group_data/all.py
+      strongbox adopt kafka1.example:9092 >joins.py
+      strongbox adopt --topics kafka1.example:9092 >topics.py
       strongbox adopt --applications inventories/prod.py
     """
     if applications:

@@ -122,7 +122,7 @@ def _format_step(step: Step) -> list[str]:
         return [f"    $ {rewrite_commands(step.line)}"]
     if not isinstance(step, Paste):
         return _wrap(step)
-    place = f"At the end of {step.file}:"
+    place = f"At the end of {step.file}, in place of any earlier value:"
     if step.hosts:
         place = f"In {step.file}, as the last setting of each entry of {', '.join(step.hosts)}:"
     # Not indented, as Python would refuse them.

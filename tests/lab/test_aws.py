@@ -134,8 +134,11 @@ class Operator:
 
     def declare(self, group, *lines, **settings):
         lines += tuple(f"{name} = {value!r}" for name, value in settings.items())
-        with (self.folder / f"group_data/{group}.py").open("a") as file:
-            file.writelines(f"{line}\n" for line in lines)
+        file = self.folder / f"group_data/{group}.py"
+        text = file.read_text() if file.exists() else ""
+        for line in lines:  # a second assignment would cause a warning
+            text = re.sub(rf"(?m)^{line.partition(' = ')[0]} = .*\n", "", text) + f"{line}\n"
+        file.write_text(text)
 
     def issue_client(self, *options):
         self.succeeds(
