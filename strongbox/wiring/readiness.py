@@ -471,6 +471,15 @@ def _assess_redundancy(cluster: Cluster, places: SettingPlaces) -> Item:
             _run("move-partitions", f"--data move_min_replicas={_REPLICAS}"),
             _run("access"),
         ]
+    unclean = [
+        name
+        for name, topic in cluster.any_host.access.topics.items()
+        if topic.settings.get("unclean.leader.election.enable") == "true"
+    ]
+    if unclean:
+        problems.append(f"access_topics allows unclean leader elections for {abbreviate(unclean)}")
+        # Removing the property would leave it on the topic.
+        steps += ["Set `unclean.leader.election.enable` to False for those topics.", _run("access")]
     return _conclude(item, problems, steps)
 
 

@@ -235,6 +235,13 @@ def test_mistyped_second_recipient_and_declared_single_replica_do_not_count(fold
     assert "orders" in items["kafka_default_replication_factor"]["problems"][0]
 
 
+def test_topic_with_unclean_leader_elections_does_not_survive_the_loss_of_a_host(folder):
+    folder.add(access_topics={"logs": {"unclean.leader.election.enable": "TRUE"}, "orders": {}})
+    assert folder.items()["kafka_default_replication_factor"]["problems"] == [
+        "access_topics allows unclean leader elections for logs"
+    ]
+
+
 def test_signing_needs_a_key_that_is_listed_and_valid(folder):
     item = folder.items()["evidence_signing_key"]
     folder.run_shell_steps(item)
@@ -297,7 +304,7 @@ def test_output_names_the_order_of_the_manual_and_only_counts_questions_while_it
     assert re.search("custody.*CA keys.*SIEM", last)
     assert "\n  ? " not in output and "questions that only you can answer" in output
     assert "a second assignment replaces the first" in " ".join(output.split())
-    assert not re.search(r"At the end of (\S+):\n\w+ = .*\n +At the end of \1:", output)
+    assert not re.search(r"At the end of (\S+), .*:\n\w+ = .*\n +At the end of \1,", output)
 
 
 def test_one_question_about_earlier_releases_is_asked_only_if_one_may_have_deployed(folder):
