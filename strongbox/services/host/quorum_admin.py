@@ -110,6 +110,11 @@ def fetch_quorum_details(ask: Transport) -> ObservedQuorum:
     )
 
 
+def _fetch_quorum_and_level(ask: Transport) -> ObservedQuorum:
+    """Return the quorum's state with its ``metadata.version``, from any supported release."""
+    return replace(fetch_quorum(ask), level=fetch_api_versions(ask).now.get(METADATA, 0))
+
+
 def set_cluster_min_isr(value: str, ask: Transport) -> None:
     fetch_quorum(ask)
     answer = ask(alter_configs_request(BROKER, {"": {MIN_ISR: value}}))
@@ -163,7 +168,7 @@ def observe_quorum(client: QuorumClient) -> QuorumReport:
     try:
         # Before Kafka 4, min.insync.replicas is set on each broker and not for the cluster.
         quorum = query_active_controller(
-            client, fetch_quorum_details if client.votes else fetch_quorum
+            client, fetch_quorum_details if client.votes else _fetch_quorum_and_level
         )
     except OSError:
         return QuorumReport(answers)

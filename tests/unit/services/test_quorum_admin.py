@@ -1,7 +1,7 @@
 """The functions that query KRaft controllers, tested against fake controllers."""
 
 import struct
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 
 import pytest
@@ -72,6 +72,13 @@ def test_quorum_state_is_fetched_from_the_active_controller_when_a_follower_is_a
     assert (told["quorum"]["level"], told["quorum"]["newest"]) == (19, 33)
     assert [item["id"] for item in told["quorum"]["voters"]] == [1001, 1002]
     assert alone == {"answers": True, "quorum": None}
+
+
+def test_metadata_version_is_reported_if_kafka_3_is_declared(stores):
+    """A run must see that the cluster has been finalised beyond the declared archive."""
+    with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
+        asking = replace(client(stores, active), votes=False)
+        assert call_locally(host_call(quorum_admin.observe_quorum, asking)).quorum.level == 19
 
 
 def test_active_controller_is_found_even_if_it_is_no_longer_declared(stores):
