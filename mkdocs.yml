@@ -54,27 +54,35 @@ nav:
       - tutorial.md
       - comparison.md
       - lab.md
+      - limitations.md
+  - Install:
       - requirements.md
-      - support-matrix.md
+      - prepare-hosts.md
+      - ssh-and-offline-hosts.md
       - install.md
+      - shared-hosts.md
+      - aws.md
       - production.md
       - roles.md
-      - ssh-and-offline-hosts.md
-      - limitations.md
+  - Incidents:
+      - outages.md
+      - troubleshooting.md
+      - revocation.md
   - Security:
-      - key-exchange.md
-      - ports.md
-      - kafka-plugins.md
-      - cves.md
+      - encryption.md
+      - threat-model.md
       - hardening.md
       - log-redaction.md
+      - cves.md
+      - kafka-plugins.md
+      - key-exchange.md
   - Certificates:
       - certificates.md
       - certificate-rotation.md
       - company-root.md
       - external-ca.md
       - ca-keys.md
-      - revocation.md
+      - crl.md
   - Clients:
       - authentication.md
       - oidc.md
@@ -86,48 +94,44 @@ nav:
       - boot-unlock.md
       - host-identity.md
       - volume-keys.md
-      - aws.md
   - Operate:
       - operations.md
-      - outages.md
       - backup.md
       - team.md
       - ci.md
       - restarts.md
-      - upgrade-kafka.md
       - scaling.md
       - controllers.md
-      - shared-hosts.md
       - metrics.md
       - connect.md
       - disaster-recovery.md
-  - For auditors:
-      - verify.md
-      - report-signing.md
-      - encryption.md
-      - key-inventory.md
-      - audit.md
-      - threat-model.md
-  - Migrate:
+  - Upgrade and migrate:
+      - upgrade-kafka.md
+      - upgrade-strongbox.md
       - adopt.md
       - kraft-migration.md
-      - upgrade-strongbox.md
   - Message encryption:
       - messages.md
       - messages-python.md
       - messages-java.md
       - schema-registry.md
-      - message-format.md
-  - Troubleshooting:
-      - troubleshooting.md
-      - refused-disks.md
+  - For auditors:
+      - verify.md
+      - report-signing.md
+      - key-inventory.md
+      - audit.md
   - Reference:
       - settings.md
       - commands.md
-      - python-api.md
       - glossary.md
+      - ports.md
+      - support-matrix.md
+      - folder-files.md
+      - refused-disks.md
+      - python-api.md
+      - message-format.md
       - benchmarks.md
-  - Development:
+  - For contributors:
       - architecture.md
       - extending.md
       - vagrant.md

@@ -398,7 +398,7 @@ def require_available_packages(packages: Sequence[str], accounts: Sequence[str] 
         reached = f" that the host can reach ({unfetched[0]})" if unfetched else ""
         raise host_error(
             f"no package repository{reached} has {' or '.join(unknown)}: see "
-            "`strongbox help support-matrix`"
+            "`strongbox help prepare-hosts`"
         )
 
 

@@ -262,7 +262,7 @@ _GAPS = (
         statement="A host that was down while a certificate was revoked accepts that certificate "
         "if it starts by itself.",
         fix="Run `strongbox run unlock` when it is back.",
-        page="revocation.md#the-list-of-revoked-certificates",
+        page="revocation.md#where-revoked-certificates-are-recorded",
     ),
     KnownGap(
         "zookeeper-keeps-connections",
@@ -313,7 +313,7 @@ _GAPS = (
         statement="Whoever can write to `ca/` can edit the records of certificates that an "
         "earlier release issued, and so hide or misdate a client's key.",
         fix="Run `strongbox ca sign`, and commit `ca-trust/`.",
-        page="certificates.md#records-issuers-and-csrs",
+        page="folder-files.md#records-issuers-and-csrs",
     ),
     KnownGap(
         "files-outside-the-anchor",
@@ -323,7 +323,7 @@ _GAPS = (
         statement="The CAs in a new listener's `issuers` file are trusted on first use. Other "
         "files that settings name, such as a `ca_file`, are not authenticated.",
         fix="Review changes to those files like the inventory.",
-        page="certificates.md#what-authenticates-each-file",
+        page="folder-files.md#what-authenticates-each-file",
     ),
     KnownGap(
         "unconverted-ca-directory",

@@ -99,7 +99,7 @@ def test_all_problems_of_all_hosts_are_reported_in_one_run(inventory, pyinfra):
         "kafka1", "kafka2", "kafka3", "zk1", "zk2", "zk3",
     ]  # fmt: skip
     (lacks,) = [(name, why) for name, why in said if "repository" in why]
-    assert lacks[0] == "kafka2" and "has a|b: see `strongbox help support-matrix`" in lacks[1]
+    assert lacks[0] == "kafka2" and "has a|b: see `strongbox help prepare-hosts`" in lacks[1]
     closed, no_folders = [(name, why) for name, why in said if "sudo " in why]
     assert closed[0] == no_folders[0] == "kafka3"
     assert closed[1].startswith("firewalld blocks port 9093: ")

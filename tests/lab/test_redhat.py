@@ -187,7 +187,7 @@ def test_cluster_is_installed_and_passes_verification(redhat: tuple[Cluster, lis
     cluster, common = redhat
     refused = cluster.pyinfra("--dry")
     assert refused.returncode == 1
-    missing = "has /usr/bin/prometheus-node-exporter: see `strongbox help support-matrix`"
+    missing = "has /usr/bin/prometheus-node-exporter: see `strongbox help prepare-hosts`"
     assert missing in refused.stderr
     cluster.site(*common)
     assert changed(cluster.site(*common)) == {}

@@ -18,7 +18,7 @@ from strongbox.system.archive_spec import SOFTWARE
 _PROGRAMS = "/usr/local/lib"
 _ALLOW_USER_NAMESPACES = (
     "run echo user.max_user_namespaces=64 | sudo tee /etc/sysctl.d/zz-user-namespaces.conf && "
-    "sudo sysctl --system, or see `strongbox help support-matrix` for how to do without them"
+    "sudo sysctl --system, or see `strongbox help prepare-hosts` for how to do without them"
 )
 
 
@@ -42,7 +42,7 @@ def explain_restrictions(
     if seen.unread:
         messages.append(
             f"fapolicyd denies services access to programs in {', '.join(seen.unread)}: add the "
-            "rules from `strongbox help support-matrix`"
+            "rules from `strongbox help prepare-hosts`"
         )
     if seen.no_folders:
         messages.append(

@@ -21,7 +21,7 @@ def require_self_tests(trials: list[SelfTest], unit: str) -> None:
         failed.append(f"{JOURNAL_QUERY} failed: {why}. To fix it, {DEFAULT_FIX}")
     if failed:
         raise CallError(
-            "\n".join([*failed, "No disk was formatted. See `strongbox help support-matrix`."])
+            "\n".join([*failed, "No disk was formatted. See `strongbox help prepare-hosts`."])
         )
 
 

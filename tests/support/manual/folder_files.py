@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from pathlib import Path
 
-_PAGE = Path(__file__).parents[3] / "docs/certificates.md"
+_PAGE = Path(__file__).parents[3] / "docs/folder-files.md"
 #: What a killed `atomic_write` leaves. Nothing reads it.
 _PARTIAL = re.compile(r"\..*\.[0-9a-f]{16}")
 CHANGES = ("replaced", "rolled back", "deleted")

@@ -140,7 +140,7 @@ def test_each_restriction_is_explained_with_its_fix():
         ": run sudo firewall-cmd --permanent --add-port=9093/tcp --add-port=9094/tcp && "
         "sudo firewall-cmd --reload"
     )
-    assert "/opt/strongbox: add the rules from `strongbox help support-matrix`" in fapolicyd
+    assert "/opt/strongbox: add the rules from `strongbox help prepare-hosts`" in fapolicyd
     assert "setsebool -P init_create_dirs on" in selinux
     assert "tls_store_type = 'pem'" in fips
     assert (
