@@ -41,6 +41,7 @@ from strongbox.roles.kafka.settings import KafkaSettings
 from strongbox.roles.moves.admin_client import DURABILITY_SETTINGS, largest_replica_sizes
 from strongbox.services import kafka_config_validation
 from strongbox.services.host.quorum_admin import upgrade_kraft_version
+from strongbox.services.release_lines import DEFAULT_LINE
 
 _PORT = 9092
 _MIN_INSYNC_REPLICAS = KafkaSettings.model_fields["min_insync_replicas"].default
@@ -167,7 +168,7 @@ def _find_topic_setting_problem(name: str, value: str) -> str:
     except ValueError as error:
         return str(error)
     return kafka_config_validation.find_config_problem(
-        "topic", name, value, release=kafka_config_validation.RELEASES[-1]
+        "topic", name, value, release=DEFAULT_LINE.name
     )
 
 

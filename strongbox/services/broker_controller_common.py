@@ -98,6 +98,7 @@ class QuorumAccess:
     :param listeners: the controllers' ports by listener name, the one that this node uses first.
     :param plain: the name of the plaintext listener of an adopted cluster.
     :param with_others: the adopted cluster's controllers are voters too.
+    :param unregisters: the release line can unregister a controller.
     """
 
     servers: Sequence[str]
@@ -110,6 +111,12 @@ class QuorumAccess:
     listeners: Mapping[str, int] = field(default_factory=lambda: {CONTROLLER: 9096})
     plain: str = ""
     with_others: bool = False
+    unregisters: bool = True
+
+    @property
+    def can_remove_controllers(self) -> bool:
+        """Whether a controller can leave the quorum without blocking a later upgrade."""
+        return self.votes and self.unregisters
 
     @property
     def tls(self) -> bool:

@@ -11,6 +11,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from strongbox.services.release_lines import find_line, list_lines
 from strongbox.services.replaced_classes import APACHE_CLASSES_OPTION, parse_apache_classes
 
 DATE = "2026-12-26"
@@ -24,6 +25,7 @@ NO_BASE64_INTRINSICS = "-XX:-UseBASE64Intrinsics"
 _ARGUMENTS = (START, NO_OAUTH_URLS, NO_BASE64_INTRINSICS)
 VENDORS = "3.9.2"
 """What a Kafka counts as whose jars have another number than Apache's."""
+_OF_KAFKA = ("kafka", "connect")
 _CLIENTS = "ssl.clientAuth=need: only brokers and controllers can connect"
 # Archives from the operator's machine get the ZooKeeper that comes with strongbox.
 _REMEDIES = {
@@ -55,7 +57,8 @@ class Advisory:
     :param means: its impact.
     :param gone: the first fixed release of each release line.
     :param closed: the mitigation for earlier releases, such as a setting or an argument that the
-        process must have; empty if there is none.
+        process must have; empty if there is none. For Kafka, it counts only in the lines that list
+        the advisory in `ReleaseLine.mitigated_cves`.
     :param replaced: the class of strongbox's that the mitigation needs.
     """
 
@@ -97,7 +100,7 @@ ADVISORIES = (
         "kafka",
         "CVE-2026-112375",
         "any client can read files on the brokers",
-        ("4.4.0",),
+        ("4.2.2", "4.3.2", "4.4.0"),
         START,
         "ConfigTransformer",
     ),
@@ -105,7 +108,7 @@ ADVISORIES = (
         "kafka",
         "CVE-2026-111108, CVE-2026-111115",
         "a few requests can exhaust a broker's memory",
-        ("4.4.0",),
+        ("4.2.2", "4.3.2", "4.4.0"),
         START,
         "ByteBufferAccessor",
     ),
@@ -113,7 +116,7 @@ ADVISORIES = (
         "kafka",
         "CVE-2026-111073",
         "client telemetry can exhaust a broker's memory",
-        ("4.4.0",),
+        ("4.2.2", "4.3.1", "4.4.0"),
         "telemetry.max.bytes, and with ZooKeeper no client telemetry is read",
     ),
     Advisory(
@@ -226,8 +229,19 @@ ADVISORIES = (
 def list_unmitigated_cves(
     software: str, version: str, arguments: Sequence[str] = _ARGUMENTS
 ) -> list[str]:
-    """Return a line, with the remedy, for each of `find_open_cves`."""
-    return [str(cve) for cve in find_open_cves(software, version, arguments)]
+    """Return a line, with the remedy, for each of `find_open_cves`, and for an unknown release."""
+    found = [str(cve) for cve in find_open_cves(software, version, arguments)]
+    return found + list_unknown_release_problems(software, version)
+
+
+def list_unknown_release_problems(software: str, version: str) -> list[str]:
+    """Return a line if the advisories do not cover this release of Kafka, so it may have others."""
+    if software not in _OF_KAFKA or find_line(version):
+        return []
+    return [
+        f"the CVEs of Kafka {version} are unknown, as strongbox's list covers only "
+        f"{' and '.join(it.name for it in list_lines())}: use one of those, or upgrade strongbox"
+    ]
 
 
 def list_cves_with_apache_classes(version: str, apache_classes: Sequence[str]) -> list[str]:
@@ -246,12 +260,16 @@ def find_open_cves(software: str, version: str, arguments: Sequence[str]) -> lis
         for advisory in ADVISORIES
         if advisory.software == software
         and advisory.affects_version(version)
-        and (remedy := _find_remedy(advisory, arguments))
+        and (remedy := _find_remedy(advisory, version, arguments))
     ]
 
 
-def _find_remedy(advisory: Advisory, arguments: Sequence[str]) -> str:
+def _find_remedy(advisory: Advisory, version: str, arguments: Sequence[str]) -> str:
     """Return what mitigates an advisory in a process; empty if it is mitigated."""
+    if advisory.software in _OF_KAFKA:
+        line = find_line(version)
+        if not line or not {*advisory.ids} <= {*line.mitigated_cves}:
+            return f"{_REMEDIES[advisory.software]}run deploys/site.py"
     if advisory.replaced and advisory.replaced in parse_apache_classes(arguments):
         return (
             f"remove {advisory.replaced} from kafka_apache_classes or, if Apache has fixed it in "

@@ -6,7 +6,7 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.kafka.supported_releases import SUPPORTED_RELEASES
+from strongbox.services.release_lines import list_lines
 from strongbox.wiring.host_context import CONTROLLER, HostContext
 from strongbox.wiring.shared_role_inputs import node_kafka_release
 
@@ -24,11 +24,11 @@ def refuse_archives_below_metadata_version(here: HostContext) -> None:
         for node in here.cluster.service_nodes
         if not (node.connect or node.zookeeper)
         and is_host_in_limit(node.name)
-        and 0 < node_kafka_release(node).metadata_level < level
+        and node_kafka_release(node).line.metadata_level < level
     }
     if not too_old:
         return
-    able = [it.name for it in SUPPORTED_RELEASES if it.metadata_level >= level]
+    able = [it.name for it in list_lines() if it.metadata_level >= level]
     needed = f"Kafka {able[0]}" if able else "a later Kafka, which needs a newer strongbox"
     raise OperationError(
         f"{abbreviate(sorted(too_old), 3)}: kafka_archive is older than the cluster's finalised "

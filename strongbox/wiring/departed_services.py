@@ -276,8 +276,8 @@ def _explain_unsafe_stop(here: HostContext, service: DepartedService) -> str:
     # During a takeover, the old cluster's controllers vote too.
     others = [item.id for item in status.voters] if status and node.quorum.with_others else []
     refusal = find_quorum_loss_refusal(
-        status, service.host, service.controller_id, [*node.declared, *others], node.quorum.votes,
-        node.skipped,
+        status, service.host, service.controller_id, [*node.declared, *others],
+        node.quorum.can_remove_controllers, node.skipped,
     )  # fmt: skip
     if status and [item.id for item in status.voters] == [service.controller_id]:
         return f"{service.host}: its controller is the only voter: first grow to three; {_HELP}"

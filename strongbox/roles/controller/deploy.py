@@ -245,7 +245,7 @@ def _find_unsafe_changes(
     quorum = None if node.quorum.with_others else first_quorum_status(seen.values())
     if quorum and (
         remedy := restart_safety.advise_on_undeclared_voters(
-            quorum, node.declared, node.quorum.votes
+            quorum, node.declared, node.quorum.can_remove_controllers
         )
     ):
         problems.append(f"{restart_safety.QuorumRefusalReason.STRANGER.value}: {remedy}")

@@ -128,7 +128,7 @@ def _find_stop_refusal(
     others = status.voters if status and node.quorum.with_others else ()
     declared = {*node.declared, *(item.id for item in others)}
     refusal = restart_safety.find_quorum_loss_refusal(
-        status, name, node.settings.id, declared, node.quorum.votes, node.skipped
+        status, name, node.settings.id, declared, node.quorum.can_remove_controllers, node.skipped
     )
     ids = [*node.declared, *node.skipped]
     return refusal or (

@@ -8,7 +8,7 @@ from enum import Enum
 
 from strongbox.engine.file_plan import NodeRefusal, majority_size
 from strongbox.protocol.kafka_api import UNREGISTER_MIN_LEVEL, ObservedQuorum
-from strongbox.services.kafka_config_validation import RELEASES
+from strongbox.services.release_lines import list_lines
 from strongbox.services.systemd_commands import ServiceState
 
 
@@ -102,7 +102,7 @@ def find_quorum_loss_refusal(
     :param known: the quorum's status; None if there is no active controller.
     :param node: the controller ID of *target*.
     :param declared: the IDs of all controllers in the inventory.
-    :param forgets: the Kafka release can unregister a controller, as Kafka 4 can. Affects only the
+    :param forgets: the Kafka release can unregister a controller, as 4.4 can. Affects only the
         advice in the message.
     :param skipped: the IDs of nodes that count as down, even if they have caught up.
     """
@@ -136,8 +136,8 @@ def advise_on_undeclared_voters(
     """Return instructions for restoring or removing undeclared voters, one at a time; empty if
     none.
 
-    :param forgets: the release can unregister a controller, as Kafka 4 can. With 3.9, a removed
-        controller counts forever as one without Kafka 4's features, which blocks the upgrade.
+    :param forgets: the release can unregister a controller, as 4.4 can. Before that, a removed
+        controller counts forever as one without newer features, which blocks the upgrade.
     """
     undeclared = [item for item in known.voters if item.id not in declared]
     if not undeclared:
@@ -146,8 +146,8 @@ def advise_on_undeclared_voters(
     if not forgets:
         return (
             f"put {names} back into the inventory, on new hosts if the old ones are lost: Kafka "
-            "3.9 cannot unregister a controller, and a removed one would block the upgrade to "
-            "Kafka 4. Remove them after that upgrade is finalised (strongbox help kraft-migration)"
+            "before 4.4 cannot unregister a controller, and a removed one would block the upgrade. "
+            "Remove them after that upgrade is finalised (strongbox help kraft-migration)"
         )
     # A controller must be down when it is removed from the voters, or it would rejoin.
     if len({item.id for item in known.voters} & {*declared}) < majority_size(len(known.voters)):
@@ -181,10 +181,15 @@ def find_departed_controllers(
 
 
 def finalise_upgrade_command(known: ObservedQuorum) -> str:
-    """Return the command that finalises metadata.version; empty if it is already the newest."""
-    if not 0 < known.level < known.newest:
+    """Return the command that finalises metadata.version at the line that the controllers run.
+
+    It is empty if the level is already the newest.
+    """
+    readable = (it for it in list_lines() if it.metadata_level <= known.newest)
+    line = max(readable, key=lambda it: it.metadata_level, default=None)
+    if not line or not 0 < known.level < known.newest:
         return ""
-    return f"sudo kafka-cli features upgrade --release-version {RELEASES[-1]}"
+    return f"sudo kafka-cli features upgrade --release-version {line.name}"
 
 
 def find_lagging_broker_refusal(

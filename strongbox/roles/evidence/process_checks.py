@@ -111,7 +111,11 @@ def check_known_cves(declared: ExpectedHost, seen: HostState) -> CheckResult:
         versions.get("java") or "of unknown version",
         [_effective_jvm_flag(arguments, "UseBASE64Intrinsics")],
     )
-    unclear = []
+    unclear = [
+        line
+        for item in in_use.items()
+        for line in cve_advisories.list_unknown_release_problems(*item)
+    ]
     if declared.broker:
         try:
             config = parse_live_broker_config(declared, seen)

@@ -41,9 +41,9 @@ def test_absent_or_too_large_record_size_limit_leaves_the_cve_open(
     assert [cve.problem.partition(" has CVE-2026-114349")[0] for cve in found] == owners
 
 
-def answers(host):
+def answers(host, version="3.9.0"):
     state = seen() | {"kafka": {"error": "timed out"}}
-    state["versions"]["kafka"] = "3.9.0"
+    state["versions"]["kafka"] = version
     return evaluate.evaluate_check(
         check_known_cves.check, host.name, lambda: check_known_cves.judge(host, host_state(state))
     )
@@ -53,6 +53,12 @@ def test_a_broker_that_does_not_answer_is_unknown_and_keeps_its_findings():
     broker = ExpectedBroker(1, "kafka1.test", 9093, None, "", "", {}, {})
     outcomes = [item.outcome for item in answers(declared(broker=broker))]
     assert outcomes == [CheckOutcome.FINDING, CheckOutcome.UNKNOWN]
+
+
+def test_a_running_kafka_of_an_unsupported_line_is_unknown():
+    (answer,) = answers(declared(), "4.5.0")
+    assert answer.outcome is CheckOutcome.UNKNOWN
+    assert "the CVEs of Kafka 4.5.0 are unknown" in answer.evidence[0]
 
 
 def test_an_accepted_cve_is_shown_and_never_passes():
