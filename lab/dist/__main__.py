@@ -57,6 +57,8 @@ KAFKA_2, KAFKA_3, KAFKA_4 = (
 MIRRORMAKER_4 = Release("4.3.0", Path(__file__).parent / "4.3.0")
 #: The patch release before `KAFKA_3`, for upgrade tests.
 KAFKA_3_PREVIOUS = Release("3.9.1", Path(__file__).parent / "3.9.1")
+#: The release line before `KAFKA_4`, for upgrade tests. Users cannot install it.
+KAFKA_4_PREVIOUS = Release("4.3.2", Path(__file__).parent / "4.3.2")
 
 
 def build(
@@ -144,7 +146,7 @@ def main() -> None:
         prog="python -m lab.dist",
         description="Builds Kafka's archive from Maven Central, unless it is there.",
     )
-    known = (KAFKA_2, KAFKA_3_PREVIOUS, KAFKA_3, KAFKA_4, MIRRORMAKER_4)
+    known = (KAFKA_2, KAFKA_3_PREVIOUS, KAFKA_3, KAFKA_4_PREVIOUS, KAFKA_4, MIRRORMAKER_4)
     releases = {release.version: release for release in known}
     parser.add_argument(
         "--release", choices=releases, default=KAFKA_3.version, help="of Kafka (%(default)s)"

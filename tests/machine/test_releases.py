@@ -6,13 +6,15 @@ import re
 import shutil
 import subprocess
 import zipfile
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 import pytest
 
-from lab.dist.__main__ import KAFKA_3, KAFKA_4, build
+from lab.dist.__main__ import KAFKA_3, KAFKA_4, KAFKA_4_PREVIOUS, build
 from strongbox.operator_io.kafka_error_codes import KAFKA_ERROR_CODES
 from strongbox.roles.access.settings import _CONFIG_REFUSED as REFUSED_OF_TOPICS
 from strongbox.roles.connect.settings import _REFUSED as REFUSED_OF_WORKERS
@@ -21,10 +23,12 @@ from strongbox.roles.kafka.supported_releases import KafkaRelease, detect_kafka_
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
 from strongbox.services.kafka_config_validation import find_config_problem, load_config_definitions
+from strongbox.services.release_lines import LINES
 from strongbox.system.archive_spec import resolve_archive
 from tests.machine.software import compiled, jars
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import takes_long
+from tests.support.releases.kafka_4_3 import KAFKA_4_3
 from tests.unit.roles.messages.evidence_support import newest
 
 PROGRAM = Path(__file__).parents[1] / "data/KafkaSettings.java"
@@ -53,13 +57,15 @@ class Software:
         ).stdout.splitlines()  # fmt: skip
 
 
-@pytest.fixture(scope="module", params=[KAFKA_3, KAFKA_4], ids=lambda release: release.version)
-def software(request: pytest.FixtureRequest) -> Software:
-    archive = build(release=request.param)
-    libs = jars(request.param)
-    return Software(
-        detect_kafka_release(resolve_archive(str(archive), None)), request.param.version, libs
-    )
+@pytest.fixture(
+    scope="module",
+    params=[KAFKA_3, KAFKA_4, pytest.param(KAFKA_4_PREVIOUS, marks=takes_long)],
+    ids=lambda release: release.version,
+)
+def software(request: pytest.FixtureRequest) -> Iterator[Software]:
+    archive = resolve_archive(str(build(release=request.param)), None)
+    with patch.dict(LINES, {"4.3": KAFKA_4_3} if request.param is KAFKA_4_PREVIOUS else {}):
+        yield Software(detect_kafka_release(archive), request.param.version, jars(request.param))
 
 
 def test_release_metadata_matches_the_contents_of_the_kafka_archive(software: Software) -> None:
@@ -146,7 +152,9 @@ def test_patched_kafka_classes_load_in_any_directory_order(
     software: Software, reverse: bool
 ) -> None:
     """tmpfs lists files by creation time, so the copy order sets the directory order."""
-    redactor = Redactor(load_redaction_rules(), software.release.log4j)
+    redactor = Redactor(
+        load_redaction_rules(), software.release.log4j, release=software.release.name
+    )
     built = Path(compiled(redactor, software.libs), redactor.directory.removeprefix("/opt/"))
     with TemporaryDirectory(dir="/dev/shm") as folder:
         for file in sorted(built.rglob("*.class"), reverse=reverse):
@@ -164,7 +172,9 @@ def test_kafka_is_not_started_without_one_of_its_patched_classes(
     software: Software, tmp_path: Path
 ) -> None:
     """Java would load Kafka's own, vulnerable class in its place."""
-    redactor = Redactor(load_redaction_rules(), software.release.log4j)
+    redactor = Redactor(
+        load_redaction_rules(), software.release.log4j, release=software.release.name
+    )
     built = Path(compiled(redactor, software.libs), redactor.directory.removeprefix("/opt/"))
     patched = [file for file in built.glob("org/**/*.class") if "$" not in file.name]
     assert patched
