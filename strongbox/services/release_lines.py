@@ -5,6 +5,7 @@ docs/extending.md has the steps for a new line.
 
 from __future__ import annotations
 
+import datetime
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
@@ -17,6 +18,9 @@ class ReleaseLine:
     """What strongbox needs to know of a Kafka release line, such as 4.4.
 
     :param last_patch: the last patch release whose properties and classes were examined.
+    :param end_of_life: when Apache's fixes end. It publishes no dates, and plans to maintain three
+        lines of four months each. So this is the release day of the third later line or, until
+        that is known, a year after the line's own.
     :param metadata_level: the highest level of ``metadata.version`` that it can read.
     :param log4j: the major version of Log4j that it uses.
     :param has_zookeeper: it includes and supports ZooKeeper; otherwise it needs KRaft.
@@ -34,6 +38,7 @@ class ReleaseLine:
 
     name: str
     last_patch: int
+    end_of_life: datetime.date
     metadata_level: int
     log4j: Literal[1, 2]
     has_zookeeper: bool
@@ -52,6 +57,7 @@ class ReleaseLine:
 _KAFKA_3_9 = ReleaseLine(
     name="3.9",
     last_patch=2,
+    end_of_life=datetime.date(2026, 2, 17),
     metadata_level=21,
     log4j=1,
     has_zookeeper=True,
@@ -78,6 +84,7 @@ _KAFKA_3_9 = ReleaseLine(
 _KAFKA_4_4 = ReleaseLine(
     name="4.4",
     last_patch=0,
+    end_of_life=datetime.date(2027, 10, 22),
     metadata_level=33,
     log4j=2,
     has_zookeeper=False,

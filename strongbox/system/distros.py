@@ -6,6 +6,8 @@ apart.
 
 from __future__ import annotations
 
+import datetime
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -126,6 +128,21 @@ DISTROS: Mapping[str, Distro] = {
     ),
 }
 _NAMES = {**_KIN, "amzn": "Amazon Linux"}
+# The last day of security updates without extended support, for each of `DISTROS`. Debian's
+# (with LTS) and Ubuntu's are from distro-info-data, and the others from endoflife.date. RHEL's
+# dates stand for its rebuilds too.
+_END_OF_LIFE = {
+    "debian 12": "2028-06-30",
+    "debian 13": "2030-06-30",
+    "ubuntu 22.04": "2027-06-01",
+    "ubuntu 24.04": "2029-05-31",
+    "ubuntu 26.04": "2031-05-29",
+    **{f"{name} 9": "2032-05-31" for name in _KIN},
+    **{f"{name} 10": "2035-05-31" for name in _KIN},
+    "amzn 2023": "2029-06-30",
+}
+# The IDs that are not the first word of PRETTY_NAME.
+_IDS = {"red": "rhel", "oracle": "ol", "amazon": "amzn"}
 
 
 def find_distro(said: str) -> Distro | None:
@@ -134,6 +151,15 @@ def find_distro(said: str) -> Distro | None:
     :param said: ID and VERSION_ID, which may have a minor release.
     """
     return DISTROS.get(said) or DISTROS.get(said.partition(".")[0])
+
+
+def find_end_of_life(pretty_name: str) -> datetime.date | None:
+    """Return a distribution's end of life from the PRETTY_NAME in os-release; None if unknown."""
+    if not (found := re.match(r"([a-z]+)\D+(\d+)(\.\d+)?", pretty_name.lower())):
+        return None
+    major = f"{_IDS.get(found[1], found[1])} {found[2]}"
+    day = _END_OF_LIFE.get(major + (found[3] or "")) or _END_OF_LIFE.get(major)
+    return datetime.date.fromisoformat(day) if day else None
 
 
 def _format_distro_name(said: str) -> str:

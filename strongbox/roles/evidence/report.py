@@ -26,6 +26,7 @@ from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.links import refuse_links
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
+from strongbox.roles.evidence.ageing import list_ageing_warnings
 from strongbox.roles.evidence.cbom import render_cbom
 from strongbox.roles.evidence.cluster_diagram import build_cluster_diagram
 from strongbox.roles.evidence.compliance_controls import (
@@ -297,6 +298,10 @@ class VerificationReport:
         return list_audit_resets(self.answers)
 
     @property
+    def ageing_warnings(self) -> list[str]:
+        return list_ageing_warnings(self.versions, self.time.date())
+
+    @property
     def exit_code(self) -> int:
         return compute_exit_code(self.answers)
 
@@ -549,6 +554,7 @@ class VerificationReport:
                 "hosts": self.hosts,
                 "left_out": self.left_out,
                 "versions": self.versions,
+                "ageing": self.ageing_warnings,
                 "root_file_systems": self.root_file_systems,
                 "host_identities": self.host_identities,
                 "weaker_by_setting": self.weaker,
@@ -673,6 +679,7 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
          report.names(line.hosts), rewrite_commands(line.text))
         for line in report.group_evidence(CheckOutcome.UNKNOWN)
     ))  # fmt: skip
+    print_table("ageing", "yellow", ((rewrite_commands(it),) for it in report.ageing_warnings))
     print_table(
         "ignored dates", "yellow", ((line,) for line in report.inventory.ignored_key_date_warnings)
     )

@@ -1,5 +1,6 @@
 """Kafka 4.3, which only tests can install: it cannot unregister a controller."""
 
+import datetime
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,6 +10,7 @@ KAFKA_4_3 = replace(
     LINES["4.4"],
     name="4.3",
     last_patch=2,
+    end_of_life=datetime.date(2027, 5, 20),
     metadata_level=30,
     can_unregister_controllers=False,
     originals={
