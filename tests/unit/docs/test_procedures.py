@@ -8,6 +8,8 @@ import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import main
+from strongbox.cli.deploy_catalog import list_packaged_deploys
+from strongbox.cli.run_deploy import list_deploy_settings
 from strongbox.cli.setting_rows import list_setting_rows
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -36,6 +38,21 @@ def test_documented_run_command_is_accepted_and_names_known_settings(command, mo
     assert result.exit_code == 0, result.output
     known = {row.key for row in list_setting_rows()}
     assert set(re.findall(r"--data '?(\w+)=", result.output)) <= known
+
+
+def test_option_that_is_named_like_a_setting_belongs_to_a_command():
+    """Pages also name an option apart from its command, as in "add `--skip-hosts HOST`"."""
+    prefixes = {row.key.partition("_")[0] for row in list_setting_rows()}
+    text = "".join(page.read_text() for page in PAGES)
+    named = {it for it, prefix in re.findall(r"`(--([a-z]+)-[a-z-]+)", text) if prefix in prefixes}
+    offered = {
+        f"--{row.key.replace('_', '-')}"
+        for name in list_packaged_deploys()
+        for row in list_deploy_settings(name)
+    }
+    offered |= {*re.findall(r"--[a-z-]+", (PROJECT / "docs/commands.md").read_text())}
+    assert "--skip-hosts" in named
+    assert named - offered == set()
 
 
 def test_search_leads_first_to_the_section_on_large_messages():
