@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.cli.common import CliError, ask_to_confirm, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import escape_unprintable
@@ -204,7 +204,7 @@ def _import_chains(inventory: str, files: Sequence[Path], yes: bool) -> None:
     new = {ca: path for ca, path in paths.items() if ca.chain[-len(path) :] != path}
     _confirm_new_roots(directory, new, yes)
     question = f"Replace the chain of {', '.join(weakened)} despite the warnings (in scripts: -y)?"
-    if weakened and not (yes or click.confirm(question)):
+    if weakened and not (yes or ask_to_confirm(question)):
         raise CliError(f"the chain was not confirmed: have it signed as requested. {_UNCHANGED}")
     _store_chains(directory, new, cluster.any_host.tls)
     for ca, path in paths.items():
@@ -347,7 +347,7 @@ def _confirm_new_roots(
     for root in roots:
         name = escape_unprintable(root.subject.rfc4514_string())
         click.echo(f"root {name}\n  sha256 {keystores.certificate_fingerprint(root)}")
-        if not (yes or click.confirm("Is this your company's root (in scripts: -y)?")):
+        if not (yes or ask_to_confirm("Is this your company's root (in scripts: -y)?")):
             raise CliError(f"the root was not confirmed: check its fingerprint. {_UNCHANGED}")
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.cli.common import CliError, ask_to_confirm, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.access import revocation_list
 from strongbox.roles.tls import trusted_issuers
@@ -88,7 +88,7 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
     is_changed = bool(changes) or not records.is_complete
     if changes:
         click.echo("\n".join([f"{path}:", *changes]))
-        if not (yes or click.confirm("Accept these changes?")):
+        if not (yes or ask_to_confirm("Accept these changes?")):
             raise CliError(
                 "nothing was signed, as the changes were not confirmed: run again and answer y"
             )

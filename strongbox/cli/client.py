@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -17,6 +17,7 @@ from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cl
 from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle, delivery
 from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer, ScramLogin
@@ -36,6 +37,7 @@ from strongbox.roles.tls.pki.issued_client_certs import (
     RecordedBundleOptions,
 )
 from strongbox.roles.tls.pki.private_keys import PublicKey
+from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.settings import ClientDelivery
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
@@ -71,6 +73,11 @@ _BUNDLE_OPTIONS = (
 # Names that were more likely meant as a subcommand.
 _VERBS = {"add", "create", "delete", "forget", "help", "issue", "list", "ls", "new", "remove",
           "renew", "revoke", "rm", "show", "status"}  # fmt: skip
+_CSR_STEPS = (
+    "confirm the public key's SHA-256 with its owner, before you hand over the bundle",
+    f"have the owner combine the private key with {CERTIFICATE}, also after each renewal: see "
+    "`strongbox help client-setup`",
+)
 
 
 def bundle_options(function: Callable[..., None]) -> Callable[..., None]:
@@ -106,8 +113,8 @@ def client(inventory: str, name: str, renew: bool, forget: bool, **options: Any)
     cluster = load_cluster_for_cli(inventory)
     if forget:
         forget_client(cluster, name, options["operator"], options["listener"])
-    else:
-        write_bundle(cluster, inventory, name, renew=renew, **options)
+    elif steps := write_bundle(cluster, inventory, name, renew=renew, **options):
+        remind_to_commit(list_record_folders(cluster), steps)
 
 
 def _confirm_verb_as_name(name: str) -> None:
@@ -126,6 +133,11 @@ def refuse_operator_with_listener(operator: bool, listener: str) -> None:
         raise click.UsageError(
             "operators connect to INTERNAL: leave --listener out when you give --operator"
         )
+
+
+def list_record_folders(cluster: Cluster) -> list[Path]:
+    """Return the folders that change when a bundle is issued, renewed or forgotten."""
+    return [cluster.ca_folder, locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)]
 
 
 def forget_client(cluster: Cluster, name: str, operator: bool, listener: str) -> None:
@@ -150,8 +162,10 @@ def write_bundle(
     new_signing_key: bool = False,
     csr: Path | None = None,
     is_brief: bool = False,
-) -> None:
+) -> Sequence[str]:
     """Issue or renew a client's bundle, deliver it if that is declared, and print what it holds.
+
+    Return the steps that are left for a client that keeps its key.
 
     :param keyring: shared by several calls, so that each CA key is opened once.
     :param csr: the file with the CSR of a client that keeps its private key.
@@ -231,6 +245,7 @@ def write_bundle(
     _print_bundle(bundle, recipient, bool(declared), is_location_unknown, is_brief)
     for line in notes:
         echo_advice(f"  {line}")
+    return _CSR_STEPS if csr else ()
 
 
 @contextmanager
@@ -331,7 +346,9 @@ def _print_bundle(
         click.echo(f"  put its key and certificate into {client_bundle.OWN}: see the properties")
     elif recipient.gets_certificate and not is_brief:
         for line in summarize_certificate(bundle.certificate):
-            click.echo(f"  {line}")
+            # The key's digest follows, and must not be mistaken for the certificate's.
+            if not (recipient.public_key and line.startswith("sha256 ")):
+                click.echo(f"  {line}")
 
 
 def _check_csr_key(
@@ -351,12 +368,7 @@ def _check_csr_key(
         notes.append("warning: this key was certified before: after a leak, use a new one")
     if others := ", ".join(sorted(owners - {principal})):
         notes.append(f"warning: this is also the key of {others}: check that the CSR is right")
-    return [
-        *notes,
-        f"the owner combines the private key with {CERTIFICATE}, also after each renewal: see "
-        "`strongbox help client-setup`",
-        f"commit {keys.folder} and {keys.anchor}",
-    ]
+    return notes
 
 
 def _create_and_deliver(

@@ -14,6 +14,7 @@ from rich.console import Console
 from strongbox.cli.client import (
     bundle_options,
     forget_client,
+    list_record_folders,
     listener_option,
     operator_option,
     refuse_operator_with_listener,
@@ -22,6 +23,7 @@ from strongbox.cli.client import (
 from strongbox.cli.common import (
     CliError,
     build_table,
+    end_with_next_steps,
     inventory_option,
     json_option,
     load_cluster_for_cli,
@@ -32,8 +34,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster_and_inventory
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import count_with_noun
-from strongbox.operator_io.uncommitted import remind_to_commit
+from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients.client_bundle import ClientCertIssuer, resolve_bundle_install_path
 from strongbox.roles.clients.delivery import (
@@ -57,7 +58,7 @@ from strongbox.roles.tls.pki.revoked_certificates import (
     is_certificate_revoked,
     list_known_revocations,
 )
-from strongbox.roles.tls.pki.trust_anchor import SIGN, locate_anchor
+from strongbox.roles.tls.pki.trust_anchor import SIGN
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
 
 _MAX_CERTIFICATES_SHOWN = 10
@@ -115,14 +116,8 @@ def issue(inventory: str, name: str, **options: Any) -> None:
     """
     refuse_operator_with_listener(options["operator"], options["listener"])
     cluster = load_cluster_for_cli(inventory)
-    _end_with_commit_reminder(cluster)
-    write_bundle(cluster, inventory, name, renew=False, **options)
-
-
-def _end_with_commit_reminder(cluster: Cluster) -> None:
-    """Also after a failure, which may follow a recorded certificate or delivery."""
-    paths = [cluster.ca_folder, locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)]
-    click.get_current_context().call_on_close(lambda: remind_to_commit(paths))
+    with end_with_next_steps(list_record_folders(cluster)) as steps:
+        steps += write_bundle(cluster, inventory, name, renew=False, **options)
 
 
 @clients.command(name="list")
@@ -224,7 +219,9 @@ def renew(
     bundles. Commit ca/ and ca-trust/ afterwards, also after a failure.
 
     --all and --due skip revoked clients, and refuse a record that the trust anchor does not list.
-    A bundle that fails does not stop the others, and the exit code is 1.
+    Until `strongbox ca sign` has listed those of an earlier release, --due still renews their
+    certificates when they are due. A bundle that fails does not stop the others, and the exit code
+    is 1.
 
     \b
     Examples:
@@ -246,15 +243,15 @@ def renew(
         source = {"passphrase_file": passphrase_file, "passphrase_command": None}
         settings = settings.model_copy(update=source)
     options["keyring"] = CaKeyring.from_settings(settings)
-    _end_with_commit_reminder(cluster)
-    if is_due:
-        failures: list[str] = []
-        with skipping_damaged_records(failures.append):
-            _renew_due(cluster, inventory, options, failures)
-    elif name is None:
-        _renew_all(cluster, inventory, options)
-    else:
-        write_bundle(cluster, inventory, name, renew=True, **options)
+    with end_with_next_steps(list_record_folders(cluster)) as steps:
+        if is_due:
+            failures: list[str] = []
+            with skipping_damaged_records(failures.append):
+                _renew_due(cluster, inventory, options, failures)
+        elif name is None:
+            _renew_all(cluster, inventory, options)
+        else:
+            steps += write_bundle(cluster, inventory, name, renew=True, **options)
 
 
 @clients.command()
@@ -274,8 +271,8 @@ def forget(inventory: str, name: str, operator: bool, listener: str) -> None:
     """
     refuse_operator_with_listener(operator, listener)
     cluster = load_cluster_for_cli(inventory)
-    _end_with_commit_reminder(cluster)
-    forget_client(cluster, name, operator, listener)
+    with end_with_next_steps(list_record_folders(cluster)):
+        forget_client(cluster, name, operator, listener)
 
 
 def _load_for_due_renewal(inventory: str) -> Cluster:
@@ -356,7 +353,7 @@ def _separate_own_keys(
 
 def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
     is_revoked = _load_revocations(cluster)
-    selected = []
+    selected, unlisted = [], []
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     renewable, failures = _separate_own_keys(cluster, issuer, None)
     for item in renewable:
@@ -367,8 +364,16 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
             click.echo(f"{item.principal}: is revoked, so it is not renewed")
         elif refusal := _find_refusal(item, issuer):
             failures.append(f"{item.principal}: {refusal}")
+        elif not issuer.records.is_listed(item):
+            unlisted.append(item.bundle_name)
         else:
             selected.append(item)
+    if unlisted:
+        failures.append(
+            f"{abbreviate(unlisted)}: not renewed, as {issuer.records.anchor} does not list the "
+            f"records of an earlier release yet: run `{SIGN}` once, check its list, and run this "
+            "again"
+        )
     _renew_each(cluster, inventory, selected, options, failures)
 
 

@@ -5,7 +5,10 @@ from __future__ import annotations
 import json
 import os
 import shlex
-from collections.abc import Callable, Iterable, Sequence
+import sys
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any, TypeVar
 
 import click
@@ -25,6 +28,7 @@ from strongbox.engine.setting_aliases import alias_conflict_message
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
+from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import (
     INVENTORY_VARIABLE,
     CommandForm,
@@ -32,6 +36,8 @@ from strongbox.operator_io.suggested_commands import (
 )
 from strongbox.operator_io.suggested_commands import list_inventories as list_inventories
 from strongbox.operator_io.text import abbreviate, escape_unprintable
+from strongbox.operator_io.uncommitted import remind_to_commit
+from strongbox.roles.custody.protocol import CustodyError
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
 
 # The command groups that need only keys and CAs, and so also serve users of single roles.
@@ -164,6 +170,39 @@ def build_table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:
 
 def print_json(document: object) -> None:
     click.echo(json.dumps(document, indent=2))
+
+
+def ask_to_confirm(question: str) -> bool:
+    """Ask a question that the command's ``-y`` answers. The answer may come from a pipe.
+
+    :raises CliError: if there is no input.
+    """
+    try:
+        return click.confirm(question)
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        click.echo()
+        raise CliError(
+            "there is no terminal to confirm on, so nothing was changed: check the lines above, "
+            "and run this again with -y"
+        ) from None
+
+
+@contextmanager
+def end_with_next_steps(paths: Iterable[Path]) -> Iterator[list[str]]:
+    """Yield a list for what is left to do, and print it last, with the paths to commit.
+
+    After a failure, which may follow a change, it comes below the error.
+    """
+    steps: list[str] = []
+    try:
+        yield steps
+    except (CliError, OperatorError, CustodyError) as error:
+        CliError(str(error)).show()
+        sys.exit(EXIT_UNKNOWN)
+    finally:
+        remind_to_commit(paths, steps)
 
 
 def load_cluster_for_cli(inventory: str) -> Cluster:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -17,16 +18,17 @@ from strongbox.cli.common import (
     CliError,
     CommandWithAliases,
     build_table,
+    end_with_next_steps,
     inventory_option,
     load_cluster_for_cli,
     renamed_option,
 )
+from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io import git
 from strongbox.operator_io.suggested_commands import CommandForm
-from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.roles.custody import age, age_identity, kms_policy, recovery_key_format
 from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
 from strongbox.roles.custody.kms_policy import KmsKeyPrincipals
@@ -60,8 +62,8 @@ def custody() -> None:
 
 @custody.command()
 @click.option("-i", "--inventory", envvar="STRONGBOX_INVENTORY", default="",
-              help="Include this inventory's existing recipients in the "
-              "printed setting.")  # fmt: skip
+              help="Include this inventory's existing recipients and key dates in the "
+              "printed settings.")  # fmt: skip
 @click.option("--identity", "path", required=True, type=click.Path(path_type=Path),
               help="File to create, with mode 0600. Keep it out of version control.")  # fmt: skip
 def init(inventory: str, path: Path) -> None:
@@ -80,14 +82,16 @@ def init(inventory: str, path: Path) -> None:
     recipient = age_identity.create_age_identity(path)
     git.ignore_secrets(Path(), [path])
     existing_recipients: tuple[str, ...] = ()
+    dates: dict[str, str] = {}
     if inventory:
         try:
-            existing_recipients = read_cluster(inventory).any_host.custody.recipients
+            host = read_cluster(inventory).any_host
+            existing_recipients, dates = host.custody.recipients, host.evidence.key_dates
         except SettingsError:
             click.echo(
                 (
-                    f"note: {inventory} has missing or invalid settings, so its recipients are not "
-                    "included"
+                    f"note: {inventory} has missing or invalid settings, so its recipients and "
+                    "key dates are not included"
                 ),
                 err=True,
             )
@@ -97,6 +101,7 @@ def init(inventory: str, path: Path) -> None:
     click.echo("in your group_data:")
     click.echo(f"  custody_recipients = {json.dumps([*existing_recipients, recipient])}")
     click.echo(f"  custody_identity_file = {json.dumps(str(path))}")
+    click.echo(f"  {DATES_SETTING} = {json.dumps(dates | {recipient: str(today_utc())})}")
     if existing_recipients:
         advice = (
             "the new identity cannot unwrap existing keys until an existing operator runs "
@@ -231,9 +236,22 @@ def rewrap(inventory: str) -> None:
             wrapped += [item.wrapped for item in backups]
     for line in describe_new_holders(wrapper, wrapped):
         echo_advice(line, err=True)
-    click.get_current_context().call_on_close(
-        lambda: remind_to_commit([Path(settings.records_dir)])
-    )
+    with end_with_next_steps([Path(settings.records_dir)]):
+        changed = _rewrap_volumes(records, contexts, settings.records_dir)
+        labelled = sum(it.scheme == age.SCHEME and wrapper.is_current(it) for it in wrapped)
+        if labelled and not _has_recipients_identity(wrapper):
+            click.echo(
+                f"strongbox: {labelled} key backups are labelled as current but were not checked, "
+                "and anyone can change a label: run this again with the identity of a listed "
+                "recipient",
+                err=True,
+            )
+        elif not changed:
+            click.echo("nothing to do: every key backup is wrapped as declared")
+
+
+def _rewrap_volumes(records: KeyBackupStore, contexts: Sequence[KeyContext], folder: str) -> int:
+    """Return how many key backups were rewrapped. Raise at the end if some could not be."""
     changed, failed, is_unreachable = 0, [], False
     for context in contexts:
         try:
@@ -247,9 +265,7 @@ def rewrap(inventory: str) -> None:
             click.echo(f"{context.host} {context.volume}: {count} key backups rewrapped")
         changed += count
     if failed:
-        removal_hint = (
-            f", or delete the folders of permanently removed volumes from {settings.records_dir}"
-        )
+        removal_hint = f", or delete the folders of permanently removed volumes from {folder}"
         failed.append(
             f"{changed} key backups were rewrapped; run the command again to "
             f"finish{'' if is_unreachable else removal_hint}"
@@ -262,15 +278,7 @@ def rewrap(inventory: str) -> None:
             "snapshots (see `strongbox help backup`)",
             err=True,
         )
-    labelled = sum(it.scheme == age.SCHEME and wrapper.is_current(it) for it in wrapped)
-    if labelled and not _has_recipients_identity(wrapper):
-        click.echo(
-            f"strongbox: {labelled} key backups are labelled as current but were not checked, and "
-            "anyone can change a label: run this again with the identity of a listed recipient",
-            err=True,
-        )
-    elif not changed:
-        click.echo("nothing to do: every key backup is wrapped as declared")
+    return changed
 
 
 def _has_recipients_identity(wrapper: Custody) -> bool:

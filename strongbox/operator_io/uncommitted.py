@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,7 +24,12 @@ def list_uncommitted(paths: Iterable[Path]) -> list[Path]:
     return found
 
 
-def remind_to_commit(paths: Iterable[Path]) -> None:
-    """End a command with the files and folders that have changes to commit, if any."""
+def remind_to_commit(paths: Iterable[Path], steps: Sequence[str] = ()) -> None:
+    """End a command with the files and folders that have changes to commit, if any.
+
+    :param steps: what else is left to do.
+    """
     if names := [os.path.relpath(path) for path in list_uncommitted(paths)]:
-        click.echo(f"to do next:\n    commit {' and '.join(names)}", err=True)
+        steps = [*steps, f"commit {' and '.join(names)}"]
+    if steps:
+        click.echo("\n    ".join(["to do next:", *steps]), err=True)

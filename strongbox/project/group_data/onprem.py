@@ -6,7 +6,7 @@ common_cluster = "payments"
 # `zookeeper_archive` to the same file.
 kafka_archive = "dist/kafka_2.13-4.4.0.tgz"
 
-# Key management for the volumes: add the two settings that `strongbox custody init` prints.
+# Key management for the volumes: add the settings that `strongbox custody init` prints.
 
 # The passphrase of the CA keys is read from STRONGBOX_CA_PASSPHRASE, unless you set
 # tls_passphrase_file or tls_passphrase_command here.

@@ -63,7 +63,7 @@ LIBRDKAFKA = "librdkafka.properties"
 # The script that diagnoses why a client cannot connect.
 CHECK = "check.py"
 # Where an application puts its own key, with the certificate for it. A renewal keeps the first.
-# It refuses a folder with the second, whose password it would replace.
+# It refuses a folder with the second, whose password it may replace.
 OWN, OWN_12 = "own.pem", "own.p12"
 # Makes Git ignore the whole folder, wherever it is.
 IGNORE = ".gitignore"
@@ -451,7 +451,11 @@ def create_bundle(
             elif client.gets_certificate:
                 leaf = issuer.issue(spec)
                 certificate = leaf.certificate
-            contents = render_bundle_files(client, leaf, trusted, used_at, bootstrap, owner, chain)
+            # The owner has built own.p12 with it.
+            password = _read_store_password(target) if client.has_own_key else ""
+            contents = render_bundle_files(
+                client, leaf, trusted, used_at, bootstrap, owner, chain, password
+            )
             contents |= {**more(former or target, used_at, contents), **kept}
             mechanism = client.login.mechanism if isinstance(client.login, ScramLogin) else ""
             key = issued_client_certs.OWN_KEY if client.public_key else ""
@@ -482,6 +486,15 @@ def read_bundle_mechanism(folder: Path) -> str:
         return parse_client_properties((folder / JAVA).read_bytes()).get("sasl.mechanism", "")
     except (OSError, ValueError):
         return ""
+
+
+def _read_store_password(folder: Path) -> str:
+    """Return the password of the bundle in a folder; empty unless it has a generated one's form."""
+    path = folder / PASSWORD
+    if path.is_symlink() or not path.is_file():
+        return ""
+    found = re.fullmatch(rb"([\w-]{32})\s*", path.read_bytes())
+    return found[1].decode() if found else ""
 
 
 def _keep_edits_from_old_bundle(
@@ -534,15 +547,17 @@ def render_bundle_files(
     bootstrap: Sequence[str],
     owner: str,
     chain: Sequence[x509.Certificate] = (),
+    password: str = "",
 ) -> dict[str, bytes]:
     """Return the contents of a bundle's files by name, with *place* as the folder in
     their paths.
 
     :param chain: in place of *leaf*, the certificate for the client's own key, and its CA's.
+    :param password: of the PKCS#12 stores; by default, a new one.
     """
     login, user = client.login, client.name
     oauth = login if isinstance(login, OAuthClientConfig) else None
-    password = pki_keystores.generate_store_password()
+    password = password or pki_keystores.generate_store_password()
     issued = [leaf.certificate] if leaf else chain
     until = f", until {issued[0].not_valid_after_utc:%Y-%m-%d}" if issued else ""
     title = f"{owner}{until}."

@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import re
 import shlex
 import shutil
 from dataclasses import replace
@@ -110,6 +111,28 @@ def test_only_the_public_key_is_taken_also_by_the_printed_renewal(site, scope):
     assert "0 bundles renewed" in said
     assert site.run(*shlex.split(said.split("`")[1])[1:]).exit_code == 0
     assert spki_sha256(load()) == spki_sha256(key)
+
+
+def test_renewal_keeps_the_password_only_of_a_keystore_that_the_owner_builds(site, key):
+    file = BUNDLE / "password"
+    before = file.read_text()
+    run(site, "renew", "billing", *CSR)
+    assert file.read_text() == before in (BUNDLE / "client-pkcs12.properties").read_text()
+    file.write_text(f"{before}\nssl.protocol=TLSv1")
+    run(site, "renew", "billing", *CSR)
+    assert before not in file.read_text()
+    run(site, "issue", "shop")
+    generated = Path("clients/shop/password").read_text()
+    run(site, "renew", "shop")
+    assert Path("clients/shop/password").read_text() != generated
+
+
+@pytest.mark.parametrize("command", [("clients", "issue"), ("client",)])
+def test_only_the_keys_digest_is_printed_and_confirming_it_is_the_next_step(site, command):
+    key = write_csr()
+    result = site.run(*command, "billing", *CSR, *INVENTORY)
+    assert re.findall(r"\b[0-9a-f]{64}\b", result.output) == [spki_sha256(key)]
+    assert "to do next:\n    confirm the public key's SHA-256" in result.stderr
 
 
 def test_due_names_the_client_and_all_renews_the_others(site, key, monkeypatch):

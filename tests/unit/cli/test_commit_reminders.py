@@ -14,3 +14,10 @@ def test_client_commands_name_the_folders_to_commit_in_a_repository(site):
         result = site.run("clients", *command, *INVENTORY)
         assert result.exit_code == 0, result.output
         assert "to do next:\n    commit ca/payments and ca-trust/payments" in result.stderr
+
+
+def test_reminder_follows_the_error_of_a_refused_renewal(site):
+    run_git(site.folder, "init")
+    result = site.run("clients", "renew", "nobody", *INVENTORY)
+    error, heading, _ = result.stderr.splitlines()
+    assert (result.exit_code, heading) == (1, "to do next:") and error.startswith("strongbox: ")

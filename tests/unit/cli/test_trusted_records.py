@@ -161,6 +161,17 @@ def test_earlier_releases_record_is_believed_only_as_far_as_its_certificate(deli
     assert not RECORDS.is_complete
 
 
+def test_all_renews_an_earlier_releases_records_only_after_their_review(delivered):
+    as_earlier_release()
+    run(delivered, "clients", "issue", "shop")
+    said = run(delivered, "clients", "renew", "--all", code=1)
+    assert "1 bundle renewed" in said and "admin@operators: not renewed" in said
+    assert "run `strongbox ca sign -i cluster.py` once" in said
+    assert "run this again with -y" in run(delivered, "ca", "sign", code=1)  # there is no input
+    assert "+ the record of admin@operators" in run(delivered, *SIGN)
+    assert "2 bundles renewed" in run(delivered, "clients", "renew", "--all")
+
+
 def test_record_is_listed_in_the_declared_trust_folder(site):
     Path("ca-trust").rename("reviewed")
     declare(site, tls_trust_dir="reviewed")

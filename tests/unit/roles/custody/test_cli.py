@@ -11,6 +11,7 @@ import pytest
 from moto.server import ThreadedMotoServer
 
 from strongbox.cli import common
+from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.roles.custody import age_identity, recovery_key_format
 from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.aws_kms import AwsKmsCustody
@@ -64,6 +65,13 @@ def test_init_appends_to_the_existing_recipients(site):
     anna = site.settings["custody_recipients"][0]
     assert f'custody_recipients = ["{anna}", "age1' in result.output
     assert "`strongbox custody rewrap -i cluster.py`" in result.output
+
+
+def test_init_adds_todays_date_to_the_existing_ones(site):
+    site.write(evidence_key_dates={"ca-passphrase": "2026-06-15"})
+    output = site.run("init", "-i", "cluster.py", "--identity", "ben.age").output
+    dates = {"ca-passphrase": "2026-06-15", output.split()[1]: str(today_utc())}
+    assert f"evidence_key_dates = {json.dumps(dates)}" in output
 
 
 def test_init_works_with_an_inventory_that_is_not_complete(site):
