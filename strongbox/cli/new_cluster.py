@@ -19,6 +19,7 @@ from strongbox import project
 from strongbox.cli.ca_commands import create_missing_cas
 from strongbox.cli.common import CliError, load_cluster_for_cli
 from strongbox.cli.new_dialog import Dialog, format_proposal
+from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.engine.host_identity import CONFIRM_SETTING, IDENTITY_SETTING
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.secret_source import SecretSource
@@ -88,12 +89,15 @@ def create_cluster(
         click.echo(f"getting {source.places[0]}")
         source.fetch_into(staging / "dist")
 
+        is_identity_new = not identity.exists()
         notes = [
             _provide_key_file("age identity", identity, age_identity.create_age_identity, undo)
         ]
         recipients = age_identity.load_age_identities(SecretSource(file=str(identity))).recipients
         settings["custody_recipients"] = [*recipients]
         settings["custody_identity_file"] = _shorten_home(identity)
+        if is_identity_new:
+            settings[DATES_SETTING] = dict.fromkeys(recipients, str(today_utc()))
         if passphrase_file:
             notes += [_provide_key_file("CA passphrase", passphrase_file, _create_passphrase, undo)]
             settings["tls_passphrase_file"] = _shorten_home(passphrase_file)

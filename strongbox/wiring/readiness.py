@@ -19,10 +19,11 @@ from typing import Any
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING, is_in_future, today_utc
 from strongbox.compliance.gap_types import GapKind, Risk, Severity
-from strongbox.engine.host_identity import CONFIRM_SETTING, list_pin_paths, normalize_certificate
+from strongbox.engine.host_identity import list_pin_paths, normalize_certificate
 from strongbox.engine.recommendations import Recommended, judge_server
 from strongbox.engine.settings import RoleSettings, SettingsError
 from strongbox.inventory.cluster import FORMER_KEYS, ROLES, Cluster
+from strongbox.operator_io import git
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -48,6 +49,21 @@ _FORMER_HOSTS = "former-hosts"
 #: The ID of the one question that stands for all known gaps that earlier releases leave.
 EARLIER_RELEASES = "skipped-upgrade-steps"
 _GAPS_OF_EARLIER_RELEASES = ("keys-in-sudo-recordings", "former-sidecar-keys", EARLIER_RELEASES)
+#: The ID of the question that a folder outside Git gets.
+FOLDER_IN_GIT = "folder-in-git"
+#: Up to this rank, an open item risks the data or an outage.
+_LAST_REQUIRED_RANK = 20
+#: The known gaps that stand for a required step of an upgrade.
+_UPGRADE_STEPS = ("unconverted-ca-directory", "unlisted-client-records")
+_WEAKER = "any other weaker setting"
+#: The order of docs/production.md, in which no step undoes another. The others follow by rank.
+_ORDER = (
+    FOLDER_IN_GIT, *_UPGRADE_STEPS, EARLIER_RELEASES, _FORMER_HOSTS,
+    "kafka_default_replication_factor", _WEAKER,
+    "custody_kind", "custody_recipients", DATES_SETTING, "volumes_unlock_pcrs",
+    "common_host_identity", "tls_ca_key_service",
+    "audit_siem", "audit_found", "metrics_port", "metrics_name_per_host",
+)  # fmt: skip
 
 
 class State(StrEnum):
@@ -77,6 +93,7 @@ class Item:
     :param id: its name in ``evidence_accepted``: a setting's, or else a hyphenated one.
     :param problems: what the folder lacks.
     :param gaps: the IDs of the known gaps that it closes. Accepting all of them accepts it too.
+    :param condition: for a question about a known gap, the statement under which it applies.
     """
 
     id: str
@@ -90,6 +107,12 @@ class Item:
     gaps: Sequence[str] = ()
     reason: str = ""
     until: str = ""
+    condition: str = ""
+
+    @property
+    def is_required(self) -> bool:
+        is_urgent = self.rank <= _LAST_REQUIRED_RANK or self.id in _UPGRADE_STEPS
+        return self.state is State.OPEN and is_urgent
 
 
 @dataclass(frozen=True)
@@ -127,6 +150,7 @@ def assess_readiness(
         _assess_renewal(pipeline_problems),
         *_assess_key_dates(cluster, places),
         *_assess_former_hosts(cluster),
+        *_ask_about_version_control(),
         *_list_questions(cluster),
         *_ask_about_earlier_releases(cluster),
     ]
@@ -140,6 +164,17 @@ def assess_readiness(
         if risk.gap.kind is GapKind.CLOSABLE and risk.gap.id not in skipped:
             _add_risk(items, risk)
     return sorted((_apply_acceptance(cluster, it) for it in items), key=lambda it: it.rank)
+
+
+def sort_for_applying(items: Sequence[Item]) -> list[Item]:
+    """Return the items in the order in which to apply them."""
+
+    def locate(item: Item) -> tuple[int, int]:
+        is_weaker = item.rank == _WEAKER_RANK and item.state is not State.QUESTION
+        name = _WEAKER if is_weaker and item.id not in _ORDER else item.id
+        return _ORDER.index(name) if name in _ORDER else len(_ORDER), item.rank
+
+    return sorted(items, key=locate)
 
 
 def _conclude(item: Item, problems: Sequence[str], steps: Sequence[Step]) -> Item:
@@ -186,6 +221,7 @@ class _Assessment:
     :param faults: for each host whose value falls short, why.
     :param problems: what the folder lacks besides the setting.
     :param before: the steps before the setting is pasted.
+    :param note: what the operator must adapt or provide.
     :param question: what is left that this machine cannot know.
     """
 
@@ -195,6 +231,7 @@ class _Assessment:
     hosts: list[str]
     faults: dict[str, str]
     after: list[Step]
+    note: str
     problems: list[str] = field(default_factory=list)
     before: list[Step] = field(default_factory=list)
     question: str = ""
@@ -217,7 +254,7 @@ def _assess_setting(
         if (fault := advice.find_problem(getattr(by_host[name], setting.attribute)))
     }
     after: list[Step] = [*map(_with_inventory, advice.then)]
-    found = _Assessment(cluster, places, advice.value, hosts, faults, after)
+    found = _Assessment(cluster, places, advice.value, hosts, faults, after, advice.note)
     if refine := _REFINEMENTS.get(setting.key):
         refine(found)
     if not found.hosts:
@@ -231,7 +268,7 @@ def _assess_setting(
     if found.faults:
         # The other hosts may refuse the setting.
         only_these = len(hosts) < len(by_host)
-        steps += filter(None, [advice.note])
+        steps += filter(None, [found.note])
         steps += places.plan(setting.key, found.value, [*found.faults], only_these)
     item = Item(setting.key, advice.rank, advice.title, advice.why, advice.page)
     item = _conclude(item, problems + found.problems, steps + found.after)
@@ -250,8 +287,8 @@ def _refine_host_identity(found: _Assessment) -> None:
 
     if missing := [name for name in found.hosts if not is_enrolled(name)]:
         found.problems.append(f"no TPM is enrolled on {abbreviate(missing)}")
-        confirmation = shlex.quote(f"{CONFIRM_SETTING}={','.join(missing)}")
-        found.after.append(_run("site", f"--data {confirmation}"))
+        hosts = shlex.quote(",".join(missing))
+        found.after.append(_run("site", f"--common-identity-confirm {hosts}"))
 
 
 def _refine_cryptoperiods(found: _Assessment) -> None:
@@ -264,6 +301,9 @@ def _refine_cryptoperiods(found: _Assessment) -> None:
         kinds.add(KeyKind.EBS)
     if cluster.any_host.messages.topics:
         kinds |= {KeyKind.MESSAGE, KeyKind.SIGNING}
+    has_key_service = KeyKind.WRAPPING in kinds and cluster.any_host.custody.kind != "local"
+    if not (has_key_service or kinds & {KeyKind.EBS, KeyKind.MESSAGE}):
+        found.note = ""
     days = cluster.any_host.evidence.cryptoperiod_days
     needed = [kind for kind in usual if kind in kinds]
     missing = [kind for kind in needed if kind not in days]
@@ -402,7 +442,7 @@ def _refine_ca_keys(found: _Assessment) -> None:
         found.after += [
             Command("strongbox ca policy -i INVENTORY"),
             "Have the service's administrator apply that output. Once the cluster is installed:",
-            _run("rotate-certs", "--data rotate=ca"),
+            _run("rotate-certs", "--rotate ca"),
         ]
     found.after.append(
         "Finish the rotation and delete the old keys as it says. Then remove tls_ca_old_key_files."
@@ -457,7 +497,7 @@ def _assess_redundancy(cluster: Cluster, places: SettingPlaces) -> Item:
         if len(brokers) >= _REPLICAS:  # otherwise, the lines would be refused
             steps += [*places.plan(f"kafka_{attribute}", least, low), _run("site")]
             if least == _REPLICAS:
-                steps.append(_run("move-partitions", f"--data move_min_replicas={_REPLICAS}"))
+                steps.append(_run("move-partitions", f"--move-min-replicas {_REPLICAS}"))
     weak = [
         name
         for name, topic in cluster.any_host.access.topics.items()
@@ -468,7 +508,7 @@ def _assess_redundancy(cluster: Cluster, places: SettingPlaces) -> Item:
         problems.append(f"access_topics asks for fewer replicas of {abbreviate(weak)}")
         steps += [
             "Remove `replicas` and `min.insync.replicas` from those topics.",
-            _run("move-partitions", f"--data move_min_replicas={_REPLICAS}"),
+            _run("move-partitions", f"--move-min-replicas {_REPLICAS}"),
             _run("access"),
         ]
     unclean = [
@@ -508,8 +548,9 @@ def _assess_key_holders(cluster: Cluster, places: SettingPlaces) -> Iterator[Ite
             "Have a colleague run this, or run it yourself and move the file to a safe:",
             # Not the placeholder, which may be dropped: this command has no default inventory.
             Command(f"strongbox custody init -i {shlex.quote(places.path)} --identity {file}"),
-            "Paste only the printed line custody_recipients, in place of the present one in "
-            f"{places.describe('custody_recipients', [*cluster.nodes])}.",
+            f"Paste only the printed lines custody_recipients and {DATES_SETTING} into "
+            f"{places.describe('custody_recipients', [*cluster.nodes])}, in place of any earlier "
+            "values.",
             "Or change to a key service. If the cluster is installed, then run:",
         ]
     else:
@@ -563,7 +604,7 @@ def _assess_former_hosts(cluster: Cluster) -> Iterator[Item]:
 
 def _assess_renewal(pipeline_problems: Sequence[str] | None) -> Item:
     item = Item(
-        _RENEWAL, 20, "Add a pipeline that renews certificates and verifies daily",
+        _RENEWAL, 20, "Add a pipeline that renews and verifies daily",
         "Certificates are renewed only by a run, and the cluster stops when they expire.",
         "ci",
     )  # fmt: skip
@@ -613,6 +654,17 @@ def list_all_questions() -> list[Item]:
 def _list_questions(cluster: Cluster) -> list[Item]:
     questions = list_all_questions() if _list_luks_volumes(cluster) else _QUESTIONS
     return [replace(it, state=State.QUESTION) for it in questions]
+
+
+def _ask_about_version_control() -> Iterator[Item]:
+    # Not an open item: a job may run on an exported copy, and a team may use another system.
+    if not git.find_work_tree(Path()):
+        yield Item(
+            FOLDER_IN_GIT, 1, "This folder is not in Git. Is it versioned?",
+            "Without a history, nobody can review or undo a change to the settings, the trust "
+            "anchor or the key backups.", "production", State.QUESTION,
+            steps=["If not:", Command("git init && git add . && git commit -m 'Add the cluster'")],
+        )  # fmt: skip
 
 
 def _ask_about_earlier_releases(cluster: Cluster) -> Iterator[Item]:
@@ -679,12 +731,12 @@ def _add_risk(items: list[Item], risk: Risk) -> None:
     item = Item(gap.id, _RANKS[gap.severity], gap.condition.text, gap.statement, page)
     if not risk.is_certain:
         question = f"Does this apply? {gap.condition.text}."
-        item = replace(item, state=State.QUESTION, title=question)
+        item = replace(item, state=State.QUESTION, title=question, condition=gap.condition.text)
     items.append(replace(item, steps=[gap.fix]))
 
 
 def _validate_accepted_ids(cluster: Cluster) -> None:
-    known = {_RENEWAL, _FORMER_HOSTS, *(it.id for it in list_all_questions())}
+    known = {_RENEWAL, _FORMER_HOSTS, FOLDER_IN_GIT, *(it.id for it in list_all_questions())}
     known |= {gap.id for gap in list_known_gaps()}
     errors = []
     for name in cluster.any_host.evidence.accepted:

@@ -166,6 +166,7 @@ def test_new_with_options_creates_a_project_that_can_issue_a_client_bundle(opera
         assert secret not in output and not any(secret.encode() in text for text in texts)
     ended(operator.run("clients", "issue", "orders", cwd=operator.folder), 0, "User:orders")
     ended(operator.run("ports", cwd=operator.folder), 0, "KRaft metadata quorum")
+    ended(operator.run("readiness", "evidence_key_dates", cwd=operator.folder), 0, "in place")
     ended(operator.new(*options), 1, "already has config.py")
 
 

@@ -101,7 +101,8 @@ def select(items, state):
 
 def test_folder_of_release_f72c95e8_is_told_of_all_five_protections(folder):
     (folder.path / "group_data/all.py").write_text(EARLIER)
-    output = ended(folder.run("readiness"), 2, *(f"[{name}]" for name in FIVE))
+    ended(folder.run("readiness"), 2, *(f" {name}  " for name in FIVE))
+    output = ended(folder.run("readiness", *FIVE), 2)
     pasted = [line for line in output.splitlines() if line.partition(" = ")[0] in FIVE]
     folder.append("group_data/all.py", pasted)
     assert select(folder.items(), "done") >= FIVE
@@ -115,8 +116,9 @@ def test_new_folder_reaches_no_open_item_by_the_printed_steps(folder):
     ]  # fmt: skip
     commands = [it["command"] for it in items["custody_recipients"]["steps"] if "command" in it]
     printed = ended(folder.run(*shlex.split(commands[0])[1:]), 0).splitlines()
-    (line,) = (it.strip() for it in printed if "custody_recipients = " in it)
-    folder.append("group_data/payments.py", [line])
+    line, _, dates = (it.strip() for it in printed if " = " in it)
+    folder.append("group_data/payments.py", [line, dates])
+    assert folder.items()["evidence_key_dates"]["problems"] == [f"{folder.recipient} has no date"]
     ended(folder.run(*shlex.split(items["scheduled-renewal"]["steps"][0]["command"])[1:]), 0)
     folder.append("requirements.txt", ["kafka-strongbox==2027.1.2"])
     folder.run_shell_steps(items["evidence_signing_key"])
@@ -137,8 +139,10 @@ def test_new_folder_reaches_no_open_item_by_the_printed_steps(folder):
         evidence_scanner=f"{sys.executable} scan.py {{sbom}}",
         evidence_accepted={name: {"reason": "a lab"} for name in left},
     )
-    output = ended(folder.run("readiness"), 0, "0 open items, 4 accepted", "audit_found: a lab")
-    assert "? Have you rehearsed a restore" in output
+    output = ended(folder.run("readiness"), 0, "0 open items, 4 accepted", "? folder-in-git")
+    assert "Have you rehearsed a restore" in output and "Does this apply" not in output
+    assert re.search(r"\? weak-ssh-algorithms +An sshd accepts", output)
+    ended(folder.run("readiness", "--all"), 0, "audit_found: a lab")
 
 
 def test_pipeline_that_cannot_install_strongbox_does_not_count(folder):
@@ -295,16 +299,46 @@ def test_move_of_ca_keys_is_not_begun_again_while_it_runs_or_after_it(folder):
     assert folder.items()["tls_ca_key_service"]["state"] == "done"
 
 
-def test_output_names_the_order_of_the_manual_and_only_counts_questions_while_items_are_open(
-    folder,
-):
+def _read_rows(output):
+    """Return the mark of each ID in the overview."""
+    return {name: mark for mark, name in re.findall(r"(?m)^([!? ]) (\S+)  ", output)}
+
+
+def test_overview_fits_on_a_screen_in_the_order_of_the_manual(folder):
     output = ended(folder.run("readiness"), 2)
-    first, *_, last = (" ".join(it.split()) for it in output.split("\n\n"))
-    assert "docs/production.md" in first and "docs/production.md" in last
-    assert re.search("custody.*CA keys.*SIEM", last)
-    assert "\n  ? " not in output and "questions that only you can answer" in output
+    lines, rows = output.splitlines(), _read_rows(output)
+    assert len(lines) < 24 and max(map(len, lines)) <= 80
+    assert rows.keys() == select(folder.items(), "open") | {"folder-in-git"}
+    assert [*rows.items()][:8] == [
+        ("folder-in-git", "?"), ("custody_recipients", "!"), ("evidence_key_dates", " "),
+        ("common_host_identity", "!"), ("tls_ca_key_service", " "), ("audit_siem", " "),
+        ("metrics_port", " "), ("scheduled-renewal", "!"),
+    ]  # fmt: skip
+    everything = ended(folder.run("readiness", "--all"), 2, "Already in place", "[closed-ports]")
+    assert re.findall(r"\[([a-z_-]+)\]", everything)[: len(rows)] == [*rows]
+    assert not re.search(r"At the end of (\S+), .*:\n\w+ = .*\n +At the end of \1,", everything)
+    assert "--data" not in everything and "asks a key service" not in everything
+
+
+def test_required_step_of_an_upgrade_comes_first_in_a_folder_in_git(folder):
+    folder.run_shell_steps({"steps": [{"command": "git init -q"}]})
+    (cas := folder.path / "ca/payments").mkdir(parents=True)
+    for name in (CaName.CLUSTER, CaName.CLIENTS):
+        plant(cas, name, 1)
+    trust_anchor.write_anchor(folder.path / "ca-trust/payments", [])
+    rows = _read_rows(ended(folder.run("readiness"), 2))
+    assert next(iter(rows.items())) == ("unlisted-client-records", "!")
+
+
+def test_ids_select_the_details_and_the_exit_code(folder):
+    folder.add(evidence_accepted={"audit_siem": {"reason": "a \x1b[2J lab"}})
+    output = ended(folder.run("readiness", "stolen-root-disk"), 2, "[common_host_identity]")
+    assert "site --common-identity-confirm kafka1,kafka2,kafka3" in output
+    assert '"ID": {"reason": "WHY"}' in output and "metrics_port" not in output
     assert "a second assignment replaces the first" in " ".join(output.split())
-    assert not re.search(r"At the end of (\S+), .*:\n\w+ = .*\n +At the end of \1,", output)
+    assert "\x1b" not in ended(folder.run("readiness", "audit_siem"), 0, "accepted: a ")
+    assert [*folder.items("metrics_port")] == ["metrics_port"]
+    ended(folder.run("readiness", "metrics-port"), 1, "did you mean 'metrics_port'?")
 
 
 def test_one_question_about_earlier_releases_is_asked_only_if_one_may_have_deployed(folder):
@@ -317,7 +351,7 @@ def test_one_question_about_earlier_releases_is_asked_only_if_one_may_have_deplo
     assert items.keys() & earlier == {"skipped-upgrade-steps"}
     assert {*items["skipped-upgrade-steps"]["gaps"]} == earlier
     assert not re.search("92111d4e|8726355", json.dumps(items))
-    ended(folder.run("readiness"), 2, "? Did strongbox 2027.1.1.70124 or earlier")
+    ended(folder.run("readiness"), 2, "? skipped-upgrade-steps", "Did strongbox 2027.1.1.70124")
 
     trust_anchor.create_scram_salt(folder.path / "ca-trust/payments")  # as `ca init` does
     assert not folder.items().keys() & earlier

@@ -58,7 +58,7 @@ _SIEM_SEARCH = Recommended(
     page="audit",
     judge=judge_command,
     applies=lambda settings: settings.siem,
-    note="With audit_siem: name a command that prints the SIEM's event with that ID.",
+    note="Name a command that prints the SIEM's event with that ID.",
 )
 _A_YEAR_OF_EVENTS = Recommended(
     rank=66,
@@ -67,7 +67,6 @@ _A_YEAR_OF_EVENTS = Recommended(
     value=365,
     page="audit",
     judge=judge_days(least=365),
-    note="This is the default.",
     then=["strongbox run site"],
 )
 

@@ -410,7 +410,7 @@ _ONLY_DECLARED_USERS = Recommended(
     value=True,
     page="authentication",
     applies=lambda settings: settings.scram_listeners,
-    note="With a SCRAM listener. Declare every user first, as the run deletes the others.",
+    note="Declare every SCRAM user first, as the run deletes the others.",
     then=["strongbox run site --dry", "strongbox run site"],
 )
 _ONLY_DECLARED_PROPERTIES = Recommended(

@@ -18,7 +18,7 @@ _MONITORING = Recommended(
     value=9100,
     page="metrics",
     judge=lambda port: "",
-    note="This makes a rolling restart. RHEL and Amazon Linux also need metrics_archive.",
+    note="This makes a rolling restart. On RHEL or Amazon Linux, also set metrics_archive.",
     then=["strongbox run site", "strongbox metrics"],
 )
 _NAME_PER_HOST = Recommended(

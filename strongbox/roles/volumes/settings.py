@@ -158,7 +158,7 @@ class Volume(Settings):
 
 _BOOT_STATE = Recommended(
     rank=48,
-    title="Bind the credential for unlocking at boot to the boot state",
+    title="Bind unlocking at boot to the boot state",
     why="Otherwise, a host's TPM releases it to any system that is booted there.",
     value=[7],
     page="boot-unlock",
