@@ -33,6 +33,7 @@ from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.settings import TlsSettings
+from strongbox.wiring._cluster_origin import has_history, record_origin
 
 
 @click.group()
@@ -126,6 +127,7 @@ def create_missing_cas(cluster: Cluster, replace_lost: bool = False) -> cluster_
     if not keyring.service:
         ca_passphrase.require_strong_passphrase(keyring.get_passphrase())
     is_new = not any(cluster_cas.list_ca_certificate_files(cluster.ca_folder))
+    is_new_cluster = not has_history(cluster)
     cas = ca_lifecycle.create_initial_cas(
         settings.authority_dir,
         cluster.name,
@@ -140,6 +142,8 @@ def create_missing_cas(cluster: Cluster, replace_lost: bool = False) -> cluster_
         records = TrustedRecords.locate(cas.folder, settings.trust_dir)
         records.drop(records.list_bundle_names())
         records.mark_complete()
+    if is_new_cluster:
+        record_origin(cluster)
     return cas
 
 

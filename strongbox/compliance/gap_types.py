@@ -29,6 +29,17 @@ class GapKind(StrEnum):
     INHERENT = "inherent"
 
 
+class RiskGroup(StrEnum):
+    """What a report's reader can do about a risk, in the report's order."""
+
+    #: It is known to apply, and the operator can close it.
+    ACTION = "action"
+    #: It is only assumed to apply.
+    QUESTION = "question"
+    #: It is known to apply, and can only be mitigated.
+    LIMIT = "limit"
+
+
 @dataclass(frozen=True)
 class Condition:
     """When a gap applies.
@@ -50,6 +61,8 @@ class KnownGap:
     :param fix: what closes the gap or, if the operator cannot, what reduces the risk.
     :param page: where the manual has the details, such as ``audit.md#limits``.
     :param settings: the keys of the settings that close it.
+    :param title: a few words for an auditor, without names of settings or commands.
+    :param ruled_out_by: the record of `wiring._cluster_origin` with which it does not apply.
     """
 
     id: str
@@ -60,6 +73,8 @@ class KnownGap:
     fix: str
     page: str
     settings: tuple[str, ...] = ()
+    title: str = ""
+    ruled_out_by: str = ""
 
     @property
     def help_command(self) -> str:
@@ -75,3 +90,9 @@ class Risk:
 
     gap: KnownGap
     is_certain: bool
+
+    @property
+    def group(self) -> RiskGroup:
+        if not self.is_certain:
+            return RiskGroup.QUESTION
+        return RiskGroup.ACTION if self.gap.kind is GapKind.CLOSABLE else RiskGroup.LIMIT

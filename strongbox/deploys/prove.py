@@ -13,6 +13,7 @@ from strongbox.engine.operations import once_per_run
 from strongbox.roles.evidence import deploy
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.system.archive_spec import ArchiveNeed
+from strongbox.wiring._cluster_origin import confirm_origin
 from strongbox.wiring.verification_inputs import (
     build_crash_test_brokers,
     build_expected_hosts,
@@ -30,7 +31,9 @@ NEEDS = DeployNeeds(
 
 def prove() -> None:
     cluster = begin_deploy()
-    declared = once_per_run("declared evidence", lambda: build_expected_hosts(cluster))
+    declared = once_per_run(
+        "declared evidence", lambda: build_expected_hosts(cluster, (), confirm_origin(cluster, ()))
+    )
     deploy.crash_test_and_verify(
         cluster.name, declared, build_crash_test_brokers(cluster), cluster.evidence_dir
     )

@@ -21,6 +21,7 @@ from strongbox.roles.evidence import deploy
 from strongbox.roles.hardening.sudo_recordings import make_recordings_probe
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
 from strongbox.system.archive_spec import ArchiveNeed
+from strongbox.wiring._cluster_origin import confirm_origin
 from strongbox.wiring.access import prefetch_revocation_state
 from strongbox.wiring.cluster_members import list_member_probes
 from strongbox.wiring.host_context import get_host_context
@@ -46,7 +47,10 @@ def verify() -> None:
         *(name for name in current_cluster.nodes if not is_host_in_limit(name)),
     }
     declared = once_per_run(
-        "declared evidence", lambda: build_expected_hosts(current_cluster, skipped)
+        "declared evidence",
+        lambda: build_expected_hosts(
+            current_cluster, skipped, confirm_origin(current_cluster, skipped)
+        ),
     )
     if host.name in declared.keys() - skipped:
         add_to_next_prefetch(*list_member_probes(here))

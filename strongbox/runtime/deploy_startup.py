@@ -19,6 +19,7 @@ from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
+from strongbox.wiring._cluster_origin import plan_origin_update
 from strongbox.wiring.access import prefetch_revocation_state
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.migration_status import (
@@ -44,6 +45,7 @@ def begin_deploy(prefetch_all: bool = False) -> Cluster:
     if prefetch_all:
         prefetch_revocation_state(declared)
     require_current_folder(declared, prefetch_all)
+    once_per_run("origin", lambda: plan_origin_update(declared))
     if is_kraft_only:
         once_per_run(
             "still needs ZooKeeper", lambda: refuse_zookeeper_removal(declared, get_cached_or_query)

@@ -230,4 +230,4 @@ UNKNOWN_BASTIONS_ALLOWED = _when(
     lambda cluster: not any(it.common.refuse_unknown_bastions for it in cluster.nodes.values()),
 )
 PIPELINE = _when("The folder has a CI pipeline", lambda cluster: Path("ci/run").exists())
-SINGLE_ROLES = unknown("Your own pyinfra project uses single roles")
+SINGLE_ROLES = unknown("Your own pyinfra project uses strongbox's roles")

@@ -6,10 +6,13 @@ An entry is removed only when its gap is fixed. After a change, regenerate the m
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 from strongbox.compliance.gap_types import GapKind, KnownGap, Risk, Severity
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.wiring import gap_conditions as when
+from strongbox.wiring._cluster_origin import FIRST_RELEASE, NO_TAKEOVER, read_origin
 
 
 def list_known_gaps() -> list[KnownGap]:
@@ -19,14 +22,19 @@ def list_known_gaps() -> list[KnownGap]:
     )
 
 
-def find_risks(cluster: Cluster) -> list[Risk]:
+def find_risks(cluster: Cluster, origin: Collection[str] | None = None) -> list[Risk]:
     """Return the gaps that apply to a cluster, the worst first, without contacting a host.
 
     A gap whose condition is unknown counts as applying, and follows the others of its severity.
     Paths are relative to the working directory, which is the cluster folder.
+
+    :param origin: the records of the cluster's origin that hold; by default, those in the folder.
     """
+    origin = read_origin(cluster) if origin is None else origin
     risks = []
     for gap in list_known_gaps():
+        if gap.ruled_out_by in origin:
+            continue
         try:
             applies = gap.condition.evaluate(cluster)
         except (OSError, CaError):  # a file of the folder cannot be read
@@ -42,11 +50,12 @@ _GAPS = (
         Severity.HIGH,
         GapKind.CLOSABLE,
         when.SSH_KEY_ONLY,
+        title="A copy of a host's system disk can obtain its encryption keys",
         statement="Whoever copies a host's unencrypted root disk and takes its address can pose "
         "as the host. A deploy then sends them its disk keys, a certificate, which for a broker "
         "is a super user's, and the salted passwords.",
         fix='Enroll each host\'s TPM: set `common_host_identity = "tpm2"`, and run `strongbox '
-        "run site --data common_identity_confirm=HOST1,HOST2` with all of them. Without a TPM, "
+        "run site --common-identity-confirm HOST1,HOST2` with all of them. Without a TPM, "
         "encrypt the root disk. After a theft, replace the SSH host key.",
         page="host-identity.md",
         settings=("common_host_identity",),
@@ -56,6 +65,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ALWAYS,
+        title="A tampered system disk can capture encryption keys",
         statement="Whoever can write to a host's root disk can take the disk keys at the next "
         "unlock. strongbox does not encrypt that disk.",
         fix="Encrypt the root disk, and use Secure Boot.",
@@ -66,6 +76,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.unknown("An enrolled TPM is virtual", when.ENROLLED_TPM),
+        title="A copy of a virtual machine can impersonate it",
         statement="A clone, backup or snapshot that includes a virtual TPM can pose as the host.",
         fix="Give each VM a new TPM, and protect such copies like the disk keys.",
         page="host-identity.md#virtual-tpms",
@@ -75,6 +86,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.BOOT_UNLOCK,
+        title="A stolen host can unlock its own disks",
         statement="Whoever can boot a host that unlocks its own volumes can read its data, while "
         "it reaches the key service.",
         fix="Use an encrypted or verified root disk. After a theft, revoke the host in the key "
@@ -86,6 +98,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.NO_PCRS,
+        title="Disks unlock without a verified boot",
         statement="The TPM releases the credential that unlocks a host's volumes to any system "
         "that is booted on it.",
         fix="Set `volumes_unlock_pcrs = [7]`, as new folders do, and use Secure Boot with an "
@@ -98,6 +111,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.SEALED_ON_DISK,
+        title="The credential that unlocks the disks is stored on disk",
         statement="Whoever has a copy of all of a host's disks can request their keys from the "
         "key service.",
         fix='Give the host a TPM, set `volumes_unlock_sealed_by = "tpm2"`, and replace its '
@@ -110,6 +124,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.VOLUMES,
+        title="Disk encryption does not detect tampering",
         statement="Disk encryption does not detect that data blocks were changed or put back.",
         fix="Restrict write access to disks, and encrypt messages.",
         page="threat-model.md#someone-who-writes-to-a-luks-data-disk",
@@ -119,6 +134,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.LUKS,
+        title="Services can start on a substituted disk",
         statement="If root opens a substituted disk by hand, storage that changes between two "
         "reads can deceive the test that keeps services from starting on it.",
         fix="Open volumes only with `strongbox run unlock` or their recovery key.",
@@ -129,6 +145,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.LUKS,
+        title="Maintenance jobs can run on a substituted disk",
         statement="If root opens a substituted disk by hand, the timers for audit retention and "
         "certificate metrics still run on it. They have no network access.",
         fix="Open volumes only with `strongbox run unlock` or their recovery key.",
@@ -139,9 +156,10 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="A restore briefly reinstates old access rights",
         statement="After a restore from snapshots, brokers accept the ACLs and passwords of that "
-        "time until `site` and `access` have finished. A snapshot from before a re-encryption is "
-        "not authenticated.",
+        "time until `strongbox run site` and `strongbox run access` have finished. A snapshot from "
+        "before a re-encryption is not authenticated.",
         fix="Block applications during a restore, and restrict write access to snapshots.",
         page="backup.md#restore-a-cluster-from-snapshots",
     ),
@@ -150,6 +168,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.EXTRA_KEYSLOTS,
+        title="A disk key that another program manages is not monitored",
         statement="The key in a LUKS keyslot that another program manages can be replaced "
         "unnoticed.",
         fix="Remove the keyslot and `volumes_extra_keyslots`.",
@@ -161,6 +180,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.LUKS,
+        title="A moved disk is trusted on first use",
         statement="A host that has no record of a volume's header, as after the disk was moved, "
         "takes the disk and the holders that its key backups name on trust. It formats the disk "
         "if that was zeroed.",
@@ -172,6 +192,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.LUKS,
+        title="Retired disk keys can still decrypt data",
         statement="An old key with a header of its time still decrypts a disk after a key "
         "rotation or an erasure. Git keeps the header backups.",
         fix="Re-encrypt the disk, or destroy it.",
@@ -182,6 +203,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.KMIP_CUSTODY,
+        title="All hosts share one key-encryption key",
         statement="All hosts use one KMIP key. So a host can unwrap other hosts' disk keys, and a "
         "former user of that key can forge a wrapped key.",
         fix="Restrict access to `custody/`, or use Vault or AWS KMS.",
@@ -192,6 +214,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.unknown("A host had swap or unencrypted data before"),
+        title="Data from before encryption is not erased",
         statement="Former swap areas, and a disk from which data was moved to an encrypted "
         "volume, are not erased.",
         fix="Overwrite them.",
@@ -202,6 +225,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Services start even if host hardening fails",
         statement="A service starts even if the kernel refuses its hardening parameters, or if "
         "someone has enabled kdump or hibernation again. Its own memory is still kept out of swap "
         "and core dumps.",
@@ -216,6 +240,7 @@ _GAPS = (
             "A host on AWS has no enrolled TPM, and the inventory does not list its instances",
             when.AWS_WITHOUT_TPM,
         ),
+        title="Permission to tag instances can grant administrator access",
         statement="Unless the inventory lists its instances, whoever sets EC2 tags can make any "
         "instance that the operator's SSH trusts a broker, with a super user's certificate.",
         fix="List the instances in the inventory's `_INSTANCES`, or set `common_host_identity = "
@@ -227,6 +252,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.AWS,
+        title="Permission to tag volumes can hide or reassign them",
         statement="Whoever sets EC2 tags can hide a host's detached volumes, or assign them to "
         "another host of the cluster.",
         fix="Restrict tagging with IAM.",
@@ -237,6 +263,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Some components accept revoked certificates",
         statement="Applications, ZooKeeper, node_exporter, the SIEM and REST requests between "
         "Connect workers still accept a revoked certificate.",
         fix="After a key has leaked, also rotate the CAs.",
@@ -247,11 +274,12 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Replaced certificates stay valid",
         statement="A renewal does not revoke a host's or connector's previous certificates, and "
         "a disk that is moved or restored under the same host name keeps its keys. A host that is "
-        "installed from an outdated clone lacks newer revocations of hosts.",
-        fix="If a copy of a key may exist, renew it and revoke with `--superseded`. Run `strongbox "
-        "run site` from a current clone.",
+        "installed from an old copy of the cluster folder lacks newer revocations of hosts.",
+        fix="If a copy of a key may exist, renew it and revoke with `--superseded`. Run `git pull` "
+        "before `strongbox run site`.",
         page="revocation.md#revoke-a-host-or-connector",
     ),
     KnownGap(
@@ -259,6 +287,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="A host that is down misses revocations",
         statement="A host that was down while a certificate was revoked accepts that certificate "
         "if it starts by itself.",
         fix="Run `strongbox run unlock` when it is back.",
@@ -269,6 +298,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ZOOKEEPER,
+        title="ZooKeeper sessions outlast the trust in their CA",
         statement="ZooKeeper keeps open connections after it has stopped trusting their CA. A CA "
         "rotation restarts it only if a host was revoked, no server is skipped, and there are at "
         "least three.",
@@ -280,6 +310,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.CA_KEY_FILES,
+        title="A former passphrase still opens the CA keys",
         statement="A former CA passphrase still opens the CA keys in Git's history.",
         fix="Rotate the CAs when someone who knew the passphrase leaves.",
         page="threat-model.md#an-operator-who-has-left",
@@ -289,6 +320,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.unknown("A client bundle was issued without a CSR"),
+        title="Applications' private keys are stored on an operator's machine",
         statement="Clients' private keys are generated on the operator's machine, where their "
         "bundles are not encrypted.",
         fix="Issue bundles for the applications' own CSRs. Otherwise, encrypt that machine's "
@@ -300,6 +332,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.unknown("Someone submits the cluster's CSRs to another CA by hand"),
+        title="A pending certificate request can be replaced",
         statement="Whoever can write to `ca/` can replace a CSR that waits to be submitted. "
         "A run refuses the certificate that comes back, but it is valid until it is revoked.",
         fix="Run `strongbox ca show --check` before you submit one.",
@@ -310,6 +343,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.UNLISTED_RECORDS,
+        title="Records of issued certificates can be altered",
         statement="Whoever can write to `ca/` can edit the records of certificates that an "
         "earlier release issued, and so hide or misdate a client's key.",
         fix="Run `strongbox ca sign`, and commit `ca-trust/`.",
@@ -320,6 +354,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Some trusted certificate files are not authenticated",
         statement="The CAs in a new listener's `issuers` file are trusted on first use. Other "
         "files that settings name, such as a `ca_file`, are not authenticated.",
         fix="Review changes to those files like the inventory.",
@@ -330,6 +365,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.NO_ANCHOR,
+        title="Retired CAs can be reinstated",
         statement="Whoever can write to `ca/` can put back an earlier state of it, with CAs that "
         "were retired since. Verification fails meanwhile.",
         fix="Run `strongbox run site` without `--limit`, review what it takes on trust, and "
@@ -341,6 +377,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.NO_GIT,
+        title="A rollback of the CA files can go unnoticed",
         statement="Without Git's history, a `ca/` that is put back to a state from before its "
         "first trust anchor looks like an older folder. Converting it trusts retired CAs again.",
         fix="Keep the folder in Git.",
@@ -351,6 +388,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.CA_KEY_SERVICE,
+        title="Permissions on CA keys reach beyond this cluster",
         statement="Clusters of the same name in one key service can sign with each other's CA "
         "keys. In AWS, the permission to create CA keys also reaches other keys of the account.",
         fix="Give each cluster its own account, mount or token.",
@@ -361,6 +399,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.SHARED_EXPORTER_NAME,
+        title="One host can falsify another's monitoring data",
         statement="One host's node_exporter can pass as another's, and serve false metrics for it.",
         fix="Set `metrics_name_per_host = True`, as new folders do.",
         page="metrics.md#set-up-prometheus-and-grafana",
@@ -371,6 +410,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.ALWAYS,
+        title="Some encryption is not quantum-resistant",
         statement="SSH, age and some ports have no post-quantum key exchange, so a future quantum "
         "computer could decrypt what is recorded today.",
         fix="Keep that traffic and `custody/` private.",
@@ -381,6 +421,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.NO_APPLICATION_PROOF,
+        title="A user can log in as an application",
         statement="A user's OIDC token can pass as that of the application through which they "
         "logged in.",
         fix="Set `application_proof` in the listener's `provider`.",
@@ -395,6 +436,7 @@ _GAPS = (
             "Applications log in with OIDC, and nobody has tried a user's token",
             when.OIDC_APPLICATIONS,
         ),
+        title="The separation of users from applications is untested",
         statement="Deploys and verification do not notice if the claims that should identify an "
         "application's token are in users' tokens too.",
         fix="Test that a user's token is refused.",
@@ -405,6 +447,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.OIDC_PEOPLE,
+        title="Unverified e-mail addresses can identify users",
         statement="Brokers believe a user's e-mail address if the token does not say whether the "
         "identity provider has verified it.",
         fix="Choose a `person_claim` that users cannot change.",
@@ -415,6 +458,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.OIDC,
+        title="A disabled account works until its token expires",
         statement="An account that is disabled at the identity provider works until its token "
         "expires.",
         fix="Revoke it in the cluster too.",
@@ -425,6 +469,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.SHARED_SCRAM_SALTS,
+        title="Stored passwords also work in another cluster",
         statement="Root on a broker can obtain the salted SCRAM passwords. They suffice to log "
         "in, also to another cluster with the same name and passwords.",
         fix="Give the cluster its own salts, as the manual describes. New clusters have them.",
@@ -435,6 +480,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.unknown("Applications also use another cluster"),
+        title="A revocation does not reach other clusters",
         statement="A revocation applies to one cluster only.",
         fix="Repeat it in each cluster.",
         page="revocation.md#revoke-an-application",
@@ -444,6 +490,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="An isolated broker keeps old access rights",
         statement="A broker that cannot reach the controllers or ZooKeeper keeps serving with its "
         "former ACLs and passwords. Runs fail and name it, unless it is skipped or belongs to a "
         "takeover's old cluster. Verification does not compare passwords or topics between "
@@ -456,6 +503,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="An isolated broker outside the inventory goes unnoticed",
         statement="Runs do not see a broker that is both cut off from the cluster and missing "
         "from the inventory, so it keeps its former ACLs and passwords. Your own deploy gets no "
         "confirmation from brokers if it calls a role's operations in place of its deploy steps.",
@@ -468,6 +516,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.ALWAYS,
+        title="An administrator can suspend a revocation",
         statement="Root on a server, or a hostile super user, can end a revocation until the next "
         "run.",
         fix="Alert on ACL changes and on the check `access.revoked`.",
@@ -478,6 +527,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.TAKEOVER,
+        title="Traffic is unencrypted and unrestricted during a takeover",
         statement="During a takeover, plaintext ports are open and no ACL is enforced.",
         fix="Firewall those ports, and the old ZooKeeper.",
         page="threat-model.md#an-application-without-acls",
@@ -487,6 +537,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.MIGRATION_OR_TAKEOVER,
+        title="One compromised host can mislead a migration",
         statement="In a takeover or migration, root on one host can misreport where partitions "
         "are. It can also mislead a run about the phase if it is the only broker or controller, "
         "or during a rollback.",
@@ -498,6 +549,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ALWAYS,
+        title="An authorized application can overload a broker",
         statement="An application that may write can exhaust a broker's memory, as with several "
         "large requests at once.",
         fix="Grant `Write` only to trusted applications.",
@@ -508,6 +560,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.CONNECT,
+        title="Connector plugins can read all connectors' secrets",
         statement="Connect plugins are not sandboxed. One that reads files can reach all of a "
         "worker's keys and secrets.",
         fix="Review plugins and their settings, and give each team its own workers.",
@@ -518,6 +571,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.CONNECT_BESIDE_BROKER,
+        title="A connector plugin can impersonate a broker",
         statement="A Connect plugin on a broker's host can pose as that broker or its controller "
         "while it is down.",
         fix="Move the workers to their own hosts, and remove `connect_beside_broker`.",
@@ -529,6 +583,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.EXTERNAL_CA,
+        title="The external CA can impersonate a broker",
         statement="The external CA can pose as a broker to applications and Connect workers, and "
         "so control the workers.",
         fix="Set `tls_client_issuer = \"own\"`. Your company's PKI can sign the cluster's CAs "
@@ -541,6 +596,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.CONNECT_WITH_OPEN_ACLS,
+        title="A manual access rule can give control of Kafka Connect",
         statement="A wildcard ACL that someone creates by hand can give an application control of "
         "Kafka Connect.",
         fix='Declare all ACLs, and add `"acls"` to `access_complete`.',
@@ -552,6 +608,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.CONNECT,
+        title="Undeclared connector secrets are stored in plain text",
         statement="A secret in a connector's `settings` is stored and printed, unless its name or "
         "format gives it away.",
         fix="Declare secrets under `secrets`.",
@@ -562,6 +619,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ENCRYPTING_CONNECTOR,
+        title="Error messages can reveal encrypted data",
         statement="A connector's errors can quote the plaintext of encrypted messages.",
         fix="Restrict the status topic, the logs and `connect_viewers`.",
         page="connect.md#encrypt-a-connectors-messages",
@@ -571,6 +629,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ENCRYPTED_MESSAGES,
+        title="Readers of encrypted messages can forge them",
         statement="Readers of encrypted messages can forge records. Brokers see record keys and "
         "headers, and can drop, repeat or move records.",
         fix="Sign and number messages in the application.",
@@ -581,6 +640,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.ENCRYPTED_MESSAGES,
+        title="A deleted message key stays usable for 48 hours",
         statement="Running readers can still decrypt for 48 hours after a message key is deleted. "
         "They accept injected plaintext until a topic's `clear_until`.",
         fix="Restart them, and keep that period short.",
@@ -591,6 +651,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.ENCRYPTED_MESSAGES,
+        title="Restoring a memory snapshot weakens message encryption",
         statement="A writer of encrypted messages that is restored from a memory snapshot can "
         "repeat a nonce.",
         fix="Reset it after a restore.",
@@ -601,6 +662,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ENCRYPTED_MESSAGES,
+        title="Configuration access can grant access to encrypted messages",
         statement="Whoever writes applications' encryption settings can add themselves as a "
         "reader. A removed age recipient can still read older records.",
         fix="Have the data's owner review those settings, and use KMS or Vault.",
@@ -611,6 +673,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.NO_SIEM,
+        title="Administrators can alter the audit log, as it has no central copy",
         statement="Root on a host can rewrite the audit events since the last verification, and "
         "delete old ones as if they had expired.",
         fix="Send the audit log to a SIEM with `audit_siem`.",
@@ -622,6 +685,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.unknown("Operators share an SSH account"),
+        title="Operators are not individually accountable",
         statement="An operator can state any name in their audit events.",
         fix="Give each operator a personal SSH account, and compare the SSH events.",
         page="audit.md#limits",
@@ -631,6 +695,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ALWAYS,
+        title="The audit log can be incomplete",
         statement="Audit events can be lost, only counted or silenced. Kafka keeps serving when "
         "it cannot write them.",
         fix="Act on the audit alerts.",
@@ -641,6 +706,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Audit events omit some details",
         statement="Audit events lack new values that are free text, those of groups, quotas and "
         "connectors, and whose quota or password changed. Reads of Connect's REST API are not "
         "logged.",
@@ -652,6 +718,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ALWAYS,
+        title="Logs can contain secrets",
         statement="Log redaction misses secrets that no rule matches, and skips the JVM's own "
         "output and crash reports.",
         fix="Add rules, and review logs before you share them.",
@@ -662,6 +729,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.UNSIGNED_REPORTS,
+        title="Compliance reports are not signed",
         statement="Whoever can write to the stored reports can change them unnoticed.",
         fix="Sign them with `evidence_signing_key`.",
         page="report-signing.md",
@@ -672,10 +740,11 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.unknown("Reports are not archived out of operators' reach"),
+        title="Compliance reports can be deleted unnoticed",
         statement="The newest reports can be deleted unnoticed, even if they are signed. Only "
         "reports hold the audit log's checkpoints and the dates on which keys and updates were "
-        "first seen, so that sets these back, and a fresh clone has none. The first signed report "
-        "takes them from unsigned ones.",
+        "first seen, so that sets these back, and a fresh checkout has none. The first signed "
+        "report takes them from unsigned ones.",
         fix="Verify in one place, with signing, and archive each report where operators cannot "
         "delete it.",
         page="verify.md#what-a-report-inherits",
@@ -685,6 +754,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Any operator can reset the audit log's tamper detection",
         statement="Any operator can reset the checkpoints that reveal changes to the audit log, "
         "under a name that is not authenticated.",
         fix="Review the resets in `strongbox evidence`.",
@@ -695,6 +765,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.NO_SIEM_SEARCH,
+        title="Arrival of audit events in the SIEM is not confirmed",
         statement="Verification shows that a receiver accepted the audit events, but not that "
         "they are in your SIEM.",
         fix="Set `audit_found`, and act on the check `files.content`.",
@@ -706,6 +777,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Checks rely on samples and on what hosts report",
         statement="Checks sample records and znodes, skip some mirrored topics, trust files' "
         "change times, and ignore an external CA's revocations. They miss a systemd override that "
         "was removed after its unit started. Root on a host can lie to them.",
@@ -717,6 +789,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="An undeclared Connect worker goes unnoticed",
         statement="Verification does not notice a Connect worker that the inventory lacks.",
         fix="Run `git pull` before you verify.",
         page="verify.md#limits",
@@ -726,6 +799,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.ENCRYPTED_SWAP,
+        title="The swap encryption key can be replaced unnoticed",
         statement="Verification does not notice if root replaces the random key of encrypted swap "
         "with a known one.",
         fix='Set `hardening_swap = "off"`, the default.',
@@ -737,6 +811,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.AWS,
+        title="Some copies of cloud disks are not detected",
         statement="The check `volumes.ebs` cannot see copies in other accounts, or in regions that "
         "it names as unread. AWS does not report a copied snapshot's source, so it is recognized "
         "only by its description, size or tag.",
@@ -748,6 +823,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="The cryptographic inventory is incomplete",
         statement="The cryptographic inventory omits some keys and connections.",
         fix="Add them to your own inventory.",
         page="key-inventory.md#limits",
@@ -757,11 +833,12 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
-        statement="An outdated clone of the cluster folder issues client bundles from a retired "
-        "CA. Deploys do not notice its outdated settings if it is not in Git or is strongbox's "
-        "own clone, and notice a colleague's uncommitted changes only in part. Single roles "
-        "notice neither.",
-        fix="Pull first, or deploy only from CI.",
+        title="An old copy of the configuration can undo changes",
+        statement="An old copy of the cluster folder issues client bundles from a retired CA. "
+        "Deploys do not notice its outdated settings if it is not in Git or is strongbox's own "
+        "repository, and notice a colleague's uncommitted changes only in part. Your own pyinfra "
+        "deploys of strongbox's roles notice neither.",
+        fix="Run `git pull` first, or deploy only from CI.",
         page="team.md#a-clone-that-is-out-of-date",
     ),
     KnownGap(
@@ -769,6 +846,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Version history is not scanned for secrets",
         statement="Git's history is not searched for secrets. A secret outside `secrets/` that no "
         "setting names is not kept out of Git.",
         fix="Use a secret scanner.",
@@ -779,6 +857,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.TRACKED_SECRETS_ALLOWED,
+        title="Secrets in version control do not stop a deployment",
         statement="A secret that Git tracks causes only a warning, even when a renewal writes a "
         "new key over it.",
         fix="Set `common_refuse_tracked_secrets = True`, as new folders do.",
@@ -790,6 +869,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Some secrets in version control are not recognized",
         statement="A password that Git tracks is not recognized in a README, in an example file, "
         "or under an unusual name in a partly encrypted SOPS file.",
         fix="Use a secret scanner.",
@@ -800,6 +880,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.UNKNOWN_BASTIONS_ALLOWED,
+        title="Unknown SSH jump hosts are trusted",
         statement="With `StrictHostKeyChecking accept-new` or `no`, a bastion's unknown key is "
         "accepted, not always with a warning.",
         fix="Set `common_refuse_unknown_bastions = True`, as new folders do.",
@@ -811,9 +892,10 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.unknown("SSH reaches a bastion without `StrictHostKeyChecking yes`"),
-        statement="strongbox cannot check a bastion's key behind a `ProxyCommand` in single "
-        "roles, on an existing shared connection, in other SSH clients, or in an `ssh` that a "
-        "script starts by its full path.",
+        title="An SSH jump host's identity is not always verified",
+        statement="strongbox cannot check a bastion's key behind a `ProxyCommand` in your own "
+        "pyinfra deploys, on an existing shared connection, in other SSH clients, or in an `ssh` "
+        "that a script starts by its full path.",
         fix="Set `StrictHostKeyChecking yes` in the SSH configuration.",
         page="ssh-and-offline-hosts.md#trust-host-keys",
     ),
@@ -822,8 +904,9 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.unknown("An sshd accepts SHA-1, MD5 or CBC"),
-        statement="Single roles, existing shared connections and some proxy commands still offer "
-        "weak SSH algorithms.",
+        title="Administrative access can use weak SSH algorithms",
+        statement="Your own pyinfra deploys, existing shared connections and some proxy commands "
+        "still offer weak SSH algorithms.",
         fix="Disable SHA-1, MD5 and CBC in sshd.",
         page="ssh-and-offline-hosts.md#ssh-algorithms",
     ),
@@ -832,8 +915,9 @@ _GAPS = (
         Severity.LOW,
         GapKind.CLOSABLE,
         when.SINGLE_ROLES,
+        title="A deployment that did not run can report success",
         statement="pyinfra exits with 0 if it is interrupted before it has imported strongbox, "
-        "and for single roles if no host is selected.",
+        "and in your own deploys if no host is selected.",
         fix="Import strongbox in `config.py`.",
         page="roles.md#limits",
     ),
@@ -842,6 +926,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.PIPELINE,
+        title="Changes to the pipeline bypass deployment approval",
         statement="A merged edit of `ci/run` or of the pipeline takes effect without the approval "
         "that a deploy needs.",
         fix="Review such changes like a deploy.",
@@ -852,6 +937,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.INHERENT,
         when.unknown("sudo asks for a password"),
+        title="The operator's sudo password is visible to hosts",
         statement="A bastion that records sessions, root on a host, and even a refused impostor "
         "see the operator's sudo password.",
         fix="Use that password nowhere else, and let no sshd accept it.",
@@ -862,6 +948,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Software signatures are not verified",
         statement="strongbox's releases are not signed, and Apache's signatures of Kafka are not "
         "checked.",
         fix="Pin digests, and check Apache's signatures yourself.",
@@ -872,6 +959,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
+        title="Third-party libraries are not assessed for vulnerabilities",
         statement="The project does not assess the vulnerabilities of Kafka's libraries or of its "
         "Python dependencies. Some vulnerabilities of older Kafka releases have no mitigation.",
         fix="Set `evidence_scanner`, scan `requirements.lock`, and upgrade Kafka.",
@@ -882,6 +970,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.INHERENT,
         when.ALWAYS,
+        title="The software has had no independent security audit",
         statement="strongbox has had no independent audit, and some platforms are tested only "
         "with substitutes.",
         fix="Test in staging.",
@@ -894,11 +983,13 @@ _GAPS = (
         when.unknown(
             "strongbox 2026.12.29.34920 or earlier deployed to hosts on which sudo records sessions"
         ),
+        title="Recordings of administrator sessions contain encryption keys",
         statement="sudo's recordings of deploys by early releases hold the cluster's keys. The "
         "check `host.recordings` passes once the recordings are deleted, even if the keys are "
         "still in use.",
         fix="Rotate the keys as the manual describes, and then delete the recordings.",
         page="hardening.md#recover-from-recorded-sudo-sessions",
+        ruled_out_by=FIRST_RELEASE,
     ),
     KnownGap(
         "former-sidecar-keys",
@@ -907,29 +998,35 @@ _GAPS = (
         when.unknown(
             "strongbox 2026.12.26.65926 or earlier installed node_exporter or the audit forwarder"
         ),
+        title="Old keys of monitoring agents can impersonate a host",
         statement="The keys that early releases gave node_exporter and the audit forwarder can "
         "pass as their host.",
         fix="Replace their certificates, and rotate the `cluster` CA.",
         page="upgrade-strongbox.md#upgrade-the-certificates-of-node_exporter",
+        ruled_out_by=FIRST_RELEASE,
     ),
     KnownGap(
         "skipped-upgrade-steps",
         Severity.MEDIUM,
         GapKind.CLOSABLE,
         when.unknown("An earlier release deployed the cluster, and its upgrade steps are not done"),
+        title="Security steps of an upgrade are outstanding",
         statement="Running connectors are not checked against newer rules, Vault policies for "
         "message keys can be too wide, and old reports and dead letters can quote plaintext.",
         fix="Follow all upgrade steps for that release.",
         page="upgrade-strongbox.md#steps-for-earlier-versions",
+        ruled_out_by=FIRST_RELEASE,
     ),
     KnownGap(
         "adopted-record-limit",
         Severity.LOW,
         GapKind.CLOSABLE,
         when.unknown("Topics were taken over from Kafka 4.4"),
+        title="Migrated topics can bypass a size limit",
         statement="A topic's own setting can override the limit on the size of decompressed "
         "records.",
         fix="Delete `max.decompressed.message.bytes` from those topics.",
         page="cves.md#limit-the-size-of-decompressed-records",
+        ruled_out_by=NO_TAKEOVER,
     ),
 )

@@ -63,12 +63,13 @@ def list_all_checks() -> list[Check]:
 
 
 def build_expected_hosts(
-    cluster: Cluster, uninspected: Collection[str] = ()
+    cluster: Cluster, uninspected: Collection[str] = (), origin: Collection[str] | None = None
 ) -> dict[str, ExpectedHost]:
     """Return each host's expected state by inventory name, omitting controllers that wait for a
     migration to KRaft.
 
     :param uninspected: hosts that are down or left out.
+    :param origin: see `find_risks`.
     :raises SettingsError: if an archive or its digest cannot be found.
     :raises OperationError: if ``audit_reset`` cannot be carried out.
     """
@@ -85,7 +86,7 @@ def build_expected_hosts(
         get_host_context(cluster, name).lists_cluster_assets = name in inspected[:1]
     command = cluster.any_host.evidence.scanner
     scanner = LibraryScanner(command) if command else None
-    risks = find_risks(cluster)
+    risks = find_risks(cluster, origin)
     return {
         name: replace(_build_expected_host(cluster, node, issuers), scanner=scanner, risks=risks)
         for name, node in cluster.nodes.items()

@@ -158,6 +158,9 @@ def test_report(cluster, follow):
         follow(example)
     cluster.lab.key_policy.unlink()
     report = json.loads(read_newest(cluster))
+    risks = {it["id"] for it in report["risks"]}
+    inherited = {"keys-in-sudo-recordings", "former-sidecar-keys", "skipped-upgrade-steps"}
+    assert "stolen-root-disk" in risks and not risks & {*inherited, "adopted-record-limit"}
     summary = summarize(cluster.lab, report, messages=1000, stored_bytes=617)
     _MAKE_LAB.assert_printed("\n".join(["This lab has shown:", *summary]))
 

@@ -20,7 +20,7 @@ from rich.text import Text
 from strongbox import version
 from strongbox.compliance.check_types import AUDIT_RESET_PREFIX
 from strongbox.compliance.crypto_assets import AssetListing
-from strongbox.compliance.gap_types import GapKind, Risk, Severity
+from strongbox.compliance.gap_types import GapKind, Risk, RiskGroup, Severity
 from strongbox.engine.templates import CachingEnvironment
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.links import refuse_links
@@ -72,6 +72,11 @@ _GAP_KIND_LABELS = {
     GapKind.DEFECT: "open defect of strongbox",
     GapKind.CLOSABLE: "the operator can close it",
     GapKind.INHERENT: "limit of any such system",
+}
+_RISK_GROUP_TITLES = {
+    RiskGroup.ACTION: "known risks to act on",
+    RiskGroup.QUESTION: "known risks that may apply (questions)",
+    RiskGroup.LIMIT: "general limits",
 }
 
 
@@ -488,6 +493,27 @@ class VerificationReport:
         """The number of risks of each severity, as text such as "1 high, 20 medium, 0 low"."""
         return ", ".join(f"{len(self.select_risks(it))} {it}" for it in Severity)
 
+    def _select_group(self, group: str) -> list[Risk]:
+        return [risk for risk in self.risks if risk.group == group]
+
+    @property
+    def _group_totals_text(self) -> str:
+        """The number of risks in each group, as text such as "2 to act on (1 high, 1 low),
+        3 questions, 30 general limits".
+        """
+
+        def count(risks: list[Risk], severities: Iterable[Severity]) -> str:
+            counts = {it: sum(risk.gap.severity is it for risk in risks) for it in severities}
+            text = ", ".join(f"{number} {it}" for it, number in counts.items() if number)
+            return f" ({text})" if text else ""
+
+        actions, questions, limits = map(self._select_group, RiskGroup)
+        return (
+            f"{len(actions)} to act on{count(actions, Severity)}, "
+            f"{count_with_noun(len(questions), 'question')}{count(questions, [Severity.HIGH])}, "
+            f"{count_with_noun(len(limits), 'general limit')}{count(limits, [Severity.HIGH])}"
+        )
+
     def describe_acceptance(self, risk: Risk) -> str:
         """Return why and until when the operator accepts a risk, by its ID or by a setting that
         closes it; empty if they do not.
@@ -568,6 +594,8 @@ class VerificationReport:
                         "fix": risk.gap.fix,
                         "condition": risk.gap.condition.text,
                         "certain": risk.is_certain,
+                        "title": risk.gap.title,
+                        "group": risk.group,
                     }
                     for risk in self.risks
                 ],
@@ -620,6 +648,7 @@ class VerificationReport:
             digest=digest,
             names=self.names,
             gap_kinds=_GAP_KIND_LABELS,
+            risks={group.value: self._select_group(group) for group in RiskGroup},
         )
 
     def names(self, hosts: Sequence[str]) -> str:
@@ -708,9 +737,11 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
         for claim in sorted(report.check_summaries, key=lambda claim: claim.check.id)
         if every or claim.outcome is CheckOutcome.FINDING
     ))  # fmt: skip
-    print_table("known risks", "default", (
-        (risk.gap.id, risk.gap.severity, _describe_risk(risk)) for risk in report.risks if every
-    ))  # fmt: skip
+    for group, title in _RISK_GROUP_TITLES.items() if every else ():
+        print_table(title, "default", (
+            (risk.gap.id, risk.gap.severity, _describe_risk(risk))
+            for risk in report._select_group(group)
+        ))  # fmt: skip
     software = (
         f"{name} {', '.join(versions)}" for name, versions in sorted(report.versions.items())
     )
@@ -723,7 +754,7 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
         console.print(Text(f"{title}: {'; '.join(parts)}"), soft_wrap=True)
     if report.risks:
         hint = "" if every else "; the report and -v list them"
-        console.print(Text(f"known risks: {report.risk_totals_text}{hint}"), soft_wrap=True)
+        console.print(Text(f"known risks: {report._group_totals_text}{hint}"), soft_wrap=True)
     if report.inspected_totals_text:
         console.print(Text(report.inspected_totals_text), soft_wrap=True)
     console.print(
@@ -734,9 +765,8 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
 
 
 def _describe_risk(risk: Risk) -> str:
-    if risk.is_certain:
-        return risk.gap.statement
-    return f"{risk.gap.statement} Assumed: {risk.gap.condition.text}."
+    text = f"{risk.gap.title}. {risk.gap.statement}".removeprefix(". ")
+    return text if risk.is_certain else f"{text} Applies if: {risk.gap.condition.text}."
 
 
 def store_report(

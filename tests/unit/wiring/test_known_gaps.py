@@ -54,6 +54,7 @@ def test_entries_have_unique_ids_whole_sentences_and_real_settings():
     for gap in GAPS.values():
         assert re.fullmatch(r"[a-z0-9]+(-[a-z0-9]+)+", gap.id)
         assert gap.statement.endswith(".") and gap.fix.endswith("."), gap.id
+        assert re.fullmatch(r"[A-Z][^`_.]{15,70}", gap.title), gap.id
         assert {*gap.settings} <= keys, gap.id
         assert not gap.settings or gap.kind is GapKind.CLOSABLE, gap.id
 

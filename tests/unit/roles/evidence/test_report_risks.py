@@ -1,6 +1,7 @@
 """A report lists the known gaps that apply to its cluster."""
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
@@ -31,11 +32,58 @@ def test_each_format_lists_the_risks_that_apply_and_no_others(report):
         assert "unsigned-reports" not in text and "plugins-not-sandboxed" not in text
 
 
-def test_risks_are_below_the_first_screen_and_only_counted_in_short_output(report):
-    page = report.as_html("")
-    assert page.index("</header>") < page.index("<h2>Known risks</h2>")
-    assert "<code>common_host_identity = &#34;tpm2&#34;</code>" in page
-    assert "known risks: 2 high, " in shown(report) and "stolen-root-disk" not in shown(report)
+#: A general limit, a high and a low question, and a medium and a high risk to act on.
+FEW = (
+    "redaction-misses-secrets", "keys-in-sudo-recordings", "weak-ssh-algorithms",
+    "tracked-secrets-only-warn", "stolen-root-disk",
+)  # fmt: skip
+
+
+@pytest.fixture
+def few(report):
+    return replace(report, risks=[it for it in report.risks if it.gap.id in FEW])
+
+
+def test_high_risks_and_no_others_are_on_the_first_screen(few):
+    header, _, rest = few.as_html("").partition("</header>")
+    assert header.startswith("<!doctype html>")
+    assert re.findall(r'>(High risk[^<]*)</b> <a href="#([\w-]+)">\w', header) == [
+        ("High risk:", "stolen-root-disk"),
+        ("High risk, not ruled out:", "keys-in-sudo-recordings"),
+    ]
+    assert '<b class="bad">2</b>risks to act on' in rest
+
+
+def test_questions_and_general_limits_are_collapsed_after_the_risks_to_act_on(few):
+    parts = few.as_html("").split('<details class="more-risks">')
+    assert [re.findall(r'<li id="([\w-]+)"', it) for it in parts] == [
+        ["stolen-root-disk", "tracked-secrets-only-warn"],
+        ["keys-in-sudo-recordings", "weak-ssh-algorithms"],
+        ["redaction-misses-secrets"],
+    ]
+    assert "<code>common_host_identity = &#34;tpm2&#34;</code>" in parts[0]
+    groups = [it["group"] for it in json.loads(few.as_json())["risks"]]
+    assert groups == ["action", "question", "action", "limit", "question"]
+
+
+def test_short_output_only_counts_each_group(few):
+    totals = "known risks: 2 to act on (1 high, 1 medium), 2 questions (1 high), 1 general limit;"
+    assert totals in shown(few) and "stolen-root-disk" not in shown(few)
+
+
+def test_command_in_a_weaker_setting_is_code_and_stays_escaped(report):
+    weaker = {"evidence_allow_crashes = True: lets `strongbox <prove>` crash": ["brokers1"]}
+    page = replace(report, weaker=weaker).as_html("")
+    assert "lets <code>strongbox &lt;prove&gt;</code> crash" in page
+
+
+def test_suspected_impostor_is_a_finding_in_the_headline(report):
+    refused = HostInspection(problem="refused", outage="look at it", has_failed_proof=True)
+    looked = dict.fromkeys(report.declared, HostInspection()) | {"brokers2": refused}
+    answers = evaluate_all_checks(report.declared, looked, NOW)
+    made = VerificationReport.from_results("payments", report.declared, looked, answers, NOW)
+    assert made.headline.startswith("brokers2 did not prove its identity, 1 finding")
+    assert made.headline_colour == "red"
 
 
 def test_risk_with_an_unknown_condition_is_listed_as_assumed(report):
@@ -43,7 +91,7 @@ def test_risk_with_an_unknown_condition_is_listed_as_assumed(report):
     assert risks["stolen-root-disk"]["certain"] is True
     assumed = risks["keys-in-sudo-recordings"]
     assert (assumed["severity"], assumed["kind"], assumed["certain"]) == ("high", "closable", False)
-    assert f"cannot tell:</b> {assumed['condition']}" in report.as_html("")
+    assert f"Applies if:</b> {assumed['condition']}" in report.as_html("")
 
 
 @pytest.mark.parametrize(
