@@ -528,6 +528,7 @@ def test_interrupted_conversion_to_a_trust_anchor_is_finished_with_the_same_resu
     for name in ("records", "complete"):  # only `ca sign` takes records on trust
         shutil.rmtree(ANCHOR / name)
     (ANCHOR / "salts/scram.list").unlink()  # only a new cluster gets one
+    shutil.rmtree(ANCHOR / "origin")  # likewise
     converted = snapshot(CA) | snapshot(ANCHOR)
     as_format_5(CA)
     before, left = snapshot(cluster.folder), [None] * killed_at
