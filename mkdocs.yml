@@ -123,6 +123,7 @@ nav:
   - Reference:
       - settings.md
       - commands.md
+      - checks.md
       - glossary.md
       - ports.md
       - support-matrix.md

@@ -64,7 +64,7 @@ PAGE_ALIASES = {
     "troubleshooting": "errors",
     "upgrade-kafka": "kafka-upgrade rolling-upgrade",
     "upgrade-strongbox": "upgrades",
-    "verify": "checks claims compliance evidence reports",
+    "verify": "claims compliance evidence reports",
     "volume-keys": "key-rotation recovery-key",
     "volumes": "disks luks",
 }

@@ -142,7 +142,7 @@ def _print_matching_rows(
 
 
 @click.command()
-@click.option("--markdown", is_flag=True, help="Print the table of checks in docs/verify.md.")
+@click.option("--markdown", is_flag=True, help="Print the table of checks in docs/checks.md.")
 @json_option
 @_search_words_argument
 def checks(markdown: bool, as_json: bool, words: Sequence[str]) -> None:

@@ -782,7 +782,7 @@ _GAPS = (
         "change times, and ignore an external CA's revocations. They miss a systemd override that "
         "was removed after its unit started. Root on a host can lie to them.",
         fix="Use independent monitoring too.",
-        page="verify.md#limits",
+        page="checks.md",
     ),
     KnownGap(
         "unlisted-connect-worker",
@@ -792,7 +792,7 @@ _GAPS = (
         title="An undeclared Connect worker goes unnoticed",
         statement="Verification does not notice a Connect worker that the inventory lacks.",
         fix="Run `git pull` before you verify.",
-        page="verify.md#limits",
+        page="checks.md",
     ),
     KnownGap(
         "swap-key-replaced",

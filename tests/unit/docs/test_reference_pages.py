@@ -72,10 +72,10 @@ def test_files_and_headings_that_the_pages_name_exist():
                 assert not anchor or anchor in _anchors(there), f"{page.name}: {target}#{anchor}"
 
 
-def test_the_page_about_verification_lists_the_claims_that_are_checked():
-    page = (PROJECT / "docs" / "verify.md").read_text()
+def test_the_page_of_checks_lists_the_claims_that_are_checked():
+    page = re.sub(r"<br>[^|]*", " ", (PROJECT / "docs/checks.md").read_text())  # without notes
     assert page.endswith(f"\n\n{reference_pages.render_checks_table()}"), (
-        "strongbox claims --markdown"
+        "strongbox checks --markdown"
     )
 
 
