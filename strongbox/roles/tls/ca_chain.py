@@ -287,7 +287,14 @@ def _describe_forbidden_names_with_fix(
 
 
 def _list_string_types(name: x509.Name) -> set[int]:
-    return {it._type.value for it in name}  # cryptography has no public accessor
+    """Return the ASN.1 tags of the values in `name`, for which cryptography has no accessor."""
+    tags = set()
+    for attribute in name:
+        der = x509.Name([attribute]).public_bytes()
+        for _ in ("name", "RDN", "attribute"):  # enter each; a long length takes further bytes
+            der = der[2 + max(0, der[1] - 0x80) :]
+        tags.add(der[2 + der[1]])  # after the OID
+    return tags
 
 
 def _list_unparsable_fields(ca: x509.Certificate) -> Iterator[str]:

@@ -33,6 +33,10 @@ _SERVER_LISTS = {
     CIPHERS: "server_encrypt_algo_list", MACS: "server_mac_algo_list",
 }  # fmt: skip
 _ALIASES = {"curve25519-sha256": "curve25519-sha256@libssh.org"}
+_WITHOUT_SHA1 = (
+    "needs SSH algorithms with SHA-1, which paramiko 5 has removed: update its SSH server, or "
+    "install the paramiko of requirements.lock"
+)
 # paramiko's stubs leave out the members that are overridden here.
 _Transport: Any = Transport
 
@@ -56,7 +60,7 @@ class LimitedTransport(_Transport):  # type: ignore[misc]
         self.enabled: dict[str, list[str]] = {}
         for option, kind in _PARAMIKO_LISTS.items():
             supported = sorted(self._filter_algorithm(kind), key=is_weak)
-            if option == LOGIN_KEYS:
+            if option == LOGIN_KEYS and "ssh-rsa" in supported:
                 supported.append(f"ssh-rsa{_CERTIFICATE}")
             named = [
                 _ALIASES.get(it, it) for it in apply_option(configured.get(option, ""), supported)
@@ -81,9 +85,16 @@ class LimitedTransport(_Transport):  # type: ignore[misc]
     def preferred_macs(self) -> tuple[str, ...]:
         return tuple(self.enabled[MACS])
 
+    def _get_known_key_type(self) -> str:
+        """Return the type of the host's key in known_hosts, which the client moves to the front.
+
+        For RSA, paramiko 5 puts a signature algorithm there.
+        """
+        return _get_key_type(self._preferred_keys[0])
+
     @property
     def preferred_keys(self) -> tuple[str, ...]:
-        known = self._preferred_keys[0]  # the client moves the type in known_hosts there
+        known = self._get_known_key_type()
         names = sorted(self.enabled[HOST_KEYS], key=lambda name: _get_key_type(name) != known)
         return (*names, *(name + _CERTIFICATE for name in names if not is_weak(name)))
 
@@ -151,11 +162,19 @@ class LimitedTransport(_Transport):  # type: ignore[misc]
         offer = self._server_offer
         if isinstance(error, BadHostKeyException):
             # The host may have the known key too, but not with an algorithm that is enabled.
-            known = self._preferred_keys[0]
+            known = self._get_known_key_type()
             offer = {HOST_KEYS: [it for it in offer[HOST_KEYS] if _get_key_type(it) == known]}
+        if "ssh-rsa" not in self._supported[HOST_KEYS]:
+            for option in (KEX, HOST_KEYS):
+                names = set(offer.get(option, ()))
+                if names.isdisjoint(self._supported[option]) and any(map(is_weak, names)):
+                    return SSHException(f"{self.alias} {_WITHOUT_SHA1}")
         if missing := find_missing_algorithms(self.enabled, offer, self._supported):
             return SSHException(advise_on_algorithms(self.alias, missing))
         if self._needed_for_login and not self.authenticated:
-            advice = advise_on_algorithms(self.alias, {LOGIN_KEYS: self._needed_for_login})
+            if self._needed_for_login in self._supported[LOGIN_KEYS]:
+                advice = advise_on_algorithms(self.alias, {LOGIN_KEYS: self._needed_for_login})
+            else:
+                advice = f"{self.alias} {_WITHOUT_SHA1}"
             return AuthenticationException(f"if the host authorizes your RSA key, {advice}")
         return None

@@ -20,6 +20,7 @@ from strongbox.runtime.ssh import client as ssh_client
 from strongbox.runtime.ssh import known_hosts
 from strongbox.runtime.ssh.client import OpenSshClient
 from strongbox.runtime.ssh.login_failures import advise_on_login_failure
+from strongbox.runtime.ssh.transport import LimitedTransport
 
 WEAK = re.compile(r"sha1|md5|cbc|ssh-rsa|ssh-dss")
 RSA, ECDSA, LOGIN = (
@@ -46,6 +47,9 @@ ROUTES = [
     "ProxyCommand {ssh} -W %h:%p -F ~/.ssh/config inner",
     "ProxyCommand ssh -o 'ProxyCommand ssh -W %%h:%%p outer' -W %h:%p inner",
 ]
+needs_sha1 = pytest.mark.skipif(
+    "ssh-rsa" not in paramiko.RSAKey.HASHES, reason="paramiko 5 has no SHA-1"
+)
 
 
 class Server(paramiko.ServerInterface):
@@ -188,8 +192,12 @@ def test_survey_offers_nothing_weak(site):
         ("MACs -umac-64*", set()),
         ("MACs hmac-sha2-256,hmac-sha1-96", {"hmac-sha1-96"}),
         ("Ciphers ^aes256-cbc", {"aes256-cbc"}),
-        ("KexAlgorithms +diffie-hellman-group1-sha1", {"diffie-hellman-group1-sha1"}),
-        ("HostKeyAlgorithms +ssh-rsa", {"ssh-rsa"}),
+        pytest.param(
+            "KexAlgorithms +diffie-hellman-group1-sha1",
+            {"diffie-hellman-group1-sha1"},
+            marks=needs_sha1,
+        ),
+        pytest.param("HostKeyAlgorithms +ssh-rsa", {"ssh-rsa"}, marks=needs_sha1),
     ],
 )
 def test_only_the_named_algorithms_are_offered_and_only_to_that_host(site, line, weak):
@@ -222,6 +230,7 @@ def test_red_hats_policy_restricts_the_offer_but_enables_nothing_weak(site):
 
 
 @pytest.mark.parametrize("route", ["", *ROUTES[:4]])
+@needs_sha1
 def test_old_server_is_refused_with_the_lines_that_make_it_work(site, route):
     name = "outer" if route else "kafka1"
     site.servers[name].only = OLD
@@ -236,6 +245,7 @@ def test_old_server_is_refused_with_the_lines_that_make_it_work(site, route):
 
 
 @pytest.mark.parametrize("name", ["kafka1", "inner", "outer"])
+@needs_sha1
 def test_survey_names_the_lines_for_an_old_server(site, name):
     site.servers[name].only = OLD
     site.configure(route="ProxyJump inner")
@@ -249,10 +259,30 @@ def test_survey_names_the_lines_for_an_old_server(site, name):
     assert all(line in entries for line in NEEDED) == (name == "kafka1")
 
 
+@needs_sha1
 def test_known_rsa_key_that_needs_sha1_is_not_reported_as_changed(site):
     site.host.only = {"keys": ("ecdsa-sha2-nistp256", "ssh-rsa")}
     site.configure(*site.refusal())
     assert site.connect()
+
+
+def test_known_rsa_key_is_asked_for_if_the_client_names_its_signature_algorithm():
+    """As paramiko 5 does."""
+    with socket.socket() as unconnected:
+        transport = LimitedTransport(unconnected, alias="kafka1", configured={})
+        transport._preferred_keys = ("rsa-sha2-512", "ssh-ed25519")
+        assert transport.preferred_keys[:2] == ("rsa-sha2-512", "rsa-sha2-256")
+
+
+@pytest.mark.parametrize("kind", ["kex", "keys"])
+def test_paramiko_without_sha1_does_not_advise_enabling_it(site, monkeypatch, kind):
+    for it in ("_preferred_kex", "_preferred_keys", "_preferred_pubkeys"):
+        strong = tuple(name for name in getattr(LimitedTransport, it) if not WEAK.search(name))
+        monkeypatch.setattr(LimitedTransport, it, strong)
+    site.host.only = {kind: OLD[kind]}
+    site.configure(*NEEDED)
+    with pytest.raises(paramiko.SSHException, match="kafka1 needs .* paramiko 5 has removed"):
+        site.connect()
 
 
 def test_changed_host_key_is_still_reported(site):
@@ -268,12 +298,14 @@ class SignsWithSha1(paramiko.RSAKey):
         return super().sign_ssh_data(data, "ssh-rsa")
 
 
+@needs_sha1
 def test_host_signature_with_sha1_is_refused_after_sha2_was_negotiated(site):
     site.host.keys = [SignsWithSha1(key=RSA.key)]
     assert "HostKeyAlgorithms +ssh-rsa" in site.refusal()
     assert not site.host.signatures
 
 
+@needs_sha1
 def test_login_signature_with_sha1_is_not_sent(site):
     key = SignsWithSha1(key=LOGIN.key)
     lines = site.refusal(pkey=key)
@@ -283,6 +315,7 @@ def test_login_signature_with_sha1_is_not_sent(site):
     assert site.connect(pkey=key)
 
 
+@needs_sha1
 def test_rsa_login_that_needs_sha1_is_refused_and_the_next_key_is_tried(site):
     site.host.only = {"pubkeys": ("ssh-rsa", "ecdsa-sha2-nistp256")}
     lines = site.refusal()
@@ -293,6 +326,7 @@ def test_rsa_login_that_needs_sha1_is_refused_and_the_next_key_is_tried(site):
     assert site.connect()
 
 
+@needs_sha1
 def test_rsa_certificate_is_not_signed_with_sha1_for_an_old_openssh(site):
     ECDSA.write_private_key_file(site.home / "ca")
     (site.home / "key.pub").write_text(f"ssh-rsa {LOGIN.get_base64()}\n")
@@ -305,6 +339,7 @@ def test_rsa_certificate_is_not_signed_with_sha1_for_an_old_openssh(site):
     assert site.connect()
 
 
+@needs_sha1
 def test_the_same_holds_without_the_ssh_program(site, monkeypatch):
     monkeypatch.setenv("PATH", str(site.home))
     ssh_client.install_ssh_client()
