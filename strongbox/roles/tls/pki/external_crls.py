@@ -29,6 +29,7 @@ _MAX_SERIAL_DIGITS = 64
 _MAX_COUNTER_DIGITS = 8
 _NEVER = 253402300799  # RFC 5280's date for "no expiry"
 _PEM = re.compile(r"-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----")
+_CERTIFICATE_PEM = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
 _GET_COMPLETE = "get the CA's complete, current CRL in DER or PEM"
 _OID_TAG = b"\x06"  # every CRL in DER has one, and no text does
 _REMOVED = x509.ReasonFlags.remove_from_crl
@@ -199,6 +200,12 @@ def _require_crl_of_each_ca(
                 f"{lack}, as {_describe_surplus(renewed[0], cas)}: if the CA was renewed, add its "
                 "new certificate there, and name a CRL of each key in 'crl'"
             )
+        if any(it.subject == ca.subject and format_crl_key(listener, it) in keys for it in cas):
+            raise CrlError(
+                f"{lack}, only of that CA's other key: add the last CRL that this key signed to "
+                "'crl', even if it is stale, or remove the certificate from 'issuers' if no "
+                "client needs it"
+            )
         cause = f" ({_describe_surplus(surplus[0], cas)})" if surplus else ""
         raise CrlError(
             f"{lack}{cause}: add its file to 'crl' in kafka_listeners, or keep only the CAs that "
@@ -343,6 +350,10 @@ def _read_crls(file: str) -> list[x509.CertificateRevocationList]:
         if is_json:  # Vault's API has PEM in a string
             blocks = [json.loads(f'"{block}"') for block in blocks]
         if not blocks and "-BEGIN CERTIFICATE-" in text:
+            with suppress(*_PARSING_ERRORS):  # certutil -encode labels any file so
+                labelled = _CERTIFICATE_PEM.findall(text)
+                if len(labelled) == text.count("-BEGIN CERTIFICATE-"):
+                    return [_parse_crl(base64.b64decode(block)) for block in labelled]
             raise CrlError(f"{file} is a certificate, not a version 2 CRL: {_GET_COMPLETE}")
         if len(blocks) == text.count("-BEGIN X509 CRL-"):
             return [_parse_crl(base64.b64decode(block)) for block in blocks or [text]]

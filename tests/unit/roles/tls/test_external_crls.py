@@ -206,6 +206,18 @@ def test_base_and_delta_may_share_a_file(listener, join):
     assert listener.deploy(join(BASE, CA.delta(4, base=7, number=8))) == {1, 2, 3, 4}
 
 
+def test_crls_between_the_markers_of_a_certificate_are_read(listener):
+    joined = BASE + CA.delta(4, base=7, number=8)
+    assert listener.deploy(joined.replace(b"X509 CRL", b"CERTIFICATE")) == {1, 2, 3, 4}
+
+
+def test_one_crl_for_a_ca_with_two_keys_is_refused_with_the_cause(listener):
+    renewed = CrlIssuer("Issuing", ROOT)
+    listener.deploy(BASE)
+    assert listener.deploy(renewed.crl(9), issuers=CA.pem + renewed.pem) == {1, 2, 3}
+    assert "only of that CA's other key: add the last CRL that this key" in listener.reported
+
+
 def test_entry_with_an_unassigned_reason_stays_revoked(listener):
     reason = x509.UnrecognizedExtension(x509.CRLReason.oid, b"\x0a\x01\x07")
     assert listener.deploy(CA.crl(make_entry(1, critical=reason))) == {1}
