@@ -70,6 +70,9 @@ PAGE_ALIASES = {
 }
 # Search limits: sections quoted, and characters per passage.
 _SECTIONS, _WIDTH = 6, 92
+# These pages mention nearly everything, so a guide with the same words comes first.
+_GENERAL_PAGES = {"commands", "glossary", "index", "settings", "tutorial"}
+_GENERAL_PAGE_WEIGHT = 0.6
 
 
 @dataclass(frozen=True)
@@ -94,7 +97,7 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
     and exits with 1.
 
     A search shows the best sections first. It ignores case, the order of the words, endings such as
-    -s and -ing, and filler words such as "how" and "the".
+    -s and -ing, and filler words such as "how" and "the". It knows common synonyms.
 
     \b
     Examples:
@@ -198,10 +201,12 @@ def _list_keywords(heading: _Passage, title: str, index: str) -> str:
 def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     """Return the sections that best match `words`, as text grouped by page.
 
-    A section matches if it has more than half of the words in any form, or a passage with all of
-    them as they were typed, which counts more. Further pages are named if a section has all words.
+    A passage with all words as they were typed counts more, and matches also inside longer words.
+    Further pages are named if a section has all words. The contributors' pages are left out.
     """
     index = _read_text(pages["index"]) if "index" in pages else ""
+    for_contributors = index.partition("\n## For contributors")[2]
+    pages = {name: path for name, path in pages.items() if f"({name}.md)" not in for_contributors}
     titles = {name: _read_page_title(path) for name, path in pages.items()}
     sections = [
         section
@@ -223,10 +228,11 @@ def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     )
     matches = []
     for section, (share, relevance) in zip(sections, scores, strict=True):
+        weight = _GENERAL_PAGE_WEIGHT if section[0].page in _GENERAL_PAGES else 1
         if not literal.isdisjoint(section):
-            matches.append((relevance * 1.25, True, section))
-        elif share > 0.5:
-            matches.append((relevance, share == 1, section))
+            matches.append((weight * relevance * 1.25, True, section))
+        elif relevance:
+            matches.append((weight * relevance, share == 1, section))
     matches.sort(key=lambda match: -match[0])
     quoted: dict[str, list[str]] = {}
     for _, _, section in matches[:_SECTIONS]:

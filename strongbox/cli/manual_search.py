@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import functools
-import math
 import re
-from collections import Counter
-from collections.abc import Callable, Sequence
+import sqlite3
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import closing
 from typing import TypeVar
+
+from strongbox.cli._search_synonyms import SYNONYMS
 
 T = TypeVar("T")
 
 _ABBREVIATION = 3  # letters at most
+_FIELD_WEIGHTS = {"keywords": 1.0, "headings": 0.5, "texts": 1.0}
+_SYNONYM_WEIGHT = 0.6
+_WORD = re.compile(r"\w+(?:\.\w+|'t)*")
 _FILLER_WORDS = re.compile(
     "a|about|an|and|any|are|at|be|been|by|can|could|did|do|does|for|from|get|has|have|how|i|if|in"
     "|into|is|it|its|me|much|must|my|need|of|on|or|our|s|should|so|that|the|their|there|this|to"
@@ -50,8 +56,39 @@ def _stem(word: str) -> str:
 
 def list_stems(text: str) -> list[str]:
     """Return the stem of each word of `text`, except for filler words such as "how" and "the"."""
-    words = re.findall(r"\w+(?:\.\w+|'t)*", text.lower())
-    return [_stem(word) for word in words if not _FILLER_WORDS.fullmatch(word)]
+    return [
+        _stem(word) for word in _WORD.findall(text.lower()) if not _FILLER_WORDS.fullmatch(word)
+    ]
+
+
+def _index_texts(database: sqlite3.Connection, table: str, texts: Iterable[str]) -> None:
+    database.execute(f"CREATE VIRTUAL TABLE {table} USING fts5(text, tokenize='porter unicode61')")
+    database.executemany(f"INSERT INTO {table}(rowid, text) VALUES (?, ?)", enumerate(texts))
+
+
+def _score_phrase(database: sqlite3.Connection, phrase: str) -> dict[int, float]:
+    """Return the relevance of each section that has `phrase`, by the section's position."""
+    scores: dict[int, float] = defaultdict(float)
+    for table, weight in _FIELD_WEIGHTS.items():
+        statement = f"SELECT rowid, -rank FROM {table}(?)"
+        for position, score in database.execute(statement, [f'"{phrase}"']):
+            scores[position] += weight * score
+    return scores
+
+
+def _list_synonyms(word: str, query: str) -> set[str]:
+    """Return the synonyms of `word`, and of each phrase of `query` that contains it."""
+
+    def join_stems(text: str) -> str:
+        return f" {' '.join(map(_stem, _WORD.findall(text.lower())))} "
+
+    stems, asked = join_stems(word), join_stems(query)
+    synonyms: set[str] = set()
+    for line in SYNONYMS.strip().splitlines():
+        group = line.split(", ")
+        if any(stems in phrase and phrase in asked for phrase in map(join_stems, group)):
+            synonyms.update(group)
+    return synonyms
 
 
 def score_sections(
@@ -59,24 +96,27 @@ def score_sections(
 ) -> list[tuple[float, float]]:
     """Return each section's share of the words of `query`, and its relevance.
 
-    A section is given as its keywords, its heading and its text. Rare words count more than common
-    ones, and a word in a short heading or text counts more than in a long one.
+    A section is given as its keywords, its heading and its text. SQLite's FTS5 ranks each of these
+    apart (BM25), so that a long text does not weaken a heading. The relevance is 0 unless a section
+    has two of the words, or the only one. A synonym counts less than the word, and the whole query
+    as a phrase counts as a further word.
     """
-    wanted = {*list_stems(query)}
-    counted = [[Counter(list_stems(part)) for part in section] for section in sections]
-    found = [{stem for stem in wanted if any(stem in it for it in parts)} for parts in counted]
-    frequency = Counter(stem for stems in found for stem in stems)
-    scores = []
-    for stems, (keywords, heading, text) in zip(found, counted, strict=True):
-        relevance = sum(
-            math.log(1 + len(sections) / frequency[stem])
-            * (
-                (stem in keywords) * 1.2
-                + (stem in heading) * (0.5 + len(stems & {*heading}) / max(1, len(heading)))
-                + text[stem] / (text[stem] + 0.5 + text.total() / 150)
-            )
-            for stem in sorted(stems)
-        )
-        share = len(stems) / max(1, len(wanted))
-        scores.append((share, share * relevance))
-    return scores
+    words = sorted({it for it in _WORD.findall(query.lower()) if not _FILLER_WORDS.fullmatch(it)})
+    found: list[list[float]] = [[] for _ in sections]
+    with closing(sqlite3.connect(":memory:")) as database:
+        for number, table in enumerate(_FIELD_WEIGHTS):
+            _index_texts(database, table, (section[number] for section in sections))
+        for word in words:
+            best = _score_phrase(database, word)
+            for synonym in _list_synonyms(word, query):
+                for position, score in _score_phrase(database, synonym).items():
+                    best[position] = max(best.get(position, 0), _SYNONYM_WEIGHT * score)
+            for position, score in best.items():
+                found[position].append(score)
+        verbatim = _score_phrase(database, " ".join(_WORD.findall(query)))
+    results = []
+    for position, scores in enumerate(found):
+        is_match = words and len(scores) >= min(2, len(words))
+        relevance = sum(scores) + verbatim.get(position, 0) if is_match else 0
+        results.append((len(scores) / max(1, len(words)), relevance))
+    return results

@@ -198,6 +198,25 @@ def test_a_section_is_found_by_the_words_of_its_index_entry(pages):
         assert "    ## Prefixed ACLs\n" in shown and "    # ACLs\n" not in shown
 
 
+def test_a_synonym_finds_a_section_after_the_word_itself(pages):
+    (manual._MANUAL / "first.md").write_text("# Page\n\nUse a bastion.\n")
+    (manual._MANUAL / "second.md").write_text("# Page\n\nUse a ProxyJump.\n")
+    for asked, found in [("ProxyJump", ["second", "first"]), ("jump hosts", ["first", "second"])]:
+        assert re.findall(r"(?m)^(\w+): ", run(f"help -s {asked}").output) == found
+    assert run("help -s jump rope").exit_code == 1
+
+
+def test_pages_for_contributors_are_shown_but_not_searched():
+    assert "Import layers" in run("help architecture").output
+    assert "architecture" not in run("help -s import layers").output
+
+
+@pytest.mark.parametrize("asked", ['a"b', "NEAR(acl", "acl* -x", "text:acl", "_", "^acl AND"])
+def test_query_syntax_of_sqlite_is_only_text(pages, asked):
+    shown = run(f"help -s -- {shlex.quote(asked)}")
+    assert shown.exit_code == 0 or shown.stderr.startswith("strongbox: no page mentions")
+
+
 def test_a_phrase_as_it_was_typed_comes_before_its_words_in_another_order(pages):
     (manual._MANUAL / "first.md").write_text("# Page\n\nFull disk.\n")
     (manual._MANUAL / "second.md").write_text("# Page\n\nDisk full.\n")

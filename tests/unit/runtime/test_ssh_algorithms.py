@@ -281,7 +281,7 @@ def test_paramiko_without_sha1_does_not_advise_enabling_it(site, monkeypatch, ki
         monkeypatch.setattr(LimitedTransport, it, strong)
     site.host.only = {kind: OLD[kind]}
     site.configure(*NEEDED)
-    with pytest.raises(paramiko.SSHException, match="kafka1 needs .* paramiko 5 has removed"):
+    with pytest.raises(paramiko.SSHException, match=r"kafka1 needs .* paramiko 5 has removed"):
         site.connect()
 
 
