@@ -86,6 +86,13 @@ def start_subprocess_timeouts_now() -> None:
     gevent.subprocess.Popen.communicate = communicate_from_now
 
 
+def replace_prompt_input(read_answer: Callable[[], str]) -> None:
+    """Replace how pyinfra's prompts read their answer, as ``yes`` cancels, with exit code 0."""
+    from pyinfra_cli import cli
+
+    vars(cli)["input"] = read_answer
+
+
 def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
     """Replace the SSH client, as pyinfra's reads only part of OpenSSH's configuration."""
     ssh.SSHClient = client  # type: ignore[misc, assignment]

@@ -13,6 +13,11 @@ import click
 _PENDING: list[Callable[[], None]] = []
 
 
+def is_confirming(answer: str) -> bool:
+    """Return whether the answer to a prompt is Enter alone, ``y`` or ``yes``."""
+    return not answer or answer.strip().lower() in ("y", "yes")
+
+
 def ask_for_enter(action: str) -> str:
     """Ask whether to take an action. Return an empty string if confirmed, or else the reason.
 
@@ -27,9 +32,9 @@ def ask_for_enter(action: str) -> str:
             "there is no input to confirm with, so nothing was changed: use -y to apply without "
             "confirmation"
         ) from None
-    if answer:
-        return f"nothing was changed: the answer was {answer!r}, and only Enter alone confirms"
-    return ""
+    if is_confirming(answer):
+        return ""
+    return f"nothing was changed: the answer was {answer!r}, and only Enter, y or yes confirms"
 
 
 def require_confirmation(ask: Callable[[], None]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
@@ -13,6 +14,7 @@ from strongbox.engine.operations import fail_operation
 from strongbox.operator_io.confirmation import (
     ask_for_enter,
     confirm_before_change,
+    is_confirming,
     require_confirmation,
 )
 from strongbox.runtime.terminal import print_message
@@ -28,6 +30,16 @@ def prompt_for_confirmation() -> str:
         return ask_for_enter("apply these changes")
     except EOFError as error:
         raise PyinfraError(str(error)) from None
+
+
+def read_answer_for_pyinfra() -> str:
+    """Read the answer to one of pyinfra's own prompts, for which only an empty one confirms."""
+    if is_confirming(answer := input()):
+        return ""
+    if not state.failed_hosts:  # with any, pyinfra fails the run itself
+        print_message(f"cancelled: the answer was {answer!r}")
+        sys.exit(1)
+    return answer
 
 
 def confirm_at_first_change(step: Callable[[], str]) -> None:

@@ -71,6 +71,7 @@ def install_run_output() -> RunReporter | None:
         return None
     if not pyinfra_patches.can_replace_console_output():
         return None
+    pyinfra_patches.replace_prompt_input(confirmation_prompt.read_answer_for_pyinfra)
     atexit.register(discard_unwritable_stderr)
     handler = RunReporter(options)
     if not options.get("debug"):
@@ -223,7 +224,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
                 )
             elif refusal := confirmation_prompt.prompt_for_confirmation():
                 print_message(refusal)
-                sys.exit(1 if state.failed_hosts else 0)
+                sys.exit(1)
             self.began, self.changes = time.monotonic(), 0
             self.foreseen, self.reasons = self.reasons, defaultdict(dict)
         return False

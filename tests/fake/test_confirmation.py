@@ -75,12 +75,12 @@ def test_unplanned_change_is_refused_when_no_confirmation_can_be_read(run, step)
 def test_an_unplanned_change_can_be_declined(run):
     result, has_changed = run(STEPS["local file"], "no\n" + "\n" * 6)
     assert not has_changed
-    assert "only Enter alone confirms" in ended(result, 1)
+    assert "only Enter, y or yes confirms" in ended(result, 1)
 
 
-@pytest.mark.parametrize("step", ["CA stage", "command"])
-def test_one_confirmation_covers_the_rest_of_the_run(run, step):
-    result, has_changed = run(STEPS[step], "\n")
+@pytest.mark.parametrize(("step", "answer"), [("CA stage", "\n"), ("command", "Y\n")])
+def test_one_confirmation_covers_the_rest_of_the_run(run, step, answer):
+    result, has_changed = run(STEPS[step], answer)
     assert ended(result, 0).count("Press Enter") == 1
     assert has_changed
 

@@ -114,7 +114,8 @@ def test_dry_run_lists_the_steps_that_would_change_something(inventory, pyinfra,
     ("answer", "code", "last"),
     [
         ("\n", 0, "changed something, "),
-        ("no\n", 0, "nothing was changed: the answer was 'no', and only Enter alone confirms"),
+        ("Yes\n", 0, "changed something, "),
+        ("no\n", 1, "nothing was changed: the answer was 'no', and only Enter, y or yes confirms"),
         ("", 1, "nothing was changed: use -y to apply without confirmation"),
     ],
 )
@@ -127,6 +128,13 @@ def test_changes_are_shown_before_the_confirmation_prompt(
     assert before == f"{CHANGES}3 of 4 steps on 6 hosts would change something\n"
     assert question
     assert last in after.splitlines()[-1]
+
+
+@pytest.mark.parametrize(("answer", "code"), [("y\n", 0), ("yes, but\n", 1)])
+def test_pyinfras_own_prompt_takes_the_same_answers(inventory, pyinfra, deploy, answer, code):
+    result = pyinfra(inventory, deploy, "-v", answer=answer)
+    assert result.returncode == code
+    assert ("Starting operation: Start" in result.stderr) is (code == 0)
 
 
 WORK = """

@@ -220,7 +220,7 @@ def test_dry_and_declined_runs_change_nothing(deploy, inventory, pyinfra, tmp_pa
         ended(run("--dry", "--data", f"evidence_dir={tmp_path}/reports"), 1, "report.html")
     else:
         ended(run("--dry"), 0, "would change")
-        ended(run(), 0, "nothing was changed: the answer was 'no'")
+        ended(run(), 1, "nothing was changed: the answer was 'no'")
     assert site.read_folder() == before
     commands = log.read_text().split("\0")[:-1]
     assert commands or deploy == "prove"

@@ -274,7 +274,7 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     option = ("--data", f"{CONFIRM}=kafka1")
     declined = operator.deploy(*option, code=code, answer="no\n")
     assert not operator.read_identities()
-    ended(declined, 0, "Enroll TPMs")
+    ended(declined, 1, "Enroll TPMs")
     ended(operator.deploy(*option, code=code, answer="\n"), 0, "is now enrolled")
     assert operator.one.take_secret()
 
@@ -284,7 +284,7 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     operator.one.commands.clear()
     operator.refuses("nothing was changed", options=option, code=code, answer="no\n")
     assert not operator.one.commands
-    ended(operator.deploy(*option, code=code, answer="\nno\n"), 0, "Enroll TPMs")
+    ended(operator.deploy(*option, code=code, answer="\nno\n"), 1, "Enroll TPMs")
     assert operator.read_identities() == before and not operator.one.take_secret()
     ended(operator.deploy(*option, code=code, answer="\n\n"), 0, "in place of")
     assert operator.one.take_secret()
