@@ -110,7 +110,7 @@ def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Itera
             first, *rest = item.fix.split("\n") if item.id == "host.identity" else [item.fix]
             yield f"    fix: {first}"
             yield from (f"         {line}" for line in rest)
-    if observed.has_one_broker:
+    if observed.has_one_broker and any(it.id == "service.outdated" for it in findings):
         yield f"note: {NO_REDUNDANCY}"
     yield from (f"note: {line}" for line in observed.notes)
     yield ""

@@ -15,7 +15,12 @@ from pyinfra import host
 
 from strongbox.deploys import site
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
+from strongbox.engine.operations import (
+    host_error,
+    is_host_in_limit,
+    once_per_run,
+    warn_of_destructive_change,
+)
 from strongbox.inventory.cluster import Cluster, with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.controller import deploy as controller
@@ -71,6 +76,8 @@ def adopt() -> None:
             observe_adoption_status(cluster, is_rollback), step, may_close
         )
     )
+    if may_close and phase in (Phase.KEPT, Phase.CLOSED) and step.before is not phase:
+        warn_of_destructive_change(f"after this run, {phase.meaning}")
     with step.recorded(phase):
         _run_phase(cluster, phase, is_rollback)
 

@@ -15,7 +15,12 @@ from pyinfra import host
 
 from strongbox.deploys import site
 from strongbox.engine.deploy_needs import DeployNeeds
-from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
+from strongbox.engine.operations import (
+    host_error,
+    is_host_in_limit,
+    once_per_run,
+    warn_of_destructive_change,
+)
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.adoption.plan import Phase as Adoption
 from strongbox.roles.controller import deploy as controller
@@ -67,6 +72,8 @@ def migrate_to_kraft() -> None:
         partial(observe_migration_status, cluster, brokers_serve), settings, step
     )
     timeout_s = max(node.settings.start_timeout_s for node in host_site.brokers.values())
+    if phase is MigrationPhase.FINAL and step.before is not phase:
+        warn_of_destructive_change("this run finalises the migration to KRaft")
     with step.recorded(phase):
         if phase < cluster.migration_phase and cluster.migration_phase >= MigrationPhase.HYBRID:
             restart = controller.make_leader_restart_step(host_site.controllers)

@@ -6,12 +6,14 @@ from __future__ import annotations
 
 import base64
 import difflib
+import re
 import secrets
 import shlex
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
-from functools import partial
+from dataclasses import dataclass
+from functools import cache, partial
 from itertools import groupby, islice
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import Any, TypeVar
 
 from gevent.lock import RLock
@@ -57,6 +59,7 @@ from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
 from strongbox.engine.host_calls import NoResponseError as NoResponseError
 from strongbox.engine.service_accounts import Account, create_account_command, explain_refusals
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.mask_secrets import mask_config_secrets
 from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
@@ -67,6 +70,8 @@ Commands = Generator[Command, None, None]
 _MOST_JOINED = 50  # an argument can have at most 128 KiB
 # An audit event has the first 300 characters of a command, which begins with the operator's name.
 _MOST_PATH_CHARACTERS = 170
+# A line with the old or the new value of a topic's, quota's or connector's property.
+_PROPERTY = re.compile(r"[-+] (.*?: [^\s=]+)=")
 
 
 def is_host_in_limit(name: str) -> bool:
@@ -112,11 +117,76 @@ def should_print_changes() -> bool:
     return not state.is_executing or not bool(state.should_check_for_changes())  # type: ignore[no-untyped-call]
 
 
+@dataclass
+class ChangeCounts:
+    """The numbers in a run's last line.
+
+    :param restarts: those of brokers, controllers, ZooKeeper servers and Connect workers.
+    """
+
+    changes: int = 0
+    restarts: int = 0
+    destructive: int = 0
+
+    def add(self, other: ChangeCounts) -> None:
+        self.changes += other.changes
+        self.restarts += other.restarts
+        self.destructive += other.destructive
+
+
+def get_change_counts(operation: str = "", name: str = "") -> ChangeCounts:
+    """Return what an operation has counted on a host: in the plan or, once that is over, in its
+    execution. Without arguments, return what belongs to no single operation.
+    """
+    counts: dict[object, ChangeCounts] = state.__dict__.setdefault("_strongbox_counts", {})
+    return counts.setdefault(operation and (operation, name, state.is_executing), ChangeCounts())
+
+
+def count_changes(changes: int = 0, restarts: int = 0, destructive: int = 0) -> None:
+    """Count what the current operation does beyond its calls of `report_change`.
+
+    Call it before the first command, at which planning stops. An operation that runs a command and
+    counts no change has made one.
+    """
+    if operation := getattr(host, "current_op_hash", None):
+        get_change_counts(operation, host.name).add(ChangeCounts(changes, restarts, destructive))
+
+
+def mark_removals(lines: Iterable[str]) -> list[str]:
+    """Return ``+`` and ``-`` lines, of which those that remove more than a property are marked as
+    destructive.
+    """
+    return [
+        f"{line}{DESTRUCTIVE}" if line.startswith("- ") and not _PROPERTY.match(line) else line
+        for line in lines
+    ]
+
+
+def count_listed_changes(lines: Sequence[str]) -> None:
+    """Count ``+`` and ``-`` lines. The old and the new value of a property are one change."""
+    subjects = {found[1] if (found := _PROPERTY.match(line)) else line for line in lines}
+    removals = sum(line.endswith(DESTRUCTIVE) for line in mark_removals(lines))
+    count_changes(len(subjects), destructive=removals)
+
+
+def warn_of_destructive_change(what: str) -> None:
+    """Warn once of an effect of the whole run that cannot be undone, and count it."""
+
+    def warn() -> None:
+        logger.warning(f"{what}. This cannot be undone")
+        get_change_counts().destructive += 1
+
+    once_per_run(what, warn)
+
+
 def report_change(what: str) -> None:
-    """Announce that an operation is about to do *what* on the current host, and clear the fact
-    cache.
+    """Announce and count one change that an operation is about to make on the current host, and
+    clear the fact cache.
+
+    :param what: ends with `DESTRUCTIVE` if it is.
     """
     clear_fact_cache()
+    count_changes(1, destructive=what.endswith(DESTRUCTIVE))
     if should_print_changes():
         host.log(what)
 
@@ -215,7 +285,24 @@ def _log_path_changes(steps: list[PathChange]) -> None:
             logger.info(f"{host.print_prefix}{file.path}: secret content differs (not shown)")
             continue
         new = mask_config_secrets(file.content).decode(errors="replace").splitlines()
-        show_diff(file.path, old.get(file.path, []), new)
+        # Comments that are in strongbox's templates are public, whatever words they have.
+        written = file.content.decode(errors="replace").splitlines()
+        public = {
+            mask_config_secrets(line.encode()).decode(): line
+            for line in written
+            if line in _read_template_comments()
+        }
+        before, after = (
+            [public.get(it, it) for it in lines] for lines in (old.get(file.path, []), new)
+        )
+        show_diff(file.path, before, after)
+
+
+@cache
+def _read_template_comments() -> frozenset[str]:
+    paths = (it for it in Path(__file__).parents[1].glob("**/templates/*") if it.is_file())
+    lines = (line for path in paths for line in path.read_text("utf-8").splitlines())
+    return frozenset(line for line in lines if line.lstrip().startswith("#"))
 
 
 def make_paths_probe(paths: Sequence[str]) -> HostQuery[dict[str, PathState]]:
@@ -323,6 +410,7 @@ def ensure_files_and_folders(
         host.noop("files and folders are up to date")
         return
     clear_fact_cache()
+    count_changes(len(steps))
     if should_print_changes():
         _log_path_changes(steps)
     yield from _merge_path_changes(steps)
@@ -442,10 +530,11 @@ def ensure_packages_and_accounts(packages: Sequence[str], accounts: Sequence[str
         require_usable_accounts(existing)
     if missing:
         report_change(f"install {' '.join(missing)}")
-        yield StringCommand(install_packages_command(missing))
     new = [account for account in existing if account.name in absent and not account.user]
     for account in new:
         report_change(f"create system account {account.name}")
+    if missing:
+        yield StringCommand(install_packages_command(missing))
     yield from _merge_commands(StringCommand(shlex.join(create_account_command(it))) for it in new)
 
 

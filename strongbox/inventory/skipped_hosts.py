@@ -44,10 +44,15 @@ def find_reasons_not_to_skip(
 def format_skip_advice(
     cluster: Cluster, deploys: Collection[DeployNeeds], names: Collection[str]
 ) -> str:
-    """Return the end of a refusal: how to skip the named hosts too, or why that is not possible."""
+    """Return the end of a refusal: how to skip the named hosts too, or why that is not possible.
+
+    If the operator has skipped no host, only a deploy's need of all hosts is worth saying.
+    """
     skipped = sorted({*names, *cluster.excluded_down_hosts})
     if reasons := find_reasons_not_to_skip(cluster, deploys, skipped):
-        return f". Hosts cannot be skipped here: {reasons[0]}"
+        if cluster.excluded_down_hosts:
+            return f". Hosts cannot be skipped here: {reasons[0]}"
+        return f". {reasons[0]}" if any(it.all_hosts for it in deploys) else ""
     return f". To skip hosts that stay down: --data skip_hosts={','.join(skipped)}"
 
 

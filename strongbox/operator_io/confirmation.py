@@ -6,11 +6,20 @@ operations, and one that inspects the cluster may then find something to change.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import click
 
+#: Ends the line of a change that deletes data, keys or permissions. No plan leaves it out.
+DESTRUCTIVE = " (destructive)"
 _PENDING: list[Callable[[], None]] = []
+
+
+def shorten_changes(lines: Sequence[str], most: int) -> list[str]:
+    """Return the first lines of a plan's step, and all that are destructive."""
+    if len(lines) <= most + 1:  # to say that one is left out would take a line too
+        return [*lines]
+    return [line for at, line in enumerate(lines) if at < most or line.endswith(DESTRUCTIVE)]
 
 
 def is_confirming(answer: str) -> bool:

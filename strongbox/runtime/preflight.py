@@ -132,7 +132,7 @@ def install_pyinfra_hooks() -> None:
                 raise
             cluster, deploys = state.strongbox_cluster, state.strongbox_options.deploys
             skip = format_skip_advice(cluster, deploys, error.reasons).removeprefix(". ")
-            raise PreflightError(f"{error}\n    {skip}") from None
+            raise PreflightError(f"{error}\n    {skip}".rstrip()) from None
         if (verdict := getattr(state, "strongbox_verdict", None)) is not None:
             sys.exit(verdict)
         return reporter.show_plan_and_confirm(can_diff) if reporter else can_diff, *rest

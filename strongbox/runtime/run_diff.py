@@ -9,17 +9,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from difflib import SequenceMatcher
-from itertools import groupby
 from typing import NamedTuple
 
 from strongbox.runtime.host_list_abbreviation import sort_naturally
-from strongbox.runtime.run_output_lines import format_grouped_output, format_host_list
+from strongbox.runtime.run_output_lines import format_host_list, format_merged_output
 
 #: The environment variable that turns all of this off.
 FULL_DIFF = "STRONGBOX_FULL_DIFF"
 _HUNK = re.compile(r"@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@")
-_CREATED = re.compile(r"/\S+: create")
 _PROGRAM = re.compile(r"/usr/local/(lib|libexec|sbin)/strongbox[-/].+|/usr/(local/)?bin/kafka-cli")
 _WITH_COMMENTS = (".properties", ".cfg", ".conf", ".service", ".timer")
 
@@ -43,22 +40,12 @@ def condense_step_output(
             if is_new and created in notes[host]:
                 notes[host].remove(created)
             files.setdefault(_File(path, is_new), {})[host] = hunks
-        notes[host] = [*_join_created(notes[host])]
-    lines = [*format_grouped_output(notes, everyone)]
+    lines = [*format_merged_output(notes, everyone)]
     for file, by_host in files.items():
         is_of_all = by_host.keys() == said.keys()
         where = "" if is_of_all else f" [{format_host_list(by_host, everyone)}]"
         lines += _format_file(file, where, by_host, everyone)
     return lines, any(file.is_new or _PROGRAM.fullmatch(file.path) for file in files)
-
-
-def _join_created(notes: Sequence[str]) -> Iterator[str]:
-    """Yield the notes, with consecutive ones about new folders as one."""
-    for is_created, group in groupby(notes, lambda note: bool(_CREATED.fullmatch(note))):
-        if is_created:
-            yield f"{', '.join(note.removesuffix(': create') for note in group)}: create"
-        else:
-            yield from group
 
 
 def _split_output(lines: Sequence[str]) -> tuple[list[str], dict[str, list[str]]]:
@@ -103,9 +90,7 @@ def _format_file(
         by_host = {host: _drop_comments(file.path, hunks[1:]) for host, hunks in by_host.items()}
     else:
         yield from (f"--- {file.path} (now){where}", f"+++ {file.path} (wanted)")
-    for line, hosts in _merge_lines(by_host):
-        is_shared = len(hosts) == len(by_host)
-        yield line if is_shared else f"[{format_host_list(hosts, everyone)}] {line}"
+    yield from format_merged_output(by_host, everyone)
 
 
 def _drop_comments(path: str, lines: Sequence[str]) -> Sequence[str]:
@@ -117,20 +102,3 @@ def _drop_comments(path: str, lines: Sequence[str]) -> Sequence[str]:
         for before, line in zip(["", *lines], lines, strict=False)
         if before.endswith("\\") or not (line == "+" or line.startswith("+#"))
     ]
-
-
-def _merge_lines(by_host: Mapping[str, Sequence[str]]) -> list[tuple[str, list[str]]]:
-    """Return all lines, each with the hosts that have it. Every host's lines keep their order."""
-    variants: dict[tuple[str, ...], list[str]] = {}
-    for host, lines in by_host.items():
-        variants.setdefault(tuple(lines), []).append(host)
-    merged: list[tuple[str, list[str]]] = []
-    for variant, hosts in variants.items():
-        before, merged = merged, []
-        matcher = SequenceMatcher(None, [line for line, _ in before], variant, autojunk=False)
-        for kind, start, end, first, last in matcher.get_opcodes():
-            if kind == "equal":
-                merged += ((line, [*others, *hosts]) for line, others in before[start:end])
-            else:
-                merged += [*before[start:end], *((line, hosts) for line in variant[first:last])]
-    return merged

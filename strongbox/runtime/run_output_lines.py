@@ -6,12 +6,22 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from difflib import SequenceMatcher
+from typing import TYPE_CHECKING
 
+from strongbox.operator_io.confirmation import shorten_changes
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.host_list_abbreviation import collapse_host_ranges, sort_naturally
 
-# How many files that change for the same reason are named; --diff shows them all.
+if TYPE_CHECKING:
+    from strongbox.engine.operations import ChangeCounts
+
+#: Begins each line below a step's name.
+STEP_INDENT = "  "
+# How many lines a step has without --diff, apart from destructive changes.
+_MAX_CHANGES = 20
+# How many different causes of a failure are named.
 _MAX_LISTED = 3
 # A failed command gives its reason in its first line or in its last lines. A failed start quotes
 # three logs.
@@ -58,48 +68,50 @@ def format_step(
     everyone: Collection[str] = (),
     width: int = 0,
 ) -> str:
-    """Return one line with a pyinfra operation's name, its hosts, and the reasons for its changes.
+    """Return a pyinfra operation's name and hosts, and below them a line for each change.
+
+    A long list is cut, except for its destructive changes.
 
     :param reasons: the operation's messages by host, including hosts on which it changes nothing.
-    :param width: that of the terminal. If the line is longer, each reason gets its own lines. A log
-        keeps the single line, which can be searched.
+    :param width: that of the terminal, at which lines are wrapped. A log keeps whole lines, which
+        can be searched.
     """
     hosts = sort_naturally({*changed, *reasons})
     where = (
         "" if len(hosts) == 1 and hosts[0] in name.split() else format_host_list(hosts, everyone)
     )
-    head = f"{name} [{where}]" if where else name
-    merged = _group_files_by_change_reason(
-        reason for host in hosts for reason in reasons.get(host, ())
-    )
-    line = f"{head}: {'; '.join(merged)}" if any(merged) else head
-    if not width or len(line) <= width:
-        return line
-    listed = (textwrap.indent(wrap_line(reason, width - 2), "  ") for reason in merged)
-    return "\n".join([wrap_line(head, width), *listed])
+    said = {host: [*dict.fromkeys(filter(None, reasons.get(host, ())))] for host in hosts}
+    changes = [*format_merged_output(said, everyone)]
+    shown = shorten_changes(changes, _MAX_CHANGES)
+    if omitted := len(changes) - len(shown):
+        shown.append(f"and {count_with_noun(omitted, 'more line')}, which --diff prints")
+    lines = [f"{name} [{where}]" if where else name, *(f"{STEP_INDENT}{it}" for it in shown)]
+    return "\n".join(wrap_line(line, width) if width else line for line in lines)
 
 
-def _group_files_by_change_reason(said: Iterable[str]) -> list[str]:
-    """Merge ``FILE: REASON`` lines so that each reason appears once, after all of its files.
+def format_merged_output(
+    said: Mapping[str, Sequence[str]], everyone: Collection[str]
+) -> Iterator[str]:
+    """Yield each line of the hosts once. One that not all of them have begins with its hosts."""
+    for line, hosts in _merge_lines(said):
+        yield line if len(hosts) == len(said) else f"[{format_host_list(hosts, everyone)}] {line}"
 
-    Consecutive reasons with the same files name those files only once.
-    """
-    subjects: dict[str, list[str]] = {}
-    for line in dict.fromkeys(said):
-        subject, colon, reason = line.rpartition(": ")
-        subjects.setdefault(f"{colon}{reason}", []).append(subject)
-    merged, previous = [], [""]
-    for reason, items in subjects.items():
-        merged.append(
-            reason.removeprefix(": ") if items == previous else f"{_abbreviate_list(items)}{reason}"
-        )
-        previous = items
+
+def _merge_lines(by_host: Mapping[str, Sequence[str]]) -> list[tuple[str, list[str]]]:
+    """Return all lines, each with the hosts that have it. Every host's lines keep their order."""
+    variants: dict[tuple[str, ...], list[str]] = {}
+    for host, lines in by_host.items():
+        variants.setdefault(tuple(lines), []).append(host)
+    merged: list[tuple[str, list[str]]] = []
+    for variant, hosts in variants.items():
+        before, merged = merged, []
+        matcher = SequenceMatcher(None, [line for line, _ in before], variant, autojunk=False)
+        for kind, start, end, first, last in matcher.get_opcodes():
+            if kind == "equal":
+                merged += ((line, [*others, *hosts]) for line, others in before[start:end])
+            else:
+                merged += [*before[start:end], *((line, hosts) for line in variant[first:last])]
     return merged
-
-
-def _abbreviate_list(items: Sequence[str]) -> str:
-    omitted = len(items) - _MAX_LISTED
-    return ", ".join([*items[:_MAX_LISTED], f"{omitted} more"] if omitted > 0 else items)
 
 
 def _group_hosts_by_output(said: Mapping[str, Sequence[str]]) -> dict[tuple[str, ...], list[str]]:
@@ -201,9 +213,15 @@ def _pick_most_telling_error_line(words: Sequence[str]) -> str:
 
 
 def format_run_summary(
-    changed: int, steps: int, hosts: int, verb: str, seconds: float | None = None
+    changed: int,
+    steps: int,
+    hosts: int,
+    verb: str,
+    seconds: float | None = None,
+    counts: ChangeCounts | None = None,
 ) -> str:
-    """Return the summary line of a run: how many steps changed something, on how many hosts.
+    """Return the summary line of a run: how many steps changed something on how many hosts, with
+    how many changes, restarts and destructive changes.
 
     :param verb: ``changed``, or ``would change`` for a plan.
     """
@@ -211,7 +229,13 @@ def format_run_summary(
     took = "" if seconds is None else f", {format_duration(seconds)}"
     if not changed:
         return f"nothing {verb}: {scope}{took}"
-    return f"{changed} of {scope} {verb} something{took}"
+    totals = (
+        f": {count_with_noun(counts.changes, 'change')}, "
+        f"{count_with_noun(counts.restarts, 'restart')}, {counts.destructive} destructive"
+        if counts
+        else ""
+    )
+    return f"{changed} of {scope} {verb} something{totals}{took}"
 
 
 def format_waiting_message(hosts: Collection[str], condition: str, seconds: float) -> str:

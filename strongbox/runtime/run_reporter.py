@@ -14,6 +14,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from traceback import walk_stack, walk_tb
 from typing import Any
@@ -30,7 +31,9 @@ from pyinfra_cli import prints
 
 from strongbox import version
 from strongbox.engine import pyinfra_patches
+from strongbox.engine.operations import ChangeCounts, get_change_counts
 from strongbox.engine.run_session import hosts_changed_by_operation
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime import (
@@ -58,6 +61,7 @@ _PYINFRA_DIRS = tuple(
     str(Path(str(module.__file__)).parent) + os.sep for module in (api, pyinfra_cli)
 )
 _TICK_S = 1.0
+_COLOURS = {"+": "green", "-": "red", "@": "cyan"}
 LinesByOperation = defaultdict[str, dict[str, list[str]]]
 
 
@@ -112,6 +116,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         self.began = self.step_began = time.monotonic()
         self.running = ""
         self.position = self.changes = 0
+        self.counts = ChangeCounts()
         self.is_condensed = False
         # By operation and host.
         self.reasons: LinesByOperation = defaultdict(dict)
@@ -180,7 +185,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             is_reason = record.funcName == "log" and not state.config.DIFF
             store = self.reasons if is_reason else self.details
             store[operation].setdefault(name, []).append(text)
-            self.announced.add((name, text))
+            self.announced.add((name, text.removesuffix(DESTRUCTIVE)))
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
         elif (name, run_output_lines.strip_done_marker(text)) not in self.announced:
@@ -225,7 +230,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             elif refusal := confirmation_prompt.prompt_for_confirmation():
                 print_message(refusal)
                 sys.exit(1)
-            self.began, self.changes = time.monotonic(), 0
+            self.began, self.changes, self.counts = time.monotonic(), 0, ChangeCounts()
             self.foreseen, self.reasons = self.reasons, defaultdict(dict)
         return False
 
@@ -239,22 +244,36 @@ class RunReporter(BaseStateCallback, logging.Handler):
         if not run_output_lines.is_non_barrier_step(name) or not (changed or details or reasons):
             return
         self.changes += bool(changed)
+        for host in changed:
+            counts = get_change_counts(operation, host)
+            self.counts.add(replace(counts, changes=counts.changes or 1))
         self.passed += self.warnings
         self.warnings.clear()
         everyone, width = self._list_host_names(), get_terminal_width()
-        print_wrapped_step(
-            run_output_lines.format_step(name, {*changed, *details}, reasons, everyone, width), name
-        )
+        step = run_output_lines.format_step(name, {*changed, *details}, reasons, everyone)
+        head, *changes = step.split("\n")
+        print_wrapped_step(head, name)
+        for line in changes:
+            print_message(
+                run_output_lines.wrap_line(line, width) if width else line,
+                "red" if line.endswith(DESTRUCTIVE) else None,
+            )
         if os.environ.get(run_diff.FULL_DIFF):
             lines = [*run_output_lines.format_grouped_output(details, everyone)]
         else:
-            lines, is_condensed = run_diff.condense_step_output(details, everyone)
+            lines, is_condensed = run_diff.condense_step_output(
+                {host: [] for host in changed} | details, everyone
+            )
             self.is_condensed |= is_condensed
         for line in lines:
             sign = re.sub(r"^\[.*?\] ", "", line)[:1]
+            colour = "red" if line.endswith(DESTRUCTIVE) else _COLOURS.get(sign)
+            line = f"{run_output_lines.STEP_INDENT}{line}"
             if width and sign not in "+-@ ":
                 line = run_output_lines.wrap_line(line, width)
-            print_message(line, {"+": "green", "-": "red", "@": "cyan"}.get(sign))
+            print_message(line, colour)
+        if state.config.DIFF:
+            print_message("")
 
     def _list_host_names(self) -> list[str]:
         return [host.name for host in state.activated_hosts]
@@ -270,11 +289,12 @@ class RunReporter(BaseStateCallback, logging.Handler):
                 "programs and new files' comments are left out: use --full-diff with `strongbox "
                 f"run`, or set {run_diff.FULL_DIFF}=1"
             )
+        self.counts.add(get_change_counts())
         print_message(
             run_output_lines.format_run_summary(
-                self.changes, len(self._list_step_names()), hosts, verb, seconds
+                self.changes, len(self._list_step_names()), hosts, verb, seconds, self.counts
             ),
-            "green",
+            "red" if self.counts.destructive else "green",
         )
 
     def operation_start(self, _state: Any, operation: str) -> None:  # type: ignore[override]

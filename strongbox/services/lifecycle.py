@@ -33,6 +33,7 @@ from strongbox.engine.operations import (
     Command,
     Commands,
     barrier,
+    count_changes,
     ensure_files_and_folders,
     is_host_in_limit,
     once_per_run,
@@ -243,6 +244,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """Return the commands that start or restart the service (*verb*) and wait until
         it serves.
         """
+        count_changes(restarts=verb == "restart")
         return start_unit_commands(
             node.layout.service,
             verb,

@@ -28,11 +28,13 @@ from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
     barrier,
+    count_changes,
     is_host_in_limit,
     once_per_run,
     report_change,
     require_fact,
 )
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.services.host.metadata_logs import (
     MetadataCopy,
     ObservedLog,
@@ -140,6 +142,7 @@ def _delete_conflicting_copy(quorum: RestoredQuorum, is_voter: bool) -> Commands
     if not state.is_executing:  # the volumes may be closed
         report_change(
             f"delete {copy.unit}'s copy of the metadata, if it conflicts with the other nodes'"
+            f"{DESTRUCTIVE}"
         )
         yield StringCommand("true")  # planning only needs to know that something may change
         return
@@ -159,5 +162,9 @@ def _delete_conflicting_copy(quorum: RestoredQuorum, is_voter: bool) -> Commands
             logger.warning,
         )
     clear_fact_cache()
+    count_changes(destructive=1)
     yield CallCommand(host_call(delete_metadata_log, copy, logs[host.name]))
-    host.log(f"{copy.unit}'s copy of the metadata was deleted: it fetches one when it starts")
+    host.log(
+        f"{copy.unit}'s copy of the metadata was deleted: it fetches one when it starts"
+        f"{DESTRUCTIVE}"
+    )

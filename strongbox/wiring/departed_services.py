@@ -29,6 +29,7 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.inventory.cluster import DeclaredHost
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.connect.files import WorkerLayout
 from strongbox.roles.controller.files import ControllerLayout
@@ -302,7 +303,9 @@ def remove_service(here: HostContext, service: DepartedService) -> Commands:
     """Delete what a stopped service has left on the host, except its audit log."""
     layout, unit = service.layout, f"{service.unit}.service"
     path = f"/etc/systemd/system/{unit}"
-    report_change(f"delete the unit, configuration, data, logs and keys of {service.unit}")
+    report_change(
+        f"delete the unit, configuration, data, logs and keys of {service.unit}{DESTRUCTIVE}"
+    )
     if state.is_executing and service.controller_id is not None:
         status = _fetch_quorum(here)
         if status is None or service.directory in (item.directory for item in status.voters):

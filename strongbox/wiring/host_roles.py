@@ -14,6 +14,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
 from strongbox.engine.operations import make_accounts_query
+from strongbox.inventory.service_catalog import UNITS
 from strongbox.roles.audit.files import UNIT as AUDIT_UNIT
 from strongbox.roles.audit.files import AuditedService, AuditHost, forwarder_keystore_path
 from strongbox.roles.audit.role import AuditHostRole
@@ -204,8 +205,11 @@ class SuitabilityHostRole(HostRole):
 
     def install(self) -> None:
         java_change_precheck.try_new_java(self.context.node.unit, self.context.java)
-        for item in host.loop(self.context.services):  # type: ignore[no-untyped-call]
-            RestartPrecheck(item).try_after_installation()
+        services = {item.node.unit: item for item in self.context.services}
+        # pyinfra joins the hosts' steps by their position in a loop, so each service keeps its own.
+        for unit in host.loop(UNITS):  # type: ignore[no-untyped-call]
+            if unit in services:
+                RestartPrecheck(services[unit]).try_after_installation()
         hybrid_key_exchange_precheck.try_new_tls_clients(self.context)
 
     @property
@@ -237,6 +241,7 @@ class SuitabilityHostRole(HostRole):
             partial(refuse_changed_classes, here),
             *(RestartPrecheck(item).try_if_installed for item in here.services),
             *(RestartPrecheck(item).warn_of_deleted_records for item in here.services),
+            *(RestartPrecheck(item).warn_of_sole_broker for item in here.services),
             partial(refuse_unfit_accounts, name, needs.accounts),
             self.warn_of_shared_main_volume,
         )

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING
 
-from pyinfra import logger, state
+from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
@@ -23,11 +22,12 @@ from strongbox.engine.host.text_file_probes import probe_properties_file
 from strongbox.engine.operations import (
     Commands,
     get_path_states,
-    once_per_run,
     report_change,
     require_fact,
+    warn_of_destructive_change,
 )
 from strongbox.roles.connectors.role import ConnectorsHostRole
+from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services import record_retention
 from strongbox.services.start_trial import make_start_trial_probe
 from strongbox.wiring.java_change_precheck import is_java_missing
@@ -94,6 +94,13 @@ class RestartPrecheck:
                 "Correct that setting, then run again"
             )
 
+    def warn_of_sole_broker(self) -> None:
+        """Warn if the run installs or restarts the only broker."""
+        if (node := self.here.broker) is None or len(node.brokers) > 1:
+            return
+        if self._is_restart_due() or self.here.observe_service().internal_port is None:
+            host.log(NO_REDUNDANCY, logger.warning)
+
     def warn_of_deleted_records(self) -> None:
         """Warn if a broker's next start shortens the retention of the records that it has."""
         if (node := self.here.broker) is None:
@@ -107,11 +114,10 @@ class RestartPrecheck:
         if records := record_retention.describe_deleted_records(
             *map(record_retention.derive_topic_retention, (current, node.settings.config))
         ):
-            line = (
+            warn_of_destructive_change(
                 f"kafka_config: with this run, Kafka deletes {records}, in every topic that "
-                "follows the brokers' default. This cannot be undone"
+                "follows the brokers' default"
             )
-            once_per_run(line, partial(logger.warning, line))
 
 
 @operation()

@@ -23,10 +23,10 @@ def test_twelve_brokers_restart_in_three_batches_then_the_controller_as_the_dry_
     cluster.grow(12)
     cluster.state["controller"] = 2
     expected = [[1, 4, 7, 10], [5, 8, 11], [3, 6, 9, 12], [2]]
-    dry = shown(ended(cluster.run("--dry"), 0, "Kafka: restart batch 4 of 4"))
+    dry = shown(ended(cluster.run("--dry"), 0, "Kafka: restart batch 4 of 4", ", 12 restarts, 0 "))
     assert sorted(dry[:3]) == sorted(expected[:3]) and dry[3:] == expected[3:]
     assert cluster.rounds() == []
-    assert shown(ended(cluster.run("-y"), 0)) == cluster.rounds() == dry
+    assert shown(ended(cluster.run("-y"), 0, ", 12 restarts, 0 ")) == cluster.rounds() == dry
     # One query confirms a batch and one checks it, however many brokers it has.
     assert re.search(r"ready \w+ ask ask( stop \w+){3}", " ".join(cluster.state["events"]))
     ended(cluster.run("-y"), 0, "nothing changed")

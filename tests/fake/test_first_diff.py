@@ -50,7 +50,9 @@ def plan(inventory, pyinfra, tmp_path):
 
 def test_first_diff_is_short_and_has_every_setting_of_the_full_diff(plan):
     short, full = plan(), plan(STRONGBOX_FULL_DIFF="1")
-    assert len(short.splitlines()) < 800
+    short, full = (re.sub(r"(?m)^  ", "", it) for it in (short, full))
+    assert len(short.splitlines()) < 900
+    assert "+# Authorization denials.\n" in full  # such words would begin a secret elsewhere
     assert "STRONGBOX_FULL_DIFF=1" in short and "+import " not in short and "+import " in full
     shown = {re.sub(r"^\[.*?\] ", "", line) for line in short.splitlines()}
     for path, text in re.findall(r"(?m)^\+\+\+ (\S+) .*\n@@.*\n((?:\+.*\n)+)", full):

@@ -44,7 +44,8 @@ barrier(name="barrier: all started", label="all started")
 server.shell(name="After", commands=["true"])
 """
 CHANGES = """\
-Configure [@fake/kafka1 @fake/kafka2 @fake/kafka3]: /etc/x: content
+Configure [@fake/kafka1 @fake/kafka2 @fake/kafka3]
+  /etc/x: content
 Start [all 6 hosts]
 After [all 6 hosts]
 """
@@ -64,6 +65,10 @@ def write(tmp_path):
 @pytest.fixture
 def deploy(write):
     return write(DEPLOY)
+
+
+TOTALS = "15 changes, 0 restarts, 0 destructive"
+PLAN = f"{CHANGES}3 of 4 steps on 6 hosts would change something: {TOTALS}\n"
 
 
 def said(result, deploy):
@@ -90,21 +95,21 @@ def test_no_confirmation_prompt_when_nothing_would_change(inventory, pyinfra, wr
     assert said(result, idle).startswith("nothing changed: 1 step on 6 hosts, ")
 
 
-def test_each_step_that_changes_something_is_one_line(inventory, pyinfra, deploy):
+def test_each_change_is_a_line_below_its_step(inventory, pyinfra, deploy):
     result = pyinfra(inventory, deploy, "-y")
     assert result.returncode == 0
     changes, last = said(result, deploy).rsplit("\n", 2)[:2]
     assert f"{changes}\n" == CHANGES
-    assert last.startswith("3 of 4 steps on 6 hosts changed something, ")
+    assert last.startswith(f"3 of 4 steps on 6 hosts changed something: {TOTALS}, ")
 
 
 def test_dry_run_lists_the_steps_that_would_change_something(inventory, pyinfra, deploy):
     result = pyinfra(inventory, deploy, "--dry")
     assert result.returncode == 0
-    assert said(result, deploy) == f"{CHANGES}3 of 4 steps on 6 hosts would change something\n"
+    assert said(result, deploy) == PLAN
     differences = said(pyinfra(inventory, deploy, "--dry", "--diff"), deploy)
-    assert "\n/etc/x: content\n--- /etc/x (now)\n+++ /etc/x (wanted)\n" in differences
-    assert "\n-old\n+new\n" in differences
+    assert "\n  /etc/x: content\n  --- /etc/x (now)\n  +++ /etc/x (wanted)\n" in differences
+    assert "\n  -old\n  +new\n\nStart [all 6 hosts]\n\n" in differences
     skipped = pyinfra(inventory, deploy, "--dry", "-y")
     assert skipped.returncode == 0
     assert "use --dry without -y to see what would change" in said(skipped, deploy)
@@ -113,8 +118,8 @@ def test_dry_run_lists_the_steps_that_would_change_something(inventory, pyinfra,
 @pytest.mark.parametrize(
     ("answer", "code", "last"),
     [
-        ("\n", 0, "changed something, "),
-        ("Yes\n", 0, "changed something, "),
+        ("\n", 0, f"changed something: {TOTALS}, "),
+        ("Yes\n", 0, f"changed something: {TOTALS}, "),
         ("no\n", 1, "nothing was changed: the answer was 'no', and only Enter, y or yes confirms"),
         ("", 1, "nothing was changed: use -y to apply without confirmation"),
     ],
@@ -125,7 +130,7 @@ def test_changes_are_shown_before_the_confirmation_prompt(
     result = pyinfra(inventory, deploy, answer=answer)
     assert result.returncode == code
     before, question, after = said(result, deploy).partition("Press Enter to apply these changes")
-    assert before == f"{CHANGES}3 of 4 steps on 6 hosts would change something\n"
+    assert before == PLAN
     assert question
     assert last in after.splitlines()[-1]
 
@@ -135,6 +140,39 @@ def test_pyinfras_own_prompt_takes_the_same_answers(inventory, pyinfra, deploy, 
     result = pyinfra(inventory, deploy, "-v", answer=answer)
     assert result.returncode == code
     assert ("Starting operation: Start" in result.stderr) is (code == 0)
+
+
+BUSY = """
+from pyinfra import host
+from pyinfra.api.operation import operation
+from strongbox.engine.operations import report_change, warn_of_destructive_change
+from strongbox.engine.run_session import connect_and_lock_hosts
+from strongbox.operator_io.confirmation import DESTRUCTIVE
+
+@operation()
+def users():
+    for number in range(100):
+        report_change(f"add user{number}")
+    if host.name == "@fake/kafka2":
+        report_change(f"remove ann{DESTRUCTIVE}")
+    yield "true"
+
+connect_and_lock_hosts()
+warn_of_destructive_change("Kafka deletes records")
+users(name="Users")
+"""
+
+
+@pytest.mark.parametrize("options", [["--dry"], ["-y"], [], ["--diff"]])
+def test_long_step_hides_no_destructive_change_and_every_run_counts_alike(
+    inventory, pyinfra, write, options
+):
+    path = write(BUSY)
+    *lines, last = said(pyinfra(inventory, path, *options, answer="y\n"), path).splitlines()
+    assert "something: 601 changes, 0 restarts, 2 destructive" in last
+    assert "  [@fake/kafka2] remove ann (destructive)" in lines
+    is_cut = "  and 80 more lines, which --diff prints" in lines
+    assert is_cut is ("--diff" not in options) is ("  add user99" not in lines)
 
 
 WORK = """
@@ -165,7 +203,8 @@ def test_progress_messages_of_an_operation_are_shown(inventory, pyinfra, write):
     assert result.returncode == 0
     assert said(result, path).splitlines()[:-1] == [
         "@fake/zk1: main: half of it is copied",
-        "Volumes: keys [@fake/zk1]: main: make a key",
+        "Volumes: keys [@fake/zk1]",
+        "  main: make a key",
     ]
 
 
@@ -179,7 +218,7 @@ def test_output_ends_with_the_failed_host_and_its_error(inventory, pyinfra, depl
     }
     result = pyinfra(inventory, deploy, "-y")
     assert result.returncode == 1
-    assert said(result, deploy).splitlines()[1:] == [
+    assert said(result, deploy).splitlines()[2:] == [
         "Start [@fake/kafka1 @fake/kafka3 @fake/zk1 @fake/zk2 @fake/zk3]",
         "@fake/kafka2 failed: Start",
         "    starting",

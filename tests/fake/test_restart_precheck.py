@@ -16,6 +16,7 @@ restart_precheck.RestartPrecheck._has_own_folders = lambda _: {installed}
 check = restart_precheck.RestartPrecheck(get_host_context(begin_deploy(), host.name))
 check.try_if_installed()
 check.warn_of_deleted_records()
+check.warn_of_sole_broker()
 check.try_after_installation()
 server.shell(name="write the configuration", commands=["true"])
 """
@@ -62,8 +63,41 @@ def test_jvm_options_that_would_fail_at_start_stop_the_run_without_showing_secre
 def test_dry_run_warns_once_that_a_shorter_log_retention_deletes_records(run):
     broker = OUTDATED | {"with_partitions": ["/srv/strongbox/kafka/data"]}
     result = run("--dry", broker=broker, retention={"log.retention.hours": "720"})
-    ended(result, 0, "Kafka deletes records older than 7 days (so far: 30 days)")
+    ended(result, 0, "Kafka deletes records older than 7 days (so far: 30 days)", ", 1 destructive")
     assert (result.stdout + result.stderr).count("Kafka deletes") == 1
+
+
+@pytest.mark.parametrize("broker", [OUTDATED | {"internal_port": 9093}, {"internal_port": 9093}])
+def test_sole_broker_is_warned_of_only_if_it_restarts(run, inventory, broker):
+    del inventory.groups["brokers"][1:]
+    inventory.everywhere(kafka_default_replication_factor=1, kafka_min_insync_replicas=1)
+    assert ("no redundancy" in ended(run("--dry", broker=broker), 0)) is ("running" in broker)
+
+
+TRIALS = """\
+from pyinfra import host
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.wiring import get_host_context, host_roles, restart_precheck
+
+host_roles.java_change_precheck.try_new_java = lambda *_: None
+restart_precheck.RestartPrecheck._is_software_installed = lambda _: False
+restart_precheck.RestartPrecheck._is_trial_due = lambda it: (
+    it.here.node.unit == "kafka" or it.here.name == "@fake/kafka1"
+)
+get_host_context(begin_deploy(), host.name).get_role(host_roles.SuitabilityHostRole).install()
+"""
+
+
+def test_trial_of_a_service_names_only_its_own_hosts(inventory, pyinfra, tmp_path):
+    """ZooKeeper is the first service of kafka1, and Kafka that of the other brokers."""
+    archive = {key: it for key, it in inventory.data("zk1").items() if "archive" in key}
+    inventory.groups["zookeepers"][0] = ("@fake/kafka1", {"zookeeper_id": 1, **archive})
+    (deploy := tmp_path / "trials.py").write_text(TRIALS)
+    ended(
+        pyinfra(inventory, str(deploy), "--dry"), 0,
+        "\nZooKeeper: try the new configuration [@fake/kafka1]\n",
+        "\nKafka: try the new configuration [@fake/kafka1 @fake/kafka2 @fake/kafka3]\n",
+    )  # fmt: skip
 
 
 @pytest.mark.parametrize(("installed", "how"), [(True, "--dry"), (False, "-y")])

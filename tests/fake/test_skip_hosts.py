@@ -39,7 +39,7 @@ def skip(*names):
             for name in ("site", "access", "patch_hosts", "rotate_certs", "unlock", "try_keys")
         ),
         ("move_partitions", "--data move_off=HOST"),
-        ("rotate_volume_keys", "Hosts cannot be skipped here: deploys/rotate_volume_keys.py needs"),
+        ("rotate_volume_keys", "command again. deploys/rotate_volume_keys.py needs"),
     ],
 )
 def test_unreachable_host_error_suggests_skip_hosts_or_says_why_it_cannot_help(

@@ -177,7 +177,7 @@ def test_wheel_and_readme_install_a_cluster_on_the_private_one_of_two_networks(c
     declared = (newcomer.folder / INVENTORY).read_text()
     assert all(f'"common_addresses": ["{it.address}"]' in declared for it in hosts)
     assert first.public_address in (newcomer.folder / "ssh_config.example").read_text()
-    assert len(newcomer.type("strongbox run site --dry --diff 2>&1 | cat").splitlines()) < 800
+    assert len(newcomer.type("strongbox run site --dry --diff 2>&1 | cat").splitlines()) < 900
 
     cluster.ssh("kafka1", "sed -i.whole /kafka2/d /etc/hosts")
     assert f"cannot resolve {second.fqdn}" in newcomer.type(newcomer.site, APPLY, code=1)

@@ -10,16 +10,21 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
+    count_changes,
+    count_listed_changes,
     fail_operation,
     lock_holder_pid,
+    mark_removals,
     report_change,
     should_print_changes,
 )
 from strongbox.engine.run_options import get_run_options
+from strongbox.operator_io.confirmation import shorten_changes
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
@@ -139,7 +144,10 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
         _log_diff(diff)
         _warn_of_undeclared_topic_settings(diff, wanted)
     if diff.changes:
-        report_change(f"{len(diff.changes)} change{'s' if len(diff.changes) > 1 else ''}")
+        clear_fact_cache()
+        count_listed_changes(diff.changes)
+        # A deleted topic is among the changes too.
+        count_changes(destructive=sum("this run deletes all" not in it for it in diff.losses))
         yield from change_access(question, wanted, diff.lasts_s)
     if diff.replicas:
         yield FunctionCommand(
@@ -162,7 +170,8 @@ def add_missing_acls(question: ServerConnection | str, wanted: DesiredAccess) ->
     if not changes:
         host.noop("the ACLs already exist")
         return
-    report_change("; ".join(changes))
+    for line in changes:
+        report_change(line)
     yield from change_access(question, wanted)
 
 
@@ -188,8 +197,8 @@ def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess)
 def _log_diff(found: AccessDiff) -> None:
     for line in found.losses:
         logger.warning(f"{host.print_prefix}{line}. This cannot be undone")
-    for lines in (found.changes, found.replicas):
-        shown = lines if host.state.print_noop_info else lines[:_MAX_CHANGES_SHOWN]
+    for lines in (mark_removals(found.changes), found.replicas):
+        shown = lines if host.state.print_noop_info else shorten_changes(lines, _MAX_CHANGES_SHOWN)
         omitted = len(lines) - len(shown)
         rest = [f"and {omitted} more, which -v prints"] if omitted else []
         for line in (*shown, *rest):

@@ -158,13 +158,10 @@ def sync_revocations(
             raise
         missing, unlisted = sorted(listed.principals), []
     operators = select_operators([*missing, *unlisted]) if of.block_on_workers else []
-    # Workers come first: once list and ACLs agree, a rerun finds nobody to block.
-    if of.block_on_workers and operators:
+    if operators:
         report_change(f"block {abbreviate(operators)} on all Connect workers")
-        yield FunctionCommand(of.block_on_workers, (operators,), {})
     if missing and in_kafka:
         report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
-        yield from change_access(question, DesiredAccess(acls=listed.deny_acls))
     if unlisted:
         report_change(
             f"add {abbreviate(unlisted)} to {listed.path}, as revoked in Kafka: commit the file"
@@ -172,6 +169,11 @@ def sync_revocations(
     if listed.invalid:
         numbers = abbreviate([str(number) for number in listed.invalid])
         report_change(f"remove what cannot be revoked from {listed.path}: line {numbers}")
+    # Workers come first: once list and ACLs agree, a rerun finds nobody to block.
+    if of.block_on_workers and operators:
+        yield FunctionCommand(of.block_on_workers, (operators,), {})
+    if missing and in_kafka:
+        yield from change_access(question, DesiredAccess(acls=listed.deny_acls))
     if unlisted or listed.invalid:
         yield FunctionCommand(_add_to_revocation_list, (of.folder, unlisted), {})
     elif not (operators or (missing and in_kafka)):

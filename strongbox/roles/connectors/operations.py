@@ -12,11 +12,14 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
+    count_listed_changes,
     lock_holder_pid,
+    mark_removals,
     report_change,
     should_print_changes,
 )
@@ -222,8 +225,8 @@ def apply_connector_diff(
     if not diff.changes:
         host.noop("connectors are as declared")
         return
-    count = len(diff.changes)
-    report_change(f"{count} change{'s' if count > 1 else ''}")
+    clear_fact_cache()
+    count_listed_changes(diff.changes)
     call = host_call(
         apply_connectors, connection, declared.desired, declared.secrets, lock_holder_pid(host)
     )
@@ -231,7 +234,7 @@ def apply_connector_diff(
 
 
 def _log_diff(diff: ConnectorDiff) -> None:
-    lines = [*diff.changes, f"unchanged: {diff.unchanged}"]
+    lines = [*mark_removals(diff.changes), f"unchanged: {diff.unchanged}"]
     if diff.undeclared:
         lines.append(f"undeclared connectors, which are kept: {abbreviate(diff.undeclared)}")
     if diff.paused:

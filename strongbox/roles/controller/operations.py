@@ -14,6 +14,7 @@ from strongbox.engine.file_plan import ManagedFile, NodeRefusal
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, report_change, should_print_changes
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum
 from strongbox.roles.controller import restart_safety
@@ -187,7 +188,7 @@ def stop_and_wipe_controller(node: ControllerHost) -> Commands:
     if not is_running_enabled_or_has_data(observed):
         host.noop("the controller is stopped and has no data")
         return
-    report_change("stop the controller and empty its data folder")
+    report_change(f"stop the controller and empty its data folder{DESTRUCTIVE}")
     if observed.running or observed.enabled:  # a reinstalled host has data, but no unit
         yield StringCommand(f"systemctl disable --quiet --now {node.layout.service}")
     yield StringCommand(f"find {node.layout.data} -mindepth 1 -delete")
@@ -234,7 +235,7 @@ def remove_voters(
     if not to_remove:
         host.noop("there are no voters to remove")
         return
-    report_change(f"remove {', '.join(map(str, to_remove))} from the voters")
+    report_change(f"remove {', '.join(map(str, to_remove))} from the voters{DESTRUCTIVE}")
     if not of_ours:
         yield _change_quorum(
             host_call(require_kafka_4_4_controllers, quorum.client, to_remove), *to_remove

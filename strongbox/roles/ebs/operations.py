@@ -18,6 +18,7 @@ from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
+    count_changes,
     ensure_files_and_folders,
     ensure_packages_and_accounts,
     host_error,
@@ -26,6 +27,7 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.engine.run_options import get_run_options
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
@@ -115,6 +117,7 @@ def ensure_ebs_kms_key(hosts: Hosts) -> Commands:
     if not plan.steps:
         host.noop(f"{plan.arn} is as declared")
         return
+    count_changes(len(plan.steps))
     if should_print_changes():
         for step in plan.steps:
             host.log(f"{plan.alias}: {step.value}")
@@ -153,6 +156,7 @@ def ensure_volumes_attached(hosts: Hosts) -> Commands:
     if not pending and not observed.blind:
         host.noop("volumes are attached")
         return
+    count_changes(sum(1 if disk else 2 for disk in pending.values()))
     if should_print_changes():
         for name, disk in pending.items():
             if disk is None:
@@ -294,6 +298,7 @@ def ensure_volumes_enlarged(hosts: Hosts) -> Commands:
             log(f"volume {name!r} ({disk.id}): {line}", level)
     if not due:
         host.noop("no volume has to be enlarged")
+    count_changes(len(due))
     for disk, size in due:
         yield _as_function_command(partial(enlarge_volume, aws, disk, size))
         _wait_for_size_on_host(aws, node, disk.id, size)
@@ -421,6 +426,7 @@ def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Comma
         host.noop(f"volume {volume!r} is encrypted under the key")
         return
     is_tried = bool(now and now.old and now.old.is_attached and ReencryptionStep.DETACH in steps)
+    count_changes(is_tried + len(steps), restarts=ReencryptionStep.STOP in steps)
     if should_print_changes():
         for planned in ([TRIAL] if is_tried else []) + [step.value for step in steps]:
             host.log(f"volume {volume!r}: {planned}")
@@ -521,8 +527,9 @@ def delete_replaced_volume(hosts: Hosts, volume: str) -> Commands:
     instances = [node.settings.instance for node in hosts.values()]
     existing = aws.list_volumes(node.cluster), aws.list_snapshots(node.cluster)
     snapshots = plan_old_volume_deletion(volume, get_ebs_key_arn(aws, node), instances, *existing)
+    count_changes(destructive=1)
     if should_print_changes():
-        host.log(f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}")
+        host.log(f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}{DESTRUCTIVE}")
     yield _as_function_command(
         lambda: reconcile.delete_volume_and_snapshots(aws, volume, snapshots)
     )

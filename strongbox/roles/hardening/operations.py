@@ -19,6 +19,7 @@ from strongbox.engine.file_plan import ManagedDirectory, PathKind
 from strongbox.engine.operations import (
     Command,
     Commands,
+    count_changes,
     get_path_states,
     host_distro,
     host_error,
@@ -92,6 +93,7 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
         return
     clear_fact_cache()
     commands = [*_build_hardening_commands(seen, steps)]
+    count_changes(len(commands))
     if should_print_changes():
         for description, _ in commands:
             host.log(description)
@@ -175,6 +177,7 @@ def ensure_files_private(node: HardenedHost) -> Commands:
         host.noop("file ownership and permissions are correct")
         return
     clear_fact_cache()
+    count_changes(len(paths))
     if should_print_changes():
         owners = {item.path: f"{item.owner}:{item.group}" for item in node.other_directories()}
         for path in paths:

@@ -55,14 +55,12 @@ def configure(node: BrokerHost) -> None:
 
 
 def warn_of_cves_and_broker_config(node: BrokerHost) -> None:
-    """Warn of open CVEs, weak OIDC application checks, a sole broker and an overridden rack.
+    """Warn of open CVEs, weak OIDC application checks and an overridden rack.
 
     Call on every host. Warnings about CVEs and OIDC are logged once per run.
     """
     for line in (*node.faults, *node.settings.oidc_impersonation_warnings):
         once_per_run(line, partial(host.log, line, logger.warning))
-    if len(node.brokers) == 1:
-        host.log(restart_safety.NO_REDUNDANCY, logger.warning)
     if (settings := node.settings).rack and settings.rack != settings.broker_rack:
         host.log(
             f"kafka_rack is {settings.rack!r}, but broker.rack in kafka_config overrides it with "

@@ -22,6 +22,7 @@ from strongbox.engine.operations import (
     report_change,
 )
 from strongbox.engine.wait_status import track_wait_status
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate, escape_unprintable
 from strongbox.protocol.java_properties import parse_java_properties
@@ -461,9 +462,9 @@ def sync_scram_users(node: BrokerHost) -> Commands:
             else "every user has the declared password"
         )
         return
-    for verb, slots in (("set", to_set), ("remove", diff.to_remove)):
+    for verb, slots, end in (("set", to_set, ""), ("remove", diff.to_remove, DESTRUCTIVE)):
         for name, mechanism in slots:
-            report_change(escape_unprintable(f"{verb} the password of {name} for {mechanism}"))
+            report_change(escape_unprintable(f"{verb} the password of {name} for {mechanism}{end}"))
     yield CallCommand(host_call(set_credentials, target, wanted))
 
 

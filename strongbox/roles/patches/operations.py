@@ -21,6 +21,7 @@ from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.host_identity import BY_UNLOCKING, HostIdentityError
 from strongbox.engine.operations import (
     Commands,
+    count_changes,
     host_distro,
     once_per_run,
     report_change,
@@ -122,6 +123,7 @@ def install_updates(node: PatchTarget) -> Commands:
     elif planned.java or planned.stale:
         report_change(f"restart {' and '.join(node.units)}: its Java or libraries changed")
     if not state.is_executing:
+        count_changes(restarts=len(node.units) if reboots or planned.java or planned.stale else 0)
         yield StringCommand("true")  # planning only needs to know that something changes
         return
     manager = host_distro().manager
@@ -139,6 +141,8 @@ def install_updates(node: PatchTarget) -> Commands:
             yield from _stop_services(node)
         yield StringCommand(manager.install_updates_command())
     current = node.fetch_pending_updates(whole=False)
+    if is_java or reboots or current.kernel or current.stale:
+        count_changes(restarts=len(node.units))
     if reboots or current.kernel:
         yield from node.opens()
         if not is_java:

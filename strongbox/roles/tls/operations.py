@@ -16,6 +16,7 @@ from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
+    count_changes,
     fail_operation,
     host_error,
     merge_file_writes,
@@ -91,13 +92,15 @@ def write_key_and_trust_stores(
         host.noop(f"{description} are up to date")
         return
     clear_fact_cache()
+    count_changes(len(due) + len(wrong_permissions))
     if should_print_changes():
         _log_planned_changes(reading.seen, due, wrong_permissions)
+    for base in abandoned:
+        report_change(f"{base}: remove the unused key that an interrupted run left")
     for path in wrong_permissions:
         group = certificates.get_owner(path)
         yield set_owner_and_mode_command(ManagedFile(path, b"", "root", group, MODE))
     for base in abandoned:
-        report_change(f"{base}: remove the unused key that an interrupted run left")
         yield _build_next_key_remove_command([base])
     if not state.is_executing:
         yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
@@ -374,9 +377,11 @@ def remove_obsolete_store_files(old: Mapping[str, StoreType], unused: Sequence[s
         return
     for base, kind in old.items():
         report_change(f"{base}: remove the files that are not {kind}")
-        yield _build_store_remove_command(base, [other for other in StoreType if other is not kind])
     for base in unused:
         report_change(f"{base}: remove the key and truststore, which nothing uses")
+    for base, kind in old.items():
+        yield _build_store_remove_command(base, [other for other in StoreType if other is not kind])
+    for base in unused:
         new_keys = keystores.key_awaiting_cert_path(base), keystores.next_key_path(base)
         yield _build_store_remove_command(base, StoreType, *new_keys)
 

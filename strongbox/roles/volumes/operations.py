@@ -21,6 +21,7 @@ from strongbox.engine.fact_cache import (
 from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
+    count_changes,
     host_error,
     once_per_run,
     read_cached_or_recheck,
@@ -30,6 +31,7 @@ from strongbox.engine.operations import (
     show_diff,
 )
 from strongbox.engine.run_options import is_urgent_run
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes import files, growth, plan
@@ -373,6 +375,8 @@ def ensure_volumes_mounted(
         host.noop("volumes are mounted")
         return
     clear_fact_cache()
+    due = [step for volume_steps in steps.values() for step in volume_steps]
+    count_changes(len(due) + len(blocks), destructive=sum(step.destroys_data for step in due))
     if should_print_changes():
         _log_planned_changes(volumes, observed, steps, blocks)
     if not state.is_executing:
@@ -470,8 +474,9 @@ def _log_planned_changes(
     blocks: Mapping[str, list[str]],
 ) -> None:
     for item in volumes.desired_volumes:
-        for line in plan.describe_volume_steps(item, steps[item.name], looked.get_disk(item.name)):
-            host.log(line)
+        lines = plan.describe_volume_steps(item, steps[item.name], looked.get_disk(item.name))
+        for step, line in zip(steps[item.name], lines, strict=True):
+            host.log(f"{line}{DESTRUCTIVE}" if step.destroys_data else line)
     for volume in volumes.luks_volumes:
         if any(step.action is VolumeAction.FORMAT for step in steps[volume.volume]):
             with suppress(OperatorError):  # the steps for the keys report a damaged backup

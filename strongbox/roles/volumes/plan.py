@@ -416,6 +416,10 @@ class VolumeStep:
     def __str__(self) -> str:
         return f"{self.action.value}, as {self.why.value}"
 
+    @property
+    def destroys_data(self) -> bool:
+        return self.action is VolumeAction.FORMAT and self.why is VolumeStepReason.WIPE_CONFIRMED
+
 
 def is_new_volume_setup(steps: Sequence[VolumeStep]) -> bool:
     """Return whether the planned actions set up a new volume. It holds no data, so other roles can
@@ -828,8 +832,18 @@ def choose_dm_crypt_flags(volume: Volume, rotational: bool) -> tuple[str, ...]:
 def describe_volume_steps(
     volume: DesiredVolume, steps: Sequence[VolumeStep], seen: ObservedDisk
 ) -> list[str]:
+    """Return a line for each step. The first names the disk, as does one that formats it, and no
+    reason is given twice.
+    """
     disk = volume.settings.device
     if seen.kernel:
         disk += f" ({seen.kernel}, {seen.size / GIB:.1f} GiB"
         disk += f", serial {seen.serial})" if seen.serial else ")"
-    return [f"volume {volume.name!r} on {disk}: {step}" for step in steps]
+    lines = []
+    for at, step in enumerate(steps):
+        where = f" on {disk}" if not at or step.action is VolumeAction.FORMAT else ""
+        is_explained = any(it.why is step.why for it in steps[:at]) and not step.destroys_data
+        lines.append(
+            f"volume {volume.name!r}{where}: {step.action.value if is_explained else step}"
+        )
+    return lines

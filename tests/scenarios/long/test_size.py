@@ -59,7 +59,7 @@ def move(stage):
     before = expected | {3: expected[3] * 49 // 50}
     until(lambda: _count_in_sync_replicas(stage.cluster) == before, "the new replicas", 2)
     with stage.busy():
-        stage.run("run move-partitions -y", max_lines=30)
+        stage.run("run move-partitions -y", max_lines=35)
     until(lambda: _count_in_sync_replicas(stage.cluster) == expected, "full ISRs", 2)
 
 
@@ -84,7 +84,7 @@ def renew_hosts(stage):
     before = {cluster.served_certificate(it, 9094) for it in cluster.hosts}
     options = "--data rotate=leaf --data rotate_again_after_minutes=0"
     with stage.busy():
-        stage.run(f"run rotate-certs -y {options}", max_lines=30, label="run rotate-certs")
+        stage.run(f"run rotate-certs -y {options}", max_lines=50, label="run rotate-certs")
     assert before.isdisjoint(cluster.served_certificate(it, 9094) for it in cluster.hosts)
 
 
@@ -92,7 +92,7 @@ def restart(stage):
     cluster, before = stage.cluster, stage.cluster.pids()
     cluster.declare(kafka_heap=f"{1024 + stage.applications // 50}m")
     with stage.busy():
-        stage.run("run site -y", max_lines=30, label="run site, rolling restart")
+        stage.run("run site -y", max_lines=45, label="run site, rolling restart")
         assert cluster.strongbox("status").startswith("lab: healthy\n")
     assert restarted_since(cluster, before) == {*cluster.brokers}
 

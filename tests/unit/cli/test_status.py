@@ -175,9 +175,11 @@ def test_hundreds_of_due_clients_are_summarized_and_hide_no_expired_one():
     ]
 
 
-def test_a_sole_broker_is_healthy_but_has_no_redundancy():
+def test_a_sole_brokers_lack_of_redundancy_is_noted_only_before_a_restart():
     status = replace(HEALTHY, hosts=HOSTS[1:])
-    healthy, note, *_ = format_status(status, list_findings(status))
+    assert "redundancy" not in "".join(format_status(status, list_findings(status)))
+    status = replace(status, hosts=[replace(it, pending_change="changed") for it in HOSTS[1:]])
+    healthy, _pending, _fix, note, *_ = format_status(status, list_findings(status))
     assert (healthy, "has no redundancy" in note) == ("pay: healthy", True)
 
 

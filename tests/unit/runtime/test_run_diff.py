@@ -7,7 +7,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.runtime.run_diff import condense_step_output
-from strongbox.runtime.run_output_lines import format_step
 
 TEXT = st.lists(st.sampled_from(["a", "b", "# c", "", "-- /x (now)", "++ /x (wanted)", "[h1] a"]))
 
@@ -42,17 +41,8 @@ def test_diff_of_a_new_properties_file_omits_only_comments_and_blank_lines():
 def test_diff_of_a_bundled_program_is_one_line_but_other_scripts_are_shown():
     path = "/usr/local/lib/strongbox-audit.py"
     assert condense(a=diff(path, ["x"], ["y"]), b=diff(path, ["x", "z"], ["y"]), c=["note"]) == [
-        "[c]",
-        "note",
+        "[c] note",
         f"+++ {path} (strongbox's program, +1 -1 lines) [a]",
         f"+++ {path} (strongbox's program, +1 -2 lines) [b]",
     ]
     assert "+y" in condense(a=diff("/usr/local/lib/theirs.py", ["x"], ["y"]))
-
-
-def test_on_a_terminal_a_long_step_has_a_line_for_each_reason():
-    reasons = {"h": ["delete the file ca/one.key.age", "delete the file ca/two.key.age"]}
-    assert format_step("Keys", ["h"], reasons, width=40).split("\n") == [
-        "Keys [h]", *(f"  {reason}" for reason in reasons["h"]),
-    ]  # fmt: skip
-    assert "\n" not in format_step("Keys", ["h"], reasons)

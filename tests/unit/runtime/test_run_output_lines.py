@@ -12,21 +12,26 @@ ALL = ("zk1", "kafka1", "kafka2", "kafka10")
     [
         (("Host: software", ALL, {}), "Host: software [all 4 hosts]"),
         (("Kafka: files", ["kafka10", "kafka2"], {}), "Kafka: files [kafka2 kafka10]"),
-        (("Kafka: restart kafka1", ["kafka1"], {"kafka1": ["restart: its files changed"]}),
-         "Kafka: restart kafka1: restart: its files changed"),
+        (("Kafka: restart kafka1", ["kafka1"], {"kafka1": ["its files changed"]}),
+         "Kafka: restart kafka1\n  its files changed"),
         (("Host: folders", ["kafka1", "kafka2"],
-              {"kafka1": ["/a: create", "/b: create"], "kafka2": ["/a: create", "/c: mode"]}),
-         "Host: folders [kafka1 kafka2]: /a, /b: create; /c: mode"),
-        (("Host: folders", ["zk1"], {"zk1": [f"/{number}: create" for number in range(9)]}),
-         "Host: folders [zk1]: /0, /1, /2, 6 more: create"),
-        (("Volumes: move", ["zk1"], {"zk1": ["main: stop", "main: copy", "main: x", "start"]}),
-         "Volumes: move [zk1]: main: stop; copy; x; start"),
+              {"kafka1": ["/b: create", "/z: create"], "kafka2": ["/c: mode", "/z: create"]}),
+         "Host: folders [kafka1 kafka2]\n  [kafka1] /b: create\n  [kafka2] /c: mode\n  /z: create"),
         # A step that changes no host, but has a message.
-        (("Volumes: open", [], {"zk1": ["left alone"]}), "Volumes: open [zk1]: left alone"),
+        (("Volumes: open", [], {"zk1": ["left alone"]}), "Volumes: open [zk1]\n  left alone"),
     ],
 )  # fmt: skip
-def test_step_is_formatted_as_one_line_with_its_hosts(step, said):
+def test_step_has_its_hosts_and_a_line_for_each_change(step, said):
     assert run_output_lines.format_step(*step, ALL) == said
+
+
+@pytest.mark.parametrize(
+    ("count", "last"), [(21, "  /20: create"), (22, "  and 2 more lines, which --diff prints")]
+)
+def test_step_is_cut_only_if_that_makes_it_shorter(count, last):
+    reasons = {"zk1": [f"/{number}: create" for number in range(count)]}
+    lines = run_output_lines.format_step("Host: folders", ["zk1"], reasons).splitlines()
+    assert (len(lines), lines[-1]) == (22, last)
 
 
 def test_identical_output_of_several_hosts_is_shown_once():

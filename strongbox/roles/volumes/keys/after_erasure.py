@@ -53,9 +53,11 @@ def remove_boot_entries(volume: LuksVolume, keys: VolumesHost) -> Commands:
         host.noop("no boot entry is left")
     if enabled:
         report_change(f"disable {', '.join(enabled)}")
+    for path in blocks:
+        report_change(f"{path}: remove the entries of {'all volumes' if is_all else volume.name}")
+    if enabled:
         yield StringCommand("systemctl disable --quiet", *(f"{it}.service" for it in enabled))
     for path, lines in blocks.items():
-        report_change(f"{path}: remove the entries of {'all volumes' if is_all else volume.name}")
         yield build_volume_step_command(host_call(replace_managed_block, path, lines), path)
 
 

@@ -22,9 +22,11 @@ from strongbox.engine.operations import (
     Commands,
     host_error,
     read_cached_or_recheck,
+    report_change,
     require_fact,
     should_print_changes,
 )
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
@@ -123,9 +125,9 @@ def _log_and_run_key_steps(
     volume: LuksVolume, keys: VolumesHost, steps: Iterable[plan.KeyStep | str], act: KeyAction
 ) -> Commands:
     clear_fact_cache()
-    if should_print_changes():
-        for step in steps:
-            host.log(f"{volume.name}: {step}")
+    for step in steps:
+        removes_key = isinstance(step, plan.KeyStep) and step.change is plan.KeyChange.KILL
+        report_change(f"{volume.name}: {step}{DESTRUCTIVE if removes_key else ''}")
     yield make_key_action_command(volume, keys, act)
 
 
@@ -330,7 +332,7 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
             f", and delete the key backups{condition}: snapshots of the disk then no longer open "
             "from the folder's current state"
         )
-    yield from _log_and_run_key_steps(volume, keys, [step], act)
+    yield from _log_and_run_key_steps(volume, keys, [f"{step}{DESTRUCTIVE}"], act)
 
 
 @operation()
