@@ -359,8 +359,8 @@ def _run(lab: Lab, messages: int, verify: bool, size: dict[str, Any]) -> None:
         "  python -m lab ssh kafka1 sudo kafka-cli topics --list\n"
         "  python -m lab exec -- python -m lab.load --messages 1000 \\\n"
         f"      --client {lab.clients.relative_to(PROJECT)}/demo/librdkafka.properties\n"
-        "  pyinfra inventories/lab.py deploys/site.py --dry --diff\n"
-        "  strongbox drift inventories/lab.py deploys/site.py"
+        "  strongbox run site -i inventories/lab.py --dry --diff\n"
+        "  strongbox drift -i inventories/lab.py"
     )
     if shown:
         click.echo("\n  ".join(["\nThis lab has shown:", *shown]))

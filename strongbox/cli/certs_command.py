@@ -16,6 +16,7 @@ from strongbox.cli.common import (
     CliError,
     InventoryFirstCommand,
     inventory_argument,
+    json_option,
     replace_inventory_placeholder,
 )
 from strongbox.operator_io.errors import OperatorError
@@ -23,7 +24,7 @@ from strongbox.operator_io.errors import OperatorError
 
 @click.command(cls=InventoryFirstCommand)
 @inventory_argument
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@json_option
 @click.option("--prometheus", metavar="FILE", default=None,
               type=click.Path(path_type=Path, dir_okay=False),
               help="Also write metrics to FILE, for node_exporter's "

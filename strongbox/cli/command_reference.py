@@ -11,6 +11,7 @@ import click
 
 from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
 from strongbox.cli.reference_pages import escape_markdown, escape_table_cell
+from strongbox.operator_io.suggested_commands import rewrite_help
 
 _HEAD = """\
 # Commands and deploys
@@ -25,7 +26,7 @@ named as in the inventory. [`strongbox completion`](#strongbox-completion) sets 
 _DEPLOYS_HEAD = """\
 ## Deploys
 
-Run a deploy as `pyinfra INVENTORY deploys/NAME.py`, or as [`strongbox run NAME`](#strongbox-run).
+Run a deploy as [`strongbox run NAME`](#strongbox-run), or as `pyinfra INVENTORY deploys/NAME.py`.
 If a run is interrupted, run the same command again to finish it. Both take these options:
 
 | Option | Description |
@@ -61,7 +62,7 @@ class HelpEntry:
 
 def list_deploy_help() -> list[HelpEntry]:
     paths = list_packaged_deploys().values()
-    return [HelpEntry(f"deploys/{path.name}", read_docstring(path)) for path in paths]
+    return [HelpEntry(f"deploys/{path.name}", rewrite_help(read_docstring(path))) for path in paths]
 
 
 def walk_command_contexts(

@@ -66,7 +66,8 @@ def choose_inventory(context: click.Context, given: str | None) -> str:
             )
         (inventory,) = found
     context.meta[INVENTORY_KEY] = shlex.quote(inventory)
-    context.find_root().with_resource(use_command_form(CommandForm(inventory, is_strongbox=True)))
+    form = CommandForm(inventory, is_strongbox=True, keeps_data=bool(context.params.get("as_json")))
+    context.find_root().with_resource(use_command_form(form))
     return inventory
 
 
@@ -95,7 +96,8 @@ optional_inventory = click.option(
 )
 #: For an `InventoryFirstCommand`.
 inventory_argument = click.argument("inventory", required=False)
-json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+#: Eager, as `choose_inventory` needs its value.
+json_option = click.option("--json", "as_json", is_flag=True, is_eager=True, help="Print JSON.")
 
 
 class InventoryFirstCommand(click.Command):

@@ -174,7 +174,7 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
       cryptsetup open /dev/disk/by-label/strongbox-VOLUME strongbox-VOLUME
 
     Anyone who sees the key can open the disk, so rotate it afterwards with
-    `deploys/rotate_volume_keys.py --data volumes_rotate=recovery`.
+    `strongbox run rotate-volume-keys --volumes-rotate recovery`.
 
     \b
     Example:
@@ -218,7 +218,7 @@ def rewrap(inventory: str) -> None:
     Run it after changing the recipients, the wrapping key or custody_kind. It can be interrupted
     and repeated at any time. The wrapped keys on the hosts are renewed separately, by
     deploys/rotate_volume_keys.py. A removed recipient may have kept keys: in that case, run that
-    deploy with `--data volumes_rotate=all`.
+    deploy with `--volumes-rotate all`.
 
     \b
     Example:

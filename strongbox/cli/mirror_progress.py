@@ -34,6 +34,7 @@ from strongbox_messages import load
 from strongbox.cli.common import CliError
 from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, format_client_error, main
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.suggested_commands import rewrite_data_as_flags
 
 # An out-of-range offset, which makes MirrorMaker start at the partition's beginning. Workers offer
 # no other way: they reject -1, and in Kafka 3.9 they never answer a request to delete an offset.
@@ -463,6 +464,7 @@ def report_lag_or_set_offsets(
             if offsets:
                 _write_offsets_file(Path(file), offsets)
                 start += f" --data {shlex.quote(f'connectors_offsets={Path(file).parent}')}"
+                start = rewrite_data_as_flags(start) if start.startswith("strongbox") else start
             yield f"to resume the workers of {target.name} from these offsets, run: {start}"
     if as_json:
         yield json.dumps(described, indent=2)

@@ -23,6 +23,7 @@ from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.engine.host_identity import CONFIRM_SETTING, IDENTITY_SETTING
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.secret_source import SecretSource
+from strongbox.operator_io.suggested_commands import format_flag
 from strongbox.project import declaration, kafka_archive, ssh_aliases
 from strongbox.project.host_survey import HostSurvey
 from strongbox.project.kafka_archive import ArchiveSource
@@ -241,7 +242,7 @@ def _print_next_steps(
     folder: Path, layout: str, notes: Sequence[str], application: str | None, tpms: Sequence[str]
 ) -> None:
     steps = [] if folder == Path.cwd() else [f"cd {shlex.quote(os.path.relpath(folder))}"]
-    enroll = f" --data {shlex.quote(f'{CONFIRM_SETTING}=' + ','.join(tpms))}" if tpms else ""
+    enroll = f" {format_flag(CONFIRM_SETTING)} {shlex.quote(','.join(tpms))}" if tpms else ""
     steps.append(f"strongbox run site{enroll}  # add --dry --diff for a preview")
     if application:
         steps += ["strongbox run access", f"strongbox clients issue {application}"]

@@ -12,6 +12,7 @@ from strongbox.cli.setting_rows import SettingRow as SettingRow
 from strongbox.cli.setting_rows import list_role_settings
 from strongbox.cli.setting_rows import list_setting_rows as list_setting_rows
 from strongbox.inventory.cluster import ROLES
+from strongbox.operator_io.suggested_commands import rewrite_help
 from strongbox.roles.volumes.plan import CONFIRMABLE, VolumeRefusalReason
 from strongbox.wiring.verification_inputs import list_all_checks
 
@@ -23,7 +24,7 @@ This page lists every setting with its type and default. To search it in a termi
 
 Write settings as Python values. From the highest precedence to the lowest, they come from:
 
-1. `--data KEY=VALUE` on the command line, or an option of `strongbox run`, for one run.
+1. An option of `strongbox run`, or else `--data KEY=VALUE`, for one run.
 2. The host's entry in the inventory.
 3. `group_data/GROUP.py`, for the hosts of that group.
 4. `group_data/all.py`, for all hosts.
@@ -88,7 +89,7 @@ def _render_settings_table(kind: str, found: Sequence[SettingRow]) -> Iterator[s
     yield f"\n| {kind} | Type | Default | Description |\n|---|---|---|---|\n"
     for row in found:
         name = row.key.rpartition(".")[2]
-        default, meaning = escape_table_cell(row.default), escape_table_cell(row.meaning)
+        default, meaning = map(escape_table_cell, (row.default, rewrite_help(row.meaning)))
         yield f"| `{name}` | {row.kind} | {default} | {meaning} |\n"
     for row in found:
         if row.nested:
@@ -134,7 +135,7 @@ _CONFIRMABLE_HEAD = """
 ## Disks that can be wiped after confirmation
 
 The disk contains data but is not in use. Declare another disk or, if the data is not needed, run
-once with the option at the end of the message: `--data volumes_wipe_confirm=HOST:SERIAL`. See
+once with the option at the end of the message: `--volumes-wipe-confirm HOST:SERIAL`. See
 [Volumes](volumes.md) for the procedure.
 
 """
@@ -176,6 +177,7 @@ def list_disk_refusal_reasons() -> list[tuple[VolumeRefusalReason, str, str]]:
 def render_disk_refusals_page() -> str:
     confirmable, others = [], []
     for reason, problem, remedy in list_disk_refusal_reasons():
+        remedy = rewrite_help(remedy)
         if reason in CONFIRMABLE:
             line = f"- {problem}{remedy and f': {remedy}'}"
             confirmable.append(textwrap.fill(line, 100, subsequent_indent="    ") + "\n")

@@ -20,26 +20,17 @@ from strongbox.cli.common import CliError, CliGroup, inventory_option
 from strongbox.cli.deploy_catalog import list_deploys, list_packaged_deploys, read_docstring
 from strongbox.cli.setting_rows import SettingRow, list_setting_rows
 from strongbox.inventory.loader import WRONG_FOLDER_HINT
-from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX, encode_data_value
+from strongbox.operator_io.suggested_commands import (
+    STARTED_BY_STRONGBOX,
+    encode_data_value,
+    format_flag,
+    has_flag,
+    rewrite_help,
+)
 from strongbox.operator_io.text import escape_controls
 from strongbox.runtime.host_selection import split_patterns
 from strongbox.runtime.run_diff import FULL_DIFF
 
-# A setting is an option if its description says "for one run", of the deploys that it names there.
-# These are options of further deploys, by key or by their role's prefix.
-_ALSO_OF = {
-    "rotate": "rotate-certs",
-    "migrate": "migrate-to-kraft",
-    "adopt": "adopt",
-    "move": "move-partitions",
-    "patch": "patch-hosts",
-    "access_delete_topics": "access",
-    "connectors_complete": "connectors",
-    "kafka_allow_unsafe_restart": "site patch-hosts migrate-to-kraft adopt ebs-reencrypt heap-dump",
-    "metrics_drop_host_sans": "site",
-    "volumes_header_confirm": "site unlock rotate-volume-keys restore-header erase-volumes",
-    "volumes_wipe_confirm": "site unlock",
-}
 _PASSED_FLAGS = {
     "dry": (["--dry"], "Show what would change, and change nothing."),
     "diff": (["--diff"], "Show the changes to files, with secrets masked."),
@@ -49,7 +40,7 @@ _PASSED_FLAGS = {
 _PASSED_LISTS = {
     "limit": ("HOST,...", "Only these hosts or groups. Can be repeated."),
     "exclude": ("HOST,...", "Leave out these hosts or groups. Can be repeated."),
-    "data": ("KEY=VALUE", "Override any setting for this run. Can be repeated."),
+    "data": ("KEY=VALUE", "Override a setting that has no option, for this run. Can be repeated."),
 }
 # pyinfra's own keys for passwords. strongbox's settings hold no secrets.
 _SECRET_KEY = re.compile(r"(ssh(_key)?|_sudo|_su)_password")
@@ -78,7 +69,7 @@ class _DeployGroup(CliGroup):
             formatter.write_dl([(name, _read_help(name).partition("\n")[0]) for name in names])
 
 
-@click.group(cls=_DeployGroup, subcommand_metavar="DEPLOY [OPTIONS]")
+@click.group(cls=_DeployGroup, options_metavar="", subcommand_metavar="DEPLOY [OPTIONS]")
 def run() -> None:
     """Run a deploy, which changes or checks the hosts.
 
@@ -95,22 +86,7 @@ def run() -> None:
 
 def list_deploy_settings(name: str) -> list[SettingRow]:
     """Return the settings that are options of a deploy. An operator's own deploy has all."""
-    is_own = name not in list_packaged_deploys()
-    return [
-        row
-        for row in list_setting_rows()
-        if (deploys := _find_deploys_of(row)) and (is_own or name in deploys)
-    ]
-
-
-def _find_deploys_of(row: SettingRow) -> set[str]:
-    if row.kind == "dictionary":
-        return set()
-    deploys = {*_ALSO_OF.get(row.key, _ALSO_OF.get(row.key.partition("_")[0], "")).split()}
-    if "for one run" not in row.meaning.lower():
-        return deploys
-    named = re.findall(r"deploys/(\w+)\.py", row.meaning)
-    return deploys | {name.replace("_", "-") for name in named} or {*list_packaged_deploys()}
+    return [row for row in list_setting_rows() if has_flag(name, row.key)]
 
 
 def _read_help(name: str) -> str:
@@ -120,12 +96,13 @@ def _read_help(name: str) -> str:
 
 def _build_command(name: str) -> click.Command:
     settings = list_deploy_settings(name)
+    confirmations = [row for row in settings if row.key.endswith("_confirm")]
     options = [
-        *map(_build_setting_option, settings),
         *(
             click.Option([*flags], is_flag=True, help=text)
             for flags, text in _PASSED_FLAGS.values()
         ),
+        *(_build_setting_option(row) for row in settings if row not in confirmations),
         *(
             click.Option([f"--{key}"], multiple=True, metavar=metavar, help=text)
             for key, (metavar, text) in _PASSED_LISTS.items()
@@ -139,19 +116,16 @@ def _build_command(name: str) -> click.Command:
         click.Option(
             ["--print-command"], is_flag=True, help="Print the pyinfra command, and run nothing."
         ),
+        *map(_build_setting_option, confirmations),
     ]
-    text = _rewrite_examples(_read_help(name), settings)
+    text = re.sub(r"(?m)^(?=Examples?:$)", "\b\n", rewrite_help(_read_help(name), name))
     callback = partial(_run_pyinfra, name, settings)
     return inventory_option(click.Command(name, callback=callback, params=[*options], help=text))
 
 
-def _flag_of(key: str) -> str:
-    return f"--{key.replace('_', '-')}"
-
-
 def _build_setting_option(row: SettingRow) -> click.Option:
     """Return a setting's option. Its value is None or empty unless it is given."""
-    flag = _flag_of(row.key)
+    flag = format_flag(row.key)
     example = re.search(rf"--data {row.key}=(\S+?)\.?(?: |$)", row.meaning)
     text = re.sub(r" ?For one run[^:]*: --data \S+", "", row.meaning)
     if row.kind == "boolean":
@@ -167,21 +141,6 @@ def _build_setting_option(row: SettingRow) -> click.Option:
         multiple=True,  # to notice a second value, which would silently replace the first
         help=text,
     )
-
-
-def _rewrite_examples(text: str, settings: Sequence[SettingRow]) -> str:
-    """Return a deploy's help, with its pyinfra commands written as `strongbox run`."""
-    text = re.sub(
-        r"pyinfra INVENTORY deploys/(\w+)\.py",
-        lambda found: f"strongbox run {found[1].replace('_', '-')}",
-        text,
-    )
-    for row in settings:
-        flag = _flag_of(row.key)
-        text = text.replace(f"--data {row.key}=True", flag).replace(
-            f"--data {row.key}=", f"{flag} "
-        )
-    return re.sub(r"(?m)^(?=Examples?:$)", "\b\n", text)
 
 
 def _list_overrides(settings: Sequence[SettingRow], values: Mapping[str, Any]) -> Iterator[str]:
@@ -204,7 +163,7 @@ def _list_overrides(settings: Sequence[SettingRow], values: Mapping[str, Any]) -
         if row.kind == "list":
             value = [name.strip() for item in value for name in item.split(",") if name.strip()]
         if keys & {row.key, *row.former} or (isinstance(value, tuple) and len(value) > 1):
-            raise click.UsageError(f"{_flag_of(row.key)} is given twice: give it one value")
+            raise click.UsageError(f"{format_flag(row.key)} is given twice: give it one value")
         yield f"{row.key}={encode_data_value(value[0] if isinstance(value, tuple) else value)}"
 
 

@@ -17,6 +17,7 @@ from pydantic.fields import FieldInfo
 from strongbox.engine.setting_aliases import RenamedValue, current_and_former_keys
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import ROLES
+from strongbox.operator_io.suggested_commands import rewrite_help
 
 _KINDS = {str: "string", int: "integer", bool: "boolean", float: "number"}
 
@@ -67,7 +68,7 @@ class SettingRow:
         ]
         lines = (
             line
-            for text in ("; ".join(facts).replace("`", ""), self.meaning)
+            for text in ("; ".join(facts).replace("`", ""), rewrite_help(self.meaning))
             for line in textwrap.wrap(
                 text, max(width - 4, 20), break_long_words=False, break_on_hyphens=False
             )

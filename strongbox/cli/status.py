@@ -18,6 +18,7 @@ from strongbox.cli.common import (
     EXIT_UNKNOWN,
     InventoryFirstCommand,
     inventory_argument,
+    json_option,
     replace_inventory_placeholder,
 )
 from strongbox.cli.status_findings import ClusterStatus, Finding, HostStatus, list_findings
@@ -29,7 +30,7 @@ _MAX_CLIENTS_SHOWN = 10
 
 @click.command(cls=InventoryFirstCommand)
 @inventory_argument
-@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+@json_option
 @click.option("--timeout", default=5, show_default=True, type=click.IntRange(1), metavar="SECONDS",
               help="How long a host may take to accept a connection.")  # fmt: skip
 def status(inventory: str, as_json: bool, timeout: int) -> None:

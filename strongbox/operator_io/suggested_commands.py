@@ -2,8 +2,9 @@
 
 A message is written without knowing how the run was started. It names a deploy as
 ``pyinfra INVENTORY deploys/NAME.py``, as ``deploys/NAME.py``, or as ``strongbox run NAME`` in
-backquotes, and gives other commands ``-i INVENTORY``. It is rewritten when it is printed, so stored
-reports and the files on hosts do not depend on who made them.
+backquotes, a setting as ``--data KEY=VALUE``, and gives other commands ``-i INVENTORY``. It is
+rewritten when it is printed, so stored reports and the files on hosts do not depend on who made
+them.
 
 `strongbox --help` loads this module, so it must import nothing heavy.
 """
@@ -39,6 +40,82 @@ _PLACEHOLDER = re.compile(
 )
 # The options that `strongbox run` and pyinfra share. Each other one is a setting.
 _SHARED_OPTIONS = re.compile(r"--(dry|diff|yes|json|data|limit|exclude)|-y|-v+")
+# The settings that are options of every deploy in `strongbox run`.
+_FLAGS_OF_ALL = "custody_stale_confirm skip_hosts"
+# The further ones of each deploy.
+_FLAGS = {
+    "access": "access_delete_topics",
+    "adopt": "adopt_finalise adopt_quiet_hours adopt_replace adopt_rollback "
+    "kafka_allow_unsafe_restart",
+    "connectors": "connectors_complete connectors_offsets",
+    "ebs-reencrypt": "ebs_delete_old kafka_allow_unsafe_restart",
+    "erase-volumes": "volumes_decommission volumes_erase_confirm volumes_header_confirm",
+    "heap-dump": "hardening_heap_dump kafka_allow_unsafe_restart",
+    "migrate-to-kraft": "kafka_allow_unsafe_restart migrate_finalise migrate_rollback",
+    "move-partitions": "move_cancel move_min_replicas move_off move_throughput_mib",
+    "patch-hosts": "kafka_allow_unsafe_restart patch_reboot patch_within_days",
+    "prove": "evidence_prove",
+    "reencrypt-volumes": "volumes_reencrypt_confirm",
+    "restore-header": "volumes_header_confirm volumes_restore",
+    "rotate-certs": "rotate rotate_again_after_minutes rotate_ca rotate_cut_off rotate_lost_keys "
+    "rotate_siem_trusts rotate_without rotate_without_chain",
+    "rotate-volume-keys": "volumes_header_confirm volumes_keyslot_confirm volumes_rotate",
+    "site": "common_identity_confirm kafka_allow_unsafe_restart metrics_drop_host_sans "
+    "volumes_header_confirm volumes_wipe_confirm",
+    "unlock": "common_identity_confirm volumes_header_confirm volumes_snapshot_confirm "
+    "volumes_wipe_confirm",
+    "verify": "audit_reset audit_reset_reason",
+}
+# Not a value in JSON, which only --data decodes.
+_DATA = re.compile(
+    r"--data\s(?P<quote>'?)(?P<key>\w+)=(?![\s\"\[{]|$)"
+    r"(?P<switch>(?i:true|false)(?=[.,;:)]*(?:[\s`]|$)))?"
+)
+_COMMAND = re.compile(r"strongbox run ([a-z-]+)|deploys/(\w+)\.py")
+
+
+def has_flag(deploy: str, key: str) -> bool:
+    """Return whether a setting is an option of ``strongbox run DEPLOY``.
+
+    :param deploy: any name but that of one of strongbox's deploys has the options of them all.
+    """
+    is_packaged = deploy.replace("-", "_") in _list_deploy_names()
+    flags = [_FLAGS.get(deploy, "")] if is_packaged else _FLAGS.values()
+    return key in " ".join([_FLAGS_OF_ALL, *flags]).split()
+
+
+def format_flag(key: str) -> str:
+    return f"--{key.replace('_', '-')}"
+
+
+def rewrite_data_as_flags(text: str, deploy: str = "") -> str:
+    """Return a text with ``--move-off HOST`` for ``--data move_off=HOST``, wherever the deploy
+    that the line has named last has such an option.
+
+    :param deploy: the one that is meant if the line has named none.
+    """
+
+    def rewrite(found: re.Match[str]) -> str:
+        line = text[: found.start()].rpartition("\n")[2]
+        named = ["".join(names).replace("_", "-") for names in _COMMAND.findall(line)]
+        is_of_pyinfra = re.search(r"\bpyinfra [^`]*\.py[^`]*$", line)
+        if is_of_pyinfra or not has_flag([deploy, *named][-1], key := found["key"]):
+            return found[0]
+        if switch := found["switch"]:
+            return format_flag(key if switch.lower() == "true" else f"no_{key}")
+        return f"{format_flag(key)} {found['quote']}"
+
+    return _DATA.sub(rewrite, text)
+
+
+def rewrite_help(text: str, deploy: str = "") -> str:
+    """Return a help text with its pyinfra commands and settings as ``strongbox run`` takes them."""
+    text = re.sub(
+        r"(?:pyinfra INVENTORY |(?=\S+ --data ))deploys/(\w+)\.py",
+        lambda found: f"strongbox run {found[1].replace('_', '-')}",
+        text,
+    )
+    return rewrite_data_as_flags(text, deploy)
 
 
 @dataclass(frozen=True)
@@ -48,11 +125,15 @@ class CommandForm:
     :param inventory: its path, as typed.
     :param is_strongbox: False for a ``pyinfra`` command.
     :param chdir: pyinfra's option of that name.
+    :param deploy: the one that is running, by its name in ``strongbox run``.
+    :param keeps_data: ``--data`` stays, as programs read the output.
     """
 
     inventory: str
     is_strongbox: bool = False
     chdir: str = ""
+    deploy: str = ""
+    keeps_data: bool = False
 
     def rewrite(self, text: str) -> str:
         """Return a message with its commands in this form."""
@@ -62,6 +143,8 @@ class CommandForm:
             text = _RUN.sub(self._run_as_pyinfra, text)
         if self.is_strongbox and "deploys/" in text:
             text = _DEPLOY.sub(self._deploy_as_run, text)
+        if self.is_strongbox and not self.keeps_data:
+            text = rewrite_data_as_flags(text, self.deploy)
         return _PLACEHOLDER.sub(self._fill_in, text) if "INVENTORY" in text else text
 
     def _is_inventory_implied(self) -> bool:

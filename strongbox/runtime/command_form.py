@@ -34,7 +34,10 @@ def follow_command_line(options: Mapping[str, Any]) -> None:
     if not (options.get("operations") and options.get("inventory")) or _rewrite in logger.filters:
         return
     is_strongbox = bool(os.environ.pop(STARTED_BY_STRONGBOX, ""))
-    set_command_form(CommandForm(options["inventory"], is_strongbox, options.get("chdir") or ""))
+    # Either deploys/NAME.py, or strongbox.deploys.NAME.
+    name = re.split(r"[/.]", options["operations"][0].removesuffix(".py"))[-1].replace("_", "-")
+    chdir = options.get("chdir") or ""
+    set_command_form(CommandForm(options["inventory"], is_strongbox, chdir, name))
     logger.addFilter(_rewrite)
 
 

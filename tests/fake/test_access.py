@@ -25,10 +25,13 @@ def test_added_and_removed_acls_and_undeclared_topics_are_listed(inventory, pyin
     others = NOTHING | {"topics": [f"old{number}" for number in range(12)]}
     answer(inventory, changes=BOTH, others=others)
     lines = ended(pyinfra(inventory, ACCESS, "--dry"), 0).splitlines()
-    assert [line for line in lines if line[:1] in "+-" and "-->" not in line] == BOTH
-    assert "already as declared: topics 1, ACLs 9998, quotas 0" in lines
+    assert [it for it in lines if it[:3] in ("  +", "  -")] == [
+        f"  {BOTH[0]}",
+        f"  {BOTH[1]} (destructive)",
+    ]
+    assert "  already as declared: topics 1, ACLs 9998, quotas 0" in lines
     (line,) = [line for line in lines if "undeclared" in line]
-    assert line.startswith("undeclared topics are kept: old0, old1")
+    assert line.startswith("  undeclared topics are kept: old0, old1")
     assert line.endswith("old9 and 2 more")
 
 
@@ -38,6 +41,20 @@ def test_long_list_of_changes_is_cut_off_after_50(inventory, pyinfra):
     brief = ended(pyinfra(inventory, ACCESS, "--dry"), 0, "and 10 more, which -v prints")
     assert brief.count("Read topic a") == brief.count("lacks replicas") == 50
     ended(pyinfra(inventory, ACCESS, "--dry", "-v"), 0, "+ a59: Read topic a")
+
+
+def test_long_list_hides_no_removal_and_counts_a_changed_value_once(inventory, pyinfra):
+    changes = [f"+ a{number}: Read topic a" for number in range(3000)]
+    changes += ["- topic b: retention.ms=9", "+ topic b: retention.ms=5", "- c: Read group x=y"]
+    changes += ["- topic d, with all its messages"]
+    losses = ["topic d: this run deletes all its records", "topic b: Kafka deletes old records"]
+    answer(inventory, changes=changes, losses=losses)
+    output = ended(
+        pyinfra(inventory, ACCESS, "--dry"), 0,
+        "  - c: Read group x=y (destructive)\n  - topic d, with all its messages (destructive)\n",
+        "topic b: Kafka deletes old records", ": 3003 changes, 0 restarts, 3 destructive\n",
+    )  # fmt: skip
+    assert len(output.splitlines()) < 65
 
 
 def test_replication_factor_mismatch_fails_the_run_after_other_changes_are_applied(
@@ -69,7 +86,7 @@ def test_drift_lists_additions_and_removals_and_exits_with_2(inventory, pyinfra)
     answer(inventory, changes=BOTH)
     result = pyinfra(inventory, ACCESS, "-q", before=DRIFT)
     assert result.returncode == 2, result.stderr
-    assert {*BOTH} <= {*result.stdout.splitlines()}
+    assert {f"  {BOTH[0]}", f"  {BOTH[1]} (destructive)"} <= {*result.stdout.splitlines()}
 
 
 @pytest.mark.parametrize("next_host", ["connected", "isolated", "down"])

@@ -162,9 +162,9 @@ def current(cluster):
 
 def test_brokers_reboot_in_batches_after_zookeeper_has_rebooted_one_at_a_time(current):
     dry = ended(current.run("--dry", *REBOOT, deploy=PATCH), 0, "Packages on @fake/zk1")
-    assert shown(dry) == RACKS
+    assert shown(dry) == RACKS and ", 9 restarts, " in dry
     assert current.state["boots"] == {}
-    ended(current.run("-y", *REBOOT, deploy=PATCH), 0)
+    ended(current.run("-y", *REBOOT, deploy=PATCH), 0, ", 9 restarts, ")
     assert current.rounds("zk") == [[2], [3], [1]]
     assert current.rounds() == RACKS
     events = current.state["events"]

@@ -218,10 +218,10 @@ def test_failed_revocation_keeps_the_issued_certificate_record(recorded, revoke)
 @pytest.mark.parametrize(
     ("words", "remedy"),
     [
-        (("admin", "--operator"), "rotate_ca=cluster --data rotate_cut_off=admin@operators"),
-        (("admin@operators",), "rotate_ca=cluster --data rotate_cut_off=admin@operators"),
-        (("prometheus@metrics",), "--data rotate_cut_off=prometheus@metrics"),
-        (("kafka1.fake.test",), "cluster.py --data rotate=ca\n"),
+        (("admin", "--operator"), "--rotate-ca cluster --rotate-cut-off admin@operators"),
+        (("admin@operators",), "--rotate-ca cluster --rotate-cut-off admin@operators"),
+        (("prometheus@metrics",), "--rotate-cut-off prometheus@metrics"),
+        (("kafka1.fake.test",), "cluster.py --rotate ca\n"),
     ],
 )
 def test_revoking_a_super_user_is_refused_with_the_alternative(revoke, words, remedy):

@@ -456,7 +456,7 @@ def test_only_a_new_folder_overrides_lax_checking_of_a_bastion(operator, words):
 def test_hosts_with_a_tpm_are_declared_to_prove_their_identity(operator):
     for name in ("one", "three"):
         operator.hosts[name].answer = f"tpm yes\n{survey(name)}"
-    step = "strongbox run site --data common_identity_confirm=one,three"
+    step = "strongbox run site --common-identity-confirm one,three"
     ended(operator.new(*DISKS), 0, "TPM found on one, three", step)
     controllers, brokers = operator.inventory()
     found = {name: it.get("common_host_identity") for name, it in (controllers | brokers).items()}

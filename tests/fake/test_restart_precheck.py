@@ -80,6 +80,7 @@ from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context, host_roles, restart_precheck
 
 host_roles.java_change_precheck.try_new_java = lambda *_: None
+host_roles.hybrid_key_exchange_precheck.try_new_tls_clients = lambda _: None
 restart_precheck.RestartPrecheck._is_software_installed = lambda _: False
 restart_precheck.RestartPrecheck._is_trial_due = lambda it: (
     it.here.node.unit == "kafka" or it.here.name == "@fake/kafka1"

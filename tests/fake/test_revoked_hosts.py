@@ -135,7 +135,7 @@ def test_removed_host_loses_every_certificate_and_the_others_none(cluster, revok
     own = [("kafka1", "/internal"), ("kafka1", "/client"), ("c1", "/controller"), ("w1", "/rest")]
     stolen = [cluster.issue_like(*it, second, common_name=_GONE) for it in own]
     stolen += [cluster.issue_like("w1", it, second) for it in ("/kafka", "/connector-shop")]
-    ended(revoke(f"--host {_GONE} --dry"), 0, "would be revoked: all certificates", "rotate=ca")
+    ended(revoke(f"--host {_GONE} --dry"), 0, "would be revoked: all certificates", "--rotate ca")
     assert not cluster.list_entries()
     _assert_unconfirmed(revoke(f"--host {_GONE.upper()}."))
     assert all(map(cluster.is_revoked, stolen))
@@ -266,7 +266,7 @@ def test_shared_certificates_stay_if_a_worker_is_skipped_or_an_application_has_o
     cluster.inventory.everywhere(connectors={"shop": _CONNECTOR | {"same_as_certificate": True}})
     said = ended(revoke(f"--host {_GONE} --dry"), 0, "an application shares it", "of CN=connect,")
     assert "of CN=shop" not in said
-    ended(revoke("--connector shop --superseded"), 1, "rotate_ca=clients")
+    ended(revoke("--connector shop --superseded"), 1, "--rotate-ca clients")
     result = revoke(f"--host {_GONE} --dry --skip-hosts w2", down=["w2"])
     assert "of CN=connect," not in ended(result, 0, f"of CN={_GONE}", "when w2 is back")
 

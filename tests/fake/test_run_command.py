@@ -123,7 +123,7 @@ advise()
         (
             ["strongbox", "run", "advise"],
             ["reason: run `strongbox run unlock`", "INVENTORY: run `strongbox run access`",
-             "next: strongbox run site\n", "fix: strongbox run rotate-certs --data rotate=ca"],
+             "next: strongbox run site\n", "fix: strongbox run rotate-certs --rotate ca"],
         ),
         (
             ["pyinfra", "inventories/fake.py", "deploys/advise.py"],
@@ -149,7 +149,7 @@ def test_drift_suggests_strongbox_run_with_the_inventory_if_there_are_several(
     (folder / "inventories/staging.py").touch()
     words = ["strongbox", "drift", "inventories/fake.py", "advise"]
     result = forked_run(ready, tmp_path, words, cwd=folder)
-    ended(result, 1, "fix: strongbox run rotate-certs -i inventories/fake.py --data rotate=ca")
+    ended(result, 1, "fix: strongbox run rotate-certs -i inventories/fake.py --rotate ca")
 
 
 def test_every_data_key_in_the_manual_is_an_option_of_some_deploy():

@@ -171,7 +171,7 @@ def test_a_power_cut_loses_no_record(shared, tmp_path):
     with shared.under_load("cut", tmp_path / "done", RATE) as report:
         shared.tool("cut", host)
         status = shared.python("-m", "strongbox", "status", INVENTORY)
-        assert f"--data skip_hosts={host} to deploys" in status.stdout, status.stdout
+        assert f"--skip-hosts {host} to deploys" in status.stdout, status.stdout
         # This needs the quorum, and waits for it.
         shared.kafka("topics", "--create", "--topic", "meanwhile", "--replica-assignment", "1:3")
         assert changed(shared.site("--data", f"skip_hosts={host}")) == {}

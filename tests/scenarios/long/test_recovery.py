@@ -221,7 +221,7 @@ def test_old_headers_need_a_confirmation(cluster):
         assert "strongbox help backup" in cluster.refused(deploy)
     unlock = ("-m", "strongbox", "run", "unlock", "-y", "--volumes-snapshot-confirm")
     assert "is not this cluster's name" in said(cluster.python(*unlock, "other"))
-    assert f"volumes_header_confirm={REENCRYPTED}" in said(cluster.python(*unlock, "lab"))
+    assert f"--volumes-header-confirm {REENCRYPTED}" in said(cluster.python(*unlock, "lab"))
     assert {*cluster.everywhere("findmnt /srv/strongbox || :").values()} == {""}
     cluster.strongbox(*unlock[2:], "lab", "--data", f"volumes_header_confirm={REENCRYPTED}")
     assert all(cluster.everywhere("findmnt /srv/strongbox").values())

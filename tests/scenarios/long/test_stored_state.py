@@ -76,7 +76,7 @@ def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
     unlock = ("run", "unlock", "-y", "--volumes-snapshot-confirm", "lab")
     refusal = said(cluster.python("-m", "strongbox", *unlock))
     assert "header backup is not listed" in refusal
-    cluster.strongbox(*unlock, "--data", re.search(r"volumes_header_confirm=[\w./]+", refusal)[0])
+    cluster.strongbox(*unlock, *re.search(r"--volumes-header-confirm [\w./]+", refusal)[0].split())
     cluster.strongbox("run", "site", "-y")
     cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
     _assert_chain_and_crl_work(cluster)

@@ -2,12 +2,14 @@
 
 import re
 import shlex
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, manual, reference_pages
+from strongbox.cli.deploy_catalog import read_docstring
 from strongbox.inventory.cluster import FORMER_KEYS
 from tests.unit.cli.help_support import parse, run
 from tests.unit.engine.settings_support import cluster
@@ -40,6 +42,9 @@ def test_each_command_has_a_summary_and_examples_that_parse(entry, tmp_path, mon
     (tmp_path / "siem-export.jsonl").touch()
     assert entry.text.split("\n\n")[0] == entry.summary and entry.summary.endswith(".")
     found = examples(entry)
+    if entry.name.startswith("deploys/"):
+        # The source has the same examples for pyinfra, whose settings are validated below.
+        found += examples(replace(entry, text=read_docstring(PROJECT / "strongbox" / entry.name)))
     own = "strongbox prove" if entry.name == "deploys/prove.py" else entry.name
     assert any(own in " ".join(words) for words in found)
     for words in found:

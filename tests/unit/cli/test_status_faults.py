@@ -20,7 +20,7 @@ from strongbox.roles.tls.expiry_report import CertificateLocation, CertificateSt
 from tests.scenarios import status_faults_support as table
 from tests.scenarios.status_faults_support import FAULTS, HEALTHY, observe
 
-_FORM = CommandForm("inventories/lab.py", is_strongbox=True)
+_FORM = CommandForm("inventories/lab.py", is_strongbox=True, keeps_data=True)  # as with --json
 
 
 @pytest.fixture(autouse=True)

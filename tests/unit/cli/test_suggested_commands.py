@@ -3,18 +3,27 @@
 import ast
 import re
 import shlex
+from dataclasses import replace
 from pathlib import Path
 
+import click
 import pytest
 from click.testing import CliRunner
 
 import strongbox
 from strongbox.cli import main
 from strongbox.cli.cluster_folder import ClusterFolder
-from strongbox.cli.common import CliError
+from strongbox.cli.common import CliError, inventory_option, json_option
 from strongbox.cli.deploy_catalog import list_packaged_deploys
+from strongbox.cli.setting_rows import list_setting_rows
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.suggested_commands import CommandForm, rewrite_commands, use_command_form
+from strongbox.operator_io.suggested_commands import (
+    CommandForm,
+    has_flag,
+    rewrite_commands,
+    rewrite_data_as_flags,
+    use_command_form,
+)
 
 PACKAGE = Path(strongbox.__file__).parent
 ONLY = "inventories/pay.py"
@@ -40,8 +49,14 @@ def folder(tmp_path, monkeypatch):
         ("run `pyinfra INVENTORY deploys/site.py`, then", "run `strongbox run site`, then"),
         (
             "(deploys/move_partitions.py --data move_off=a.example,b), then",
-            "(`strongbox run move-partitions --data move_off=a.example,b`), then",
+            "(`strongbox run move-partitions --move-off a.example,b`), then",
         ),
+        ("add --data patch_reboot=True.", "add --patch-reboot."),
+        ("add --data move_cancel=false", "add --no-move-cancel"),
+        ("add --data 'volumes_wipe_confirm=a:b c'", "add --volumes-wipe-confirm 'a:b c'"),
+        ("run deploys/site.py --data rotate=ca", "run `strongbox run site --data rotate=ca`"),
+        ("""add --data 'volumes_erase_confirm="007"'""",) * 2,
+        ("pyinfra --chdir a b.py deploys/x.py --data skip_hosts=c",) * 2,
         (
             "run pyinfra INVENTORY deploys/site.py --data 'a=b c.' --limit k1: it",
             "run `strongbox run site --data 'a=b c.' --limit k1`: it",
@@ -81,6 +96,32 @@ def test_after_strongbox_a_deploy_is_suggested_as_strongbox_run(written, printed
 )  # fmt: skip
 def test_after_pyinfra_a_deploy_is_suggested_as_pyinfra(written, printed):
     assert PYINFRA.rewrite(written) == PYINFRA.rewrite(printed) == printed
+
+
+def test_option_without_a_command_is_a_flag_only_if_the_running_deploy_has_it():
+    text = "add --data common_identity_confirm=a"
+    assert replace(RUN, deploy="unlock").rewrite(text) == "add --common-identity-confirm a"
+    assert replace(RUN, deploy="access").rewrite(text) == PYINFRA.rewrite(text) == text
+
+
+@pytest.mark.parametrize(
+    ("words", "printed"), [([], "--skip-hosts a"), (["--json"], "--data skip_hosts=a")]
+)
+def test_json_keeps_data_options(words, printed):
+    @click.command()
+    @inventory_option
+    @json_option
+    def command(**_):
+        click.echo(rewrite_commands("--data skip_hosts=a"))
+
+    assert CliRunner().invoke(command, ["-i", ONLY, *words]).output == f"{printed}\n"
+
+
+def test_every_setting_for_one_run_is_a_flag_of_the_deploys_that_it_names():
+    for row in list_setting_rows():
+        if "for one run" in row.meaning.lower() and row.kind != "dictionary":
+            for name in re.findall(r"deploys/(\w+)\.py", row.meaning) or [""]:
+                assert has_flag(name.replace("_", "-"), row.key), (name, row.key)
 
 
 def test_pyinfras_chdir_is_repeated():
@@ -149,6 +190,10 @@ def list_messages():
     return sorted(filter(named.search, texts))
 
 
+def list_keys(words):
+    return sorted(word.partition("=")[0] for word in words if "=" in word)
+
+
 def print_command(words):
     result = CliRunner().invoke(main, [*words, "--print-command"])
     assert result.exit_code == 0, (words, result.output)
@@ -161,7 +206,7 @@ def test_every_message_suggests_a_command_that_runs_the_same_deploy_with_the_sam
     run = r"strongbox (run [a-z-]+(?: -i '.*?')?(?: --data \w+=[\w/=,-]*\w)*)"
     pairs = set()
     for message in list_messages():
-        printed = CommandForm(inventory, is_strongbox=True).rewrite(message)
+        printed = CommandForm(inventory, is_strongbox=True, keeps_data=True).rewrite(message)
         assert " INVENTORY" not in printed + CommandForm(inventory).rewrite(message), message
         assert not re.search(deploy, printed), message
         if "strongbox run" not in message:
@@ -170,6 +215,11 @@ def test_every_message_suggests_a_command_that_runs_the_same_deploy_with_the_sam
     assert len(pairs) > 30
     for written, printed in pairs:
         assert print_command(shlex.split(printed)) == ["pyinfra", inventory, *written.split()]
+        if "=x" not in written:  # which is no number and no choice
+            with_flags = print_command(
+                shlex.split(rewrite_data_as_flags(f"strongbox {printed}"))[1:]
+            )
+            assert list_keys(with_flags) == list_keys(written.split())
 
 
 def test_every_other_suggested_command_takes_the_inventory_where_it_is_put():
