@@ -262,7 +262,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
             lines = [*run_output_lines.format_grouped_output(details, everyone)]
         else:
             lines, is_condensed = run_diff.condense_step_output(
-                {host: [] for host in changed} | details, everyone
+                {host: details.get(host, []) for host in (*changed, *details)}, everyone
             )
             self.is_condensed |= is_condensed
         for line in lines:

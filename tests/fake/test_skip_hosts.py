@@ -49,6 +49,15 @@ def test_unreachable_host_error_suggests_skip_hosts_or_says_why_it_cannot_help(
     ended(pyinfra(inventory, f"deploys/{deploy}.py", "--dry"), 1, "cannot be reached", advice)
 
 
+def test_refusal_does_not_mention_skipping_if_that_is_impossible_and_was_not_asked_for(
+    inventory, pyinfra
+):
+    del inventory.groups["zookeepers"][1:]
+    inventory.move("zk1", **DEAD)
+    output = ended(pyinfra(inventory, "deploys/access.py", "--dry"), 1, "zk1 cannot be reached")
+    assert output.endswith("run the same command again\n")
+
+
 def test_suggested_skip_hosts_value_keeps_the_hosts_already_skipped(inventory, pyinfra):
     inventory.move("kafka1", **DEAD)
     result = pyinfra(inventory, "deploys/access.py", "-y", *skip("zk1"))
