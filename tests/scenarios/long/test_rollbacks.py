@@ -1,5 +1,5 @@
 """One host with LUKS, ZooKeeper and Connect is upgraded from the last release. Then it goes back:
-to the release before that, to its snapshots, from KRaft to ZooKeeper, and finally to running
+to an earlier release, to its snapshots, from KRaft to ZooKeeper, and finally to running
 without strongbox.
 
 It unlocks at boot through Vault. `storage_support` describes its disks.
@@ -31,7 +31,7 @@ from tests.support.execution.thorough import takes_long
 
 __all__ = ["in_lab", "openbao", "release"]
 pytestmark = [pytest.mark.own_kernel, takes_long]
-_RELEASE, _HOST = "58cc0465", "kafka1"
+_RELEASE, _HOST = "638c391c", "kafka1"
 # `test_stored_state.py` goes back to the last release.
 _EARLIER_RELEASE = "f72c95e8"
 _SIZE = ("--driver", "uml", "--brokers", "1", "--shared-zookeepers", "1", "--data-disks", "2")

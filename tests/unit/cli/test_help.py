@@ -1,5 +1,6 @@
 """The built-in help of `strongbox`: --help, the manual and the settings reference."""
 
+import json
 import re
 import shlex
 from dataclasses import replace
@@ -251,6 +252,22 @@ def test_a_search_quotes_six_sections_and_names_the_other_pages(pages):
 def test_a_question_leads_first_to_the_section_that_answers_it(question, page, heading):
     first, second, *_ = run(f"help -s '{question}'").output.splitlines()
     assert (first.partition(":")[0], second.lstrip(" #")) == (page, heading)
+
+
+def test_most_new_questions_have_their_section_among_the_first_three():
+    """A model wrote the questions without seeing the ranking. Do not tune the ranking to them."""
+    questions = json.loads((PROJECT / "tests/data/search-questions.json").read_text())
+    missed = []
+    for item in questions:
+        shown, page = [], ""
+        for line in run(f"help -s {shlex.quote(item['q'])}").output.splitlines():
+            if not line.startswith(" "):
+                page = line.partition(":")[0]
+            elif line.startswith("    #"):
+                shown.append([page, line.lstrip(" #")])
+        if not any(answer in shown[:3] for answer in item["answers"]):
+            missed.append(item["q"])
+    assert len(questions) - len(missed) >= 16, missed
 
 
 def test_search_excerpt_of_a_long_passage_is_cut_around_the_match():
