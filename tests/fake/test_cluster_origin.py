@@ -7,7 +7,7 @@ import pytest
 from strongbox.roles.tls.pki import keystores, trust_anchor
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import NOW, Recorded
-from tests.fake.test_access import JOINS
+from tests.fake.revocations_support import JOINS
 from tests.unit.tls_support import CLUSTER, make_cluster
 
 BOTH = {"first-release", "no-takeover"}
