@@ -328,6 +328,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
                     after_others=host.name in later,
                     was_closed=closed(host.name),
                     restart_follows=restart_follows,
+                    needs_stores_to_wait=not restart_follows,
                 )
 
     def start_on_current_host(self, hosts: Mapping[str, Node]) -> None:
@@ -528,6 +529,7 @@ def ensure_service_started(
     was_closed: bool = False,
     *,
     restart_follows: bool = True,
+    needs_stores_to_wait: bool = False,
 ) -> Commands:
     """Start this host's service if it is stopped, and wait until it serves.
 
@@ -539,6 +541,8 @@ def ensure_service_started(
     + after_others: its data folder is empty, and those of others are not
     + was_closed: its volumes were locked when the run was planned, and were assumed to hold data
     + restart_follows: False in a deploy without a rolling restart, which waits for an outdated one
+    + needs_stores_to_wait: if a keystore or truststore is missing, go on without waiting, and leave
+      the failure to `require_services_checked`
     """
     node = hosts[host.name]
 
@@ -578,20 +582,27 @@ def ensure_service_started(
         if why := service.explain_lack_of_space(host.name, hosts):
             raise OperationError(why)
     verb = "restart" if step is StartAction.RESTART else "start"
-    commands = _start_and_wait_if_reachable(service, hosts, seen, verb)
+    commands = _start_and_wait_if_reachable(service, hosts, seen, verb, needs_stores_to_wait)
     yield from _awaiting_readiness(node, commands)
 
 
 def _start_and_wait_if_reachable(
-    service: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node], seen: Seen, verb: str
+    service: ServiceLifecycle[Node, Seen],
+    hosts: Mapping[str, Node],
+    seen: Seen,
+    verb: str,
+    needs_stores: bool,
 ) -> Commands:
     start, _wait = service.start_and_wait(hosts[host.name], verb)
     yield start
-    yield from _wait_if_reachable(service, hosts, seen)
+    yield from _wait_if_reachable(service, hosts, seen, needs_stores)
 
 
 def _wait_if_reachable(
-    service: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node], seen: Seen
+    service: ServiceLifecycle[Node, Seen],
+    hosts: Mapping[str, Node],
+    seen: Seen,
+    needs_stores: bool = False,
 ) -> Commands:
     """Wait until this host's service serves, unless the readiness check cannot reach it.
 
@@ -609,6 +620,13 @@ def _wait_if_reachable(
             add_next_step(
                 f"{service.title} runs, but was not waited for, as the declared ports or "
                 "keystores are not on the hosts yet: pyinfra INVENTORY deploys/site.py"
+            )
+            return
+        if needs_stores and not started.askable:
+            unchecked.setdefault(service.title, set()).add(host.name)
+            add_next_step(
+                f"{service.title} on {host.name} was not waited for, as a keystore or truststore "
+                "is missing: pyinfra INVENTORY deploys/site.py"
             )
             return
     yield wait

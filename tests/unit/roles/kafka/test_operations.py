@@ -262,6 +262,22 @@ def test_broker_started_with_other_ports_or_stores_than_declared_is_not_waited_f
     assert ["not waited for" in step for step in steps] == ([] if waits else [True])
 
 
+@pytest.mark.parametrize("state", [{"running": False}, {"silent": True}])
+@pytest.mark.parametrize("is_unlock", [True, False])
+def test_unlock_does_not_wait_for_a_broker_that_lacks_a_store(nodes, monkeypatch, state, is_unlock):
+    unchecked, seen = {}, observed(nodes[NAMES[0]], askable=False, **state)
+    monkeypatch.setattr(lifecycle, "_get_unchecked_services", lambda: unchecked)
+    with Run(answers({NAMES[0]: seen})) as run:
+        steps = collect_next_steps(run.state)
+        _start, *wait = run.commands(
+            NAMES[0], ensure_service_started, service=KAFKA, hosts=nodes,
+            restart_follows=False, needs_stores_to_wait=is_unlock,
+        )  # fmt: skip
+    assert bool(wait) != is_unlock
+    assert unchecked == ({"Kafka": {NAMES[0]}} if is_unlock else {})
+    assert ["truststore is missing" in it and "site" in it for it in steps] == [True] * is_unlock
+
+
 def test_readiness_uses_the_client_port_that_the_host_has(nodes, tmp_path, monkeypatch):
     tried = []
     monkeypatch.setattr(broker_readiness, "is_port_listening", tried.append)
