@@ -21,7 +21,13 @@ from strongbox.cli.common import (
     json_option,
     replace_inventory_placeholder,
 )
-from strongbox.cli.status_findings import ClusterStatus, Finding, HostStatus, list_findings
+from strongbox.cli.status_findings import (
+    FILES_DIFFER,
+    ClusterStatus,
+    Finding,
+    HostStatus,
+    list_findings,
+)
 from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unprintable
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 
@@ -102,7 +108,10 @@ def build_status_json(observed: ClusterStatus, findings: Sequence[Finding]) -> d
 def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Iterator[str]:
     """Yield the lines of the findings, of a table of hosts, and of the cluster's totals."""
     if all(item.severity == "note" for item in findings):
-        yield f"{observed.name}: healthy"
+        has_drift = any(FILES_DIFFER in line for line in observed.notes) or any(
+            item.id in ("service.outdated", "certificate.outdated") for item in findings
+        )
+        yield f"{observed.name}: healthy{', but not as declared' if has_drift else ''}"
     for item in _summarize_clients(findings):
         hosts = f"{abbreviate(item.hosts)}: " if item.hosts else ""
         yield f"{item.severity}: {hosts}{item.problem}"

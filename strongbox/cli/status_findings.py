@@ -25,6 +25,7 @@ UNLOCK = "pyinfra INVENTORY deploys/unlock.py"
 _FULL_DISK_PAGE = "'When a disk is full' in `strongbox help outages`"
 _GROW_PAGE = "'Grow a volume' in `strongbox help volumes`"
 _PULL = "git pull"
+FILES_DIFFER = "files differ from the declaration"
 FULL = 99  # percent
 _CLOCK_TOLERANCE_S = 30  # as in deploys
 
@@ -76,6 +77,7 @@ class HostStatus:
     :param has_data: the service has data on the host, as far as its volumes are open.
     :param has_faulty_store: an outdated store is unusable, or may have been tampered with.
     :param identity_fix: set if the host is unknown because it does not match its pin.
+    :param start_blockers: the lost keystores and truststores of a service that is down.
     """
 
     name: str
@@ -103,6 +105,7 @@ class HostStatus:
     broker_id: int | None = None
     has_faulty_store: bool = False
     identity_fix: str = ""
+    start_blockers: Sequence[str] = ()
 
     @property
     def has_closed_volume(self) -> bool:
@@ -402,6 +405,9 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
                 grow = _advise_growing(status, host, mount)
                 fix = f"{grow}free space there ({_FULL_DISK_PAGE}), then: {unlock}"
                 yield Finding("disk.full", "critical", [host.name], f"{mount} is full", fix)
+        for blocker in host.start_blockers:
+            problem, fix = f"{host.unit} cannot start: {blocker}", _advise_site(status)
+            yield Finding("certificate.outdated", "critical", [host.name], problem, fix)
 
 
 def _find_expired_certificates(status: ClusterStatus) -> Iterator[Finding]:
@@ -470,6 +476,8 @@ def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[
             yield Finding("quorum.lost", "critical", quorum.members, problem, fix)
         elif behind := [name for name in quorum.members if name not in {*quorum.in_sync, *unread}]:
             problem = f"not in sync with the leader of {quorum.kind}"
+            if fix and quorum.leader in quorum.members:
+                fix = f"check the network between there and {quorum.leader}, and the logs of both"
             yield Finding("quorum.degraded", "warning", behind, problem, fix)
     if status.partitions is None:
         if not is_explained and all(quorum.leader for quorum in status.quorums):
@@ -477,15 +485,33 @@ def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[
             fix = "try again in a minute; otherwise read the brokers' logs"
             yield Finding("partitions.unknown", "unknown", [], problem, fix)
         return
-    fix = (
-        "" if is_explained else "wait if replicas are catching up; otherwise read the brokers' logs"
-    )
     for state, partitions in status.list_partitions().items():
         if partitions:
             count = count_with_noun(len(partitions), "partition")
-            problem = f"{count} {state}: {abbreviate(partitions, 3)}"
+            brokers = abbreviate(_list_lagging_brokers(status, partitions))
+            problem = f"{count} {state}: {abbreviate(partitions, 3)}; replicas missing on {brokers}"
+            fix = (
+                f"wait if replicas are catching up; otherwise check the network between {brokers} "
+                "and the other servers, and read the brokers' logs"
+            )
+            fix = "" if is_explained else fix
             severity = "warning" if state == "under-replicated" else "critical"
             yield Finding(_PARTITION_FINDINGS[state], severity, [], problem, fix)
+
+
+def _list_lagging_brokers(
+    status: ClusterStatus, partitions: Sequence[PartitionStatus]
+) -> list[str]:
+    """Return the brokers whose replicas of these partitions are out of sync or offline."""
+    names = {it.broker_id: it.name for it in status.hosts if it.unit == "kafka"}
+    # An offline partition's ISR may still list its last leader.
+    ids = {
+        replica
+        for it in partitions
+        for replica in it.replicas
+        if it.leader is None or replica not in it.isr
+    }
+    return [names.get(it, f"broker {it}") for it in sorted(ids)]
 
 
 def _find_client_certificate_faults(
@@ -574,7 +600,8 @@ def _find_pending_work(status: ClusterStatus) -> Iterator[Finding]:
     for problem, fix in status.unfinished:
         yield Finding("migration.unfinished", "warning", [], problem, fix)
     for host in status.hosts:
-        if host.has_old_keystores and host.service == "running":
+        # A faulty store also differs from the loaded one, but is nothing to load.
+        if host.has_old_keystores and host.service == "running" and not host.has_faulty_store:
             problem = "has not loaded its new certificates"
             yield Finding("rotation.unloaded", "warning", [host.name], problem, renew)
         for problem in host.key_problems:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyinfra.context import ctx_inventory
 
-from strongbox.cli.status_findings import HostStatus
+from strongbox.cli.status_findings import FILES_DIFFER, HostStatus
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import make_paths_probe
 from strongbox.inventory.cluster import Cluster
@@ -76,7 +76,7 @@ def find_outdated_files(
     if outdated:
         paths = abbreviate(sorted({path for it in outdated.values() for path in it}), 3)
         names = abbreviate([*outdated])
-        notes.append(f"{names}: files differ from the declaration ({paths}): {SITE}")
+        notes.append(f"{names}: {FILES_DIFFER} ({paths}): {SITE}")
     if unknown:
         reason = next(iter(unknown.values()))
         notes.append(f"{abbreviate([*unknown])}: files were not compared with the folder: {reason}")
@@ -132,7 +132,7 @@ def _find_unrevoked_hosts(
     for use in (use for items in uses.values() for use in items):
         if (match := _SERVER_SUBJECT.fullmatch(use.subject)) and match[2] == cluster.name:
             suspects.add(match[1])
-    yield from describe_unrevoked_hosts(cluster, suspects)
+    yield from describe_unrevoked_hosts(cluster, suspects, deploy=SITE)
 
 
 def _find_unsigned_erasures(cluster: Cluster) -> Iterator[str]:

@@ -175,6 +175,7 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     missed, outdated = parse_missed_renewals(records, now), []
     differences, certificates_problem = dict[str, dict[str, StoreDecision]](), ""
     stores: dict[str, Mapping[str, ObservedStore]] = {}
+    blockers: dict[tuple[str, str], dict[str, str]] = {}
     incomplete = {state.name for state in states if not _is_mounted_and_installed(state)}
     for name in (name for name in contexts if name in observed.keys() - incomplete):
         declared = contexts[name].certificates
@@ -182,11 +183,15 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
         rows = [*report_host_keystores(name, declared, disk, cas, now)]
         certificates += rows
         stores[name] = disk.stores
+        for here, state in zip(services, states, strict=True):
+            if here.name == name and state.service in ("stopped", "restarting", "not responding"):
+                blockers[name, state.unit] = _find_start_blockers(here, disk.stores)
+        blocking = {base for (host, _), it in blockers.items() if host == name for base in it}
         outdated += [name] if has_missed_renewal(declared, disk.stores, missed) else []
         unreported = {
             base: store
             for (base, store), row in zip(disk.stores.items(), rows, strict=True)
-            if not row.problem
+            if not row.problem and base not in blocking
         }
         try:
             differences[name] = dict(_compare_stores(declared, unreported, now))
@@ -196,6 +201,10 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     roles |= {(it.leader, it.unit): "leader" for it in quorums}
     states = [replace(it, role=roles.get((it.name, it.unit), "")) for it in states]
     states = [_add_outdated_stores(it, differences.get(it.name, {})) for it in states]
+    states = [
+        replace(it, start_blockers=[*blockers.get((it.name, it.unit), {}).values()])
+        for it in states
+    ]
     lists = {name: item.stores.revocations for name, item in observed.items()}
     revocations = plan_revocations(build_revocation_scope(cluster), lists, now)
     states = [_add_revocation_state(it, revocations, lists.get(it.name)) for it in states]
@@ -263,16 +272,36 @@ def _compare_stores(
             yield base.rpartition("/")[2], decision
 
 
+def _find_start_blockers(here: HostContext, seen: Mapping[str, ObservedStore]) -> dict[str, str]:
+    """Return, by base path, why a service cannot load a keystore and its truststore.
+
+    If both are missing, they may only be newly declared, and the service then starts without them.
+    """
+    needed, blockers = here.service_role_input.keystore_and_truststore_files, {}
+    for base, store in seen.items():
+        paths = here.certificates.get_store_paths(base)
+        is_incomplete = bool(store.chain) != bool(store.trusted) and not store.left_over
+        if is_incomplete and paths.keystore in needed:
+            lost = f"truststore {paths.truststore}" if store.chain else f"keystore {paths.keystore}"
+            blockers[base] = f"its {lost} is missing or unreadable"
+    return blockers
+
+
 def _add_outdated_stores(host: HostStatus, stores: Mapping[str, StoreDecision]) -> HostStatus:
     lines = [(f"keystore {name} is outdated: {it}", it.waits) for name, it in stores.items()]
     is_faulty = any(it.shows_fault for it in stores.values())
     return replace(host, outdated_stores=lines, has_faulty_store=is_faulty)
 
 
+def _has_unloaded_stores(state: ServiceState) -> bool:
+    """A missing file also changes the stores' digest, but is nothing to load."""
+    return state.askable and not state.has_current_keystores
+
+
 def _may_be_reloading(reply: _Observed | NoResponseError) -> bool:
     """Return whether a responsive service has yet to load its keystores or revocations."""
     return isinstance(reply, _Observed) and any(
-        not state.has_current_keystores
+        _has_unloaded_stores(state)
         or describe_unenforced_revocations(reply.stores.revocations, [unit])
         for unit, state in reply.services.items()
         if state.running and not state.silent
@@ -470,7 +499,7 @@ def _describe_host(
         locked_volumes=[name for name, plan in steps.items() if needs_unlocking(plan)],
         volume_problems=[plan for plan in plans.values() if isinstance(plan, str)],
         key_problems=key_problems, disk_percent=observed.disk_percent,
-        has_old_keystores=not state.has_current_keystores,
+        has_old_keystores=_has_unloaded_stores(state),
         volume_mounts=[item.mount for item in here.volumes.desired_volumes],
         size_problems=find_size_deviations(here.volumes, observed.volumes),
         reencrypting=[volume.name for volume in reencrypting],

@@ -114,15 +114,19 @@ def describe_zookeeper_exposure(cluster: Cluster) -> list[str]:
     ]
 
 
-def describe_unrevoked_hosts(cluster: Cluster, suspects: Collection[str] = ()) -> list[str]:
+def describe_unrevoked_hosts(
+    cluster: Cluster, suspects: Collection[str] = (), *, deploy: str = ""
+) -> list[str]:
     """Return a line, with its fix, for each former host whose certificates still work.
 
     A host that an earlier release has removed is known only by its header backups.
 
     :param suspects: further names that may be those of removed hosts.
+    :param deploy: the fix for the hosts that ``deploys/site.py`` revokes by itself, in place of
+        each one's command.
     """
     anchor, departures = locate_cluster_anchor(cluster), find_departures(cluster)
-    lines = [f"{it} are not revoked: {it.command}" for it in departures]
+    lines = [f"{it} are not revoked: {deploy or it.command}" for it in departures]
     names = {it.name for it in (anchor / header_backup_list.FOLDER).glob("[!.]*") if it.is_dir()}
     names -= {it.volumes_host for it in cluster.nodes.values()}  # it need not be a host's name
     names = names.union(suspects) - {it.common.hostname for it in cluster.nodes.values()}

@@ -25,7 +25,12 @@ from strongbox.roles.kafka.host.partition_state import ReportedCluster, Reported
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates, revoked_hosts
+from strongbox.roles.tls.pki import (
+    certified_hosts,
+    issued_client_certs,
+    revoked_certificates,
+    revoked_hosts,
+)
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.volumes.header_digest_check import Pin, PinEntry
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedVolumes
@@ -215,6 +220,29 @@ def test_missing_truststore_and_undeclared_trusted_ca_are_warnings(hosts, status
     ] * 2
 
 
+def test_lost_store_is_the_first_finding_of_a_service_that_is_down(hosts, status):
+    def lose(name, part, **service):
+        stores = json.loads(hosts._stores(f"@fake/{name}")[0])["answer"]["stores"]
+        next(it for base, it in stores.items() if base.endswith("/client"))[part] = ""
+        hosts.differences[name] = {"stores": {"stores": stores}, "service": service}
+
+    lose("kafka1", "trusted", stores="changed")  # a damaged file
+    lose("kafka2", "chain", running=False)
+    lose("kafka3", "trusted", silent=True, askable=False)
+    hosts.differences["zk1"]["service"] = {"stores": "changed", "askable": False}
+    findings = status()
+    keystore, truststore = findings[:2]
+    assert "kafka cannot start: its keystore" in keystore["problem"]
+    assert "client-trust.pem is missing" in truststore["problem"]
+    assert [(it["severity"], it["hosts"]) for it in findings[:2]] == [
+        ("critical", ["@fake/kafka2"]),
+        ("critical", ["@fake/kafka3"]),
+    ]
+    assert "site" in truststore["fix"] and "unlock" not in str(findings)
+    assert [it for it in findings if "@fake/kafka3" in it["hosts"]] == [truststore]
+    assert "new certificates" not in str(findings)
+
+
 def test_another_hosts_certificate_is_a_warning(hosts, status):
     stores = json.loads(hosts._stores("@fake/kafka2")[0])["answer"]["stores"]
     hosts.differences["kafka1"]["stores"] = {"stores": stores}
@@ -387,7 +415,7 @@ def test_outdated_clone_is_told_to_pull(hosts, status, tmp_path):
     assert "this folder is out of date" in note and "kafka2 was last changed" in note
 
 
-def test_outdated_file_is_noted_until_the_host_has_it(hosts, status):
+def test_outdated_file_is_noted_until_the_host_has_it(hosts, status, pyinfra):
     here = get_host_context(build_cluster(hosts._declared(), FAKE_KEYS), "@fake/kafka2")
     files = {
         it.path: PathState(PathKind.FILE, sha256=it.sha256) for it in list_expected_files(here)
@@ -397,6 +425,8 @@ def test_outdated_file_is_noted_until_the_host_has_it(hosts, status):
     (note,) = status(0, part="notes")
     assert note.startswith(f"@fake/kafka2: files differ from the declaration ({path}): ")
     assert "site" in note and "INVENTORY" not in note
+    printed = pyinfra(hosts.inventory, before=("-m", "strongbox", "status"))
+    ended(printed, 0, f"{CLUSTER}: healthy, but not as declared")
     hosts.differences["kafka2"]["files"] = files | {NEEDRESTART: PathState(PathKind.ABSENT)}
     assert status(0, part="notes") == []
 
@@ -467,6 +497,13 @@ def test_host_that_a_key_test_has_skipped_is_noted_until_it_is_tested(hosts, tmp
     assert "did not include kafka2.fake.test/main: pyinfra INVENTORY deploys/try_keys.py" in note
     record_drill_date(anchor, [_RECIPIENT], "kafka2.fake.test/main", day + 24 * _HOUR)
     assert _find_work_in_folder(hosts) == []
+
+
+def test_removed_host_that_site_revokes_is_left_to_site(hosts, tmp_path):
+    host = certified_hosts.CertifiedHost({f"CN=kafka9.fake.test,OU=brokers,O={CLUSTER}"})
+    certified_hosts.save_certified_host(tmp_path / "ca-trust" / CLUSTER, "kafka9.fake.test", host)
+    (note,) = _find_work_in_folder(hosts)
+    assert note.endswith("kafka9.fake.test are not revoked: pyinfra INVENTORY deploys/site.py")
 
 
 def test_retired_key_file_is_noted_after_the_move_to_a_key_service(hosts, tmp_path):

@@ -49,7 +49,7 @@ def test_locked_volume_is_one_finding_listed_before_the_under_replication_it_cau
     assert [*format_status(status, list_findings(status))][:4] == [
         "critical: kafka2: locked: volume main",
         "    fix: pyinfra INVENTORY deploys/unlock.py",
-        "warning: 1 partition under-replicated: orders-0",
+        "warning: 1 partition under-replicated: orders-0; replicas missing on broker 2",
         "",
     ]
 
@@ -180,7 +180,7 @@ def test_a_sole_brokers_lack_of_redundancy_is_noted_only_before_a_restart():
     assert "redundancy" not in "".join(format_status(status, list_findings(status)))
     status = replace(status, hosts=[replace(it, pending_change="changed") for it in HOSTS[1:]])
     healthy, _pending, _fix, note, *_ = format_status(status, list_findings(status))
-    assert (healthy, "has no redundancy" in note) == ("pay: healthy", True)
+    assert (healthy, "has no redundancy" in note) == ("pay: healthy, but not as declared", True)
 
 
 @pytest.mark.parametrize(

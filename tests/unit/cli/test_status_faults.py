@@ -79,7 +79,9 @@ def test_fault_has_the_documented_exit_code_also_beside_a_note(name, monkeypatch
     monkeypatch.setitem(sys.modules, "strongbox.cli.status_query", query)
     result = CliRunner().invoke(main, ["status", _FORM.inventory], catch_exceptions=False)
     code = {"note": 0, "unknown": 1, "warning": 2, "critical": 2}[FAULTS[name].severity]
-    assert (result.exit_code, result.stdout.startswith("lab: healthy\n")) == (code, code == 0)
+    has_drift = FAULTS[name].finding.endswith(".outdated")
+    headline = "lab: healthy, but not as declared\n" if has_drift else "lab: healthy\n"
+    assert (result.exit_code, result.stdout.startswith(headline)) == (code, code == 0)
     assert result.stdout.split("\n\n")[0].splitlines()[-2].startswith("note: changes in ca/lab")
 
 
@@ -111,6 +113,16 @@ def test_site_is_not_advised_while_it_would_be_refused():
     assert "site" not in str(_print(observed))
     down = observe({"kafka1": pending, "kafka2": {"unreachable": "timed out", "service": ""}})
     assert _print(down)[-1]["fix"] == "when all hosts are back: strongbox run site"
+
+
+def test_isolated_host_is_named_with_the_peer_to_check():
+    quorums = FAULTS["lagging controller"].observed.quorums
+    partitions = FAULTS["one replica down"].observed.partitions
+    quorum, replicas = _print(observe(quorums=quorums, partitions=partitions))
+    assert "network between there and controller1" in quorum["fix"]
+    assert replicas["problem"].endswith("; replicas missing on kafka2")
+    assert "network between kafka2 and" in replicas["fix"]
+    assert _print(FAULTS["only replica down"].observed)[-1]["problem"].endswith("on kafka1")
 
 
 def test_rotation_names_the_chain_that_it_waits_for():
