@@ -404,15 +404,19 @@ def problems(
         count = topic.replicas or copies
         needed = int(topic.settings.get("min.insync.replicas", least))
         if count > brokers:
+            fix = "declare fewer replicas"
+            if not topic.replicas:
+                fix = "lower kafka_default_replication_factor"
+            if needed > (most := max(brokers - 1, 1)):
+                fix += f", and a min.insync.replicas of at most {most}"
             errors.append(
-                f"access_topics: {name} has {count} replicas for {brokers} brokers: declare fewer "
-                "replicas"
+                f"access_topics: {name} has {count} replicas for {brokers} brokers: {fix}"
             )
         elif needed > count or (needed == count and brokers > 1):
             errors.append(
                 f"access_topics: {name} has {count} replicas, of which {needed} must be in sync, "
-                "so no broker could restart without refusing writes: declare more replicas, or a "
-                "lower min.insync.replicas"
+                "so no broker could restart without refusing writes: "
+                f"{_advise_on_replicas(count, needed, brokers)}"
             )
     errors += [
         f"access_acls: {name} cannot log in: no listener's `people` have the domain {domain}: add "
@@ -424,6 +428,14 @@ def problems(
         f"access_acls: {name} is a super user and bypasses ACLs: remove the entry"
         for name in sorted({*super_users} & {*settings.rights})
     ]
+
+
+def _advise_on_replicas(count: int, needed: int, brokers: int) -> str:
+    """Return only the remedies that `problems` would then accept."""
+    more, lower = "declare more replicas", "a lower min.insync.replicas"
+    if count == 1 and brokers > 1:
+        return more if needed < brokers else f"{more} and {lower}"
+    return f"{more}, or {lower}" if needed < brokers else f"declare {lower}"
 
 
 def find_regex_like_prefixes(

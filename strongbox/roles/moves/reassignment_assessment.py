@@ -288,9 +288,14 @@ def find_reassignment_problems(found: MoveAssessment) -> list[str]:
         wanted.target_replication_factors(observed),
     )
     if large := sorted({name.topic for name, count in counts.items() if count > stay}):
+        fix = "keep more brokers, or declare fewer replicas in access_topics"
+        if stay == 1:  # access_topics refuses one replica while there are several brokers
+            fix = "keep more brokers, as shrinking a cluster to one broker is not supported"
+        elif any(name.startswith("__") for name in large):
+            fix = "keep more brokers, as Kafka's internal topics keep their replication factor"
         return [
             f"{abbreviate(large)}: {stay} brokers would be left for {max(counts.values())} "
-            "replicas: keep more brokers, or declare fewer replicas in access_topics"
+            f"replicas: {fix}"
         ]
     if undeclared := observed.addresses.keys() - wanted.names.keys():
         declare = "declare it and, to remove it from the cluster, name it in --data move_off=HOST"

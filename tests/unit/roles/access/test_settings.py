@@ -9,7 +9,7 @@ import pytest
 from strongbox.engine.settings import SettingsError
 from strongbox.protocol.kafka_api import OPERATIONS, Acl
 from strongbox.roles.access import acl_format
-from strongbox.roles.access.settings import AccessSettings
+from strongbox.roles.access.settings import AccessSettings, problems
 from strongbox.wiring.access import desired_access_state
 from tests.unit.roles.access.settings_support import cluster
 
@@ -113,6 +113,25 @@ def test_declarations_that_the_brokers_cannot_satisfy_are_refused_at_load_time(
         cluster(**declared)
     (line,) = str(raised.value).splitlines()
     assert reason in line
+
+
+@pytest.mark.parametrize(
+    ("brokers", "replicas", "min_isr", "fix"),
+    [
+        (1, 2, 1, "declare fewer replicas"),
+        (1, None, 1, "lower kafka_default_replication_factor"),
+        (1, 2, 2, "declare fewer replicas, and a min.insync.replicas of at most 1"),
+        (1, 1, 2, "declare a lower min.insync.replicas"),
+        (2, 1, 1, "declare more replicas"),
+        (2, 1, 2, "declare more replicas and a lower min.insync.replicas"),
+        (2, 2, 2, "declare a lower min.insync.replicas"),
+        (3, 2, 2, "declare more replicas, or a lower min.insync.replicas"),
+    ],
+)
+def test_advice_on_replicas_leads_to_no_other_refusal(brokers, replicas, min_isr, fix):
+    declared = AccessSettings.load({"access_topics": {"a": {"replicas": replicas}}})
+    (line,) = problems(declared, brokers, 3, min_isr, ())
+    assert line.rpartition(": ")[2] == fix
 
 
 def rights_of(name: str, **declared: Any) -> set[str]:

@@ -66,7 +66,13 @@ def seen(**other: Any) -> MoveAssessment:
         (
             FOUND,
             DesiredPlacement(NAMES, off=[3, 4]),
-            "orders: 2 brokers would be left for 3 replicas",
+            "orders: 2 brokers would be left for 3 replicas: keep more brokers, or declare fewer",
+        ),
+        (FOUND, DesiredPlacement(NAMES, off=[2, 3, 4]), "to one broker is not supported"),
+        (
+            seen(partitions={TopicPartition("__consumer_offsets", 0): ReplicaSet((1, 2, 3), 0)}),
+            DesiredPlacement(NAMES, off=[3, 4]),
+            "internal topics keep their replication factor",
         ),
         (
             FOUND,
