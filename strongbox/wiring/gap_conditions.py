@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -36,6 +37,19 @@ def unknown(text: str, only_if: Condition | None = None) -> Condition:
     return _when(
         text, lambda cluster: False if only_if and only_if.evaluate(cluster) is False else None
     )
+
+
+def _submits_csrs_by_hand(cluster: Cluster) -> bool | None:
+    """Requests for a company's root are in the folder only while they wait for an answer."""
+    settings = (node.tls for node in cluster.service_nodes)
+    is_manual = any(it.client_issuer == "external" and not it.external_signer for it in settings)
+    return None if is_manual or any(Path("ca-requests", cluster.name).glob("*.csr")) else False
+
+
+def _may_import_late(_cluster: Cluster) -> bool | None:
+    config = Path("config.py")
+    text = config.read_bytes() if config.is_file() else b""
+    return False if re.search(rb"(?m)^(from|import) strongbox\b", text) else None
 
 
 def _has_luks(node: DeclaredHost) -> bool:
@@ -161,6 +175,9 @@ EXTERNAL_CA = _on_a_host(
     "An external CA signs the brokers' certificates",
     lambda node: node.tls.client_issuer == "external",
 )
+MANUAL_CSRS = _when(
+    "Someone submits the cluster's CSRs to another CA by hand", _submits_csrs_by_hand
+)
 NO_ANCHOR = _when("The CA directory has no trust anchor", _lacks_anchor)
 UNLISTED_RECORDS = _when(
     "The trust anchor does not list the issued certificates yet", _has_unlisted_records
@@ -230,4 +247,4 @@ UNKNOWN_BASTIONS_ALLOWED = _when(
     lambda cluster: not any(it.common.refuse_unknown_bastions for it in cluster.nodes.values()),
 )
 PIPELINE = _when("The folder has a CI pipeline", lambda cluster: Path("ci/run").exists())
-SINGLE_ROLES = unknown("Your own pyinfra project uses strongbox's roles")
+SINGLE_ROLES = _when("Your own pyinfra project uses strongbox's roles", _may_import_late)

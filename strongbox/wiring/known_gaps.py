@@ -331,7 +331,7 @@ _GAPS = (
         "replaced-csr",
         Severity.LOW,
         GapKind.CLOSABLE,
-        when.unknown("Someone submits the cluster's CSRs to another CA by hand"),
+        when.MANUAL_CSRS,
         title="A pending certificate request can be replaced",
         statement="Whoever can write to `ca/` can replace a CSR that waits to be submitted. "
         "A run refuses the certificate that comes back, but it is valid until it is revoked.",

@@ -33,6 +33,7 @@ from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor, read_scram_salt
 from strongbox.wiring import _signers
+from strongbox.wiring._cluster_origin import FIRST_RELEASE, read_origin
 from strongbox.wiring.former_hosts import describe_unrevoked_hosts
 from strongbox.wiring.gap_conditions import list_own_receivers
 from strongbox.wiring.known_gaps import find_risks, list_known_gaps
@@ -668,9 +669,10 @@ def _ask_about_version_control() -> Iterator[Item]:
 
 
 def _ask_about_earlier_releases(cluster: Cluster) -> Iterator[Item]:
-    if not _has_cas(cluster):
+    if not _has_cas(cluster) or FIRST_RELEASE in read_origin(cluster):
         return
-    # Only later releases create a salt with the CAs. For SCRAM, operators also add one by hand.
+    # Some releases before that record created a salt with the CAs, and are recent enough. For
+    # SCRAM, operators also add one by hand.
     has_scram = bool(cluster.kafka and cluster.kafka.scram_listeners)
     if not has_scram and read_scram_salt(_locate_anchor(cluster)):
         return

@@ -192,3 +192,20 @@ def test_receiver_that_may_be_no_siem_leaves_the_risk_as_assumed(receiver):
 
 def test_command_that_looks_nothing_up_leaves_the_delivery_unconfirmed():
     assert risks(**SIEM, audit_found=["/bin/echo", "{id}"])["siem-delivery-unconfirmed"] is True
+
+
+def test_csr_can_be_replaced_only_if_one_is_submitted_by_hand():
+    external = {"tls_client_issuer": "external"}
+    signer = {"tls_external_signer": {"vault": "pki/sign/kafka", "address": "https://vault.test"}}
+    assert "replaced-csr" in risks(**external)
+    assert "replaced-csr" not in risks() | risks(**external, **signer)
+    (requests := Path("ca-requests", declare_shared(Path()).name)).mkdir(parents=True)
+    (requests / "cluster-g1.csr").touch()
+    assert "replaced-csr" in risks()
+
+
+def test_config_that_imports_strongbox_rules_out_a_false_exit_code():
+    Path("config.py").write_text("# import strongbox\n")
+    assert "exit-code-without-a-run" in risks()
+    Path("config.py").write_text("from strongbox.runtime import preflight\n")
+    assert "exit-code-without-a-run" not in risks()
