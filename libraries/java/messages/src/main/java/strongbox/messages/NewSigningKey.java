@@ -6,6 +6,7 @@ import java.io.IOException;
 import java.nio.file.FileAlreadyExistsException;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
+import java.security.KeyException;
 import java.security.KeyPair;
 import java.security.KeyPairGenerator;
 import java.security.spec.ECGenParameterSpec;
@@ -33,6 +34,8 @@ public final class NewSigningKey {
             System.out.println(arguments[0] + ":" + create(Path.of(arguments[1])));
         } catch (FileAlreadyExistsException e) {
             fail(arguments[1] + " exists already, and is never overwritten: choose another file");
+        } catch (KeyException e) {
+            fail(e.getMessage());
         } catch (IOException e) {
             fail(
                     arguments[1]
@@ -46,17 +49,33 @@ public final class NewSigningKey {
      *
      * @return the public key, in the form for {@code strongbox.writers}.
      * @throws IOException when the file exists or cannot be written.
+     * @throws KeyException when the JVM's security provider does not export private keys.
      */
     public static String create(Path file) throws IOException, GeneralSecurityException {
-        KeyPairGenerator generator = KeyPairGenerator.getInstance("EC");
-        generator.initialize(new ECGenParameterSpec("secp256r1"), HedgedRandom.fresh());
-        KeyPair pair = generator.generateKeyPair();
-        String body =
-                Base64.getMimeEncoder(64, new byte[] {'\n'})
-                        .encodeToString(pair.getPrivate().getEncoded());
+        KeyPair pair = generate();
+        byte[] pkcs8 = pair.getPrivate().getEncoded();
+        if (pkcs8 == null) {
+            throw new KeyException(
+                    "this JVM's security provider does not export private keys, as NSS in FIPS "
+                            + "mode: run python -m strongbox_messages writer NAME FILE instead");
+        }
+        String body = Base64.getMimeEncoder(64, new byte[] {'\n'}).encodeToString(pkcs8);
         String pem = "-----BEGIN PRIVATE KEY-----\n" + body + "\n-----END PRIVATE KEY-----\n";
         NewSecretFile.create(file, pem.getBytes(US_ASCII));
         return Base64.getEncoder().encodeToString(pair.getPublic().getEncoded());
+    }
+
+    private static KeyPair generate() throws GeneralSecurityException {
+        ECGenParameterSpec curve = new ECGenParameterSpec("secp256r1");
+        KeyPairGenerator generator = KeyPairGenerator.getInstance("EC");
+        try {
+            generator.initialize(curve, HedgedRandom.fresh());
+            return generator.generateKeyPair();
+        } catch (AssertionError unapproved) {
+            // Bouncy Castle in approved-only mode accepts only its own random generators.
+            generator.initialize(curve);
+            return generator.generateKeyPair();
+        }
     }
 
     private static void fail(String message) {

@@ -6,10 +6,12 @@ import java.math.BigInteger;
 import java.security.GeneralSecurityException;
 import java.security.MessageDigest;
 import java.security.PrivateKey;
+import java.security.ProviderException;
 import java.security.Signature;
 import java.security.interfaces.ECPublicKey;
 import java.util.Arrays;
 import javax.crypto.AEADBadTagException;
+import javax.crypto.BadPaddingException;
 import javax.crypto.Cipher;
 import javax.crypto.Mac;
 import javax.crypto.spec.GCMParameterSpec;
@@ -21,8 +23,7 @@ import strongbox.messages.custody.SystemRandom;
  */
 final class Session {
     private static final byte[] LABEL = "strongbox message 1".getBytes(US_ASCII);
-    // Signatures are r and s concatenated, not DER.
-    private static final String SIGNATURE_ALGORITHM = "SHA256withECDSAinP1363Format";
+    private static final String SIGNATURE_ALGORITHM = "SHA256withECDSA";
     private static final int TAG_BITS = 8 * Head.TAG;
 
     // Creating a Cipher for each record would take longer than encrypting the record.
@@ -45,8 +46,9 @@ final class Session {
             Signature signature = Signature.getInstance(SIGNATURE_ALGORITHM);
             signature.initSign(signer, HedgedRandom.forSignature(signer, signed));
             signature.update(signed);
-            return new Session(concat(signed, signature.sign()), Arrays.copyOf(derived, 32));
-        } catch (GeneralSecurityException e) {
+            byte[] numbers = DerSignature.decode(signature.sign());
+            return new Session(concat(signed, numbers), Arrays.copyOf(derived, 32));
+        } catch (GeneralSecurityException | ProviderException e) {
             throw providerFailure(e);
         }
     }
@@ -66,20 +68,19 @@ final class Session {
     /** Whether the head's signature verifies with this writer's public key. */
     static boolean isSigned(Head.Parsed parsed, ECPublicKey writer) {
         int end = parsed.all.length - Head.SIGNATURE;
-        BigInteger order = writer.getParams().getOrder();
-        for (int offset = end; offset < parsed.all.length; offset += Head.SIGNATURE / 2) {
-            // Java 15 to 17.0.2 accept an all-zero signature for any key.
-            BigInteger number = new BigInteger(1, parsed.all, offset, Head.SIGNATURE / 2);
-            if (number.signum() == 0 || number.compareTo(order) >= 0) {
-                return false;
-            }
+        int half = Head.SIGNATURE / 2;
+        BigInteger r = new BigInteger(1, parsed.all, end, half);
+        BigInteger s = new BigInteger(1, parsed.all, end + half, half);
+        // Java 15 to 17.0.2 accept an all-zero signature for any key.
+        if (r.min(s).signum() == 0 || r.max(s).compareTo(writer.getParams().getOrder()) >= 0) {
+            return false;
         }
         try {
             Signature signature = Signature.getInstance(SIGNATURE_ALGORITHM);
             signature.initVerify(writer);
             signature.update(parsed.all, 0, end);
-            return signature.verify(parsed.all, end, Head.SIGNATURE);
-        } catch (GeneralSecurityException e) {
+            return signature.verify(DerSignature.encode(r, s));
+        } catch (GeneralSecurityException | ProviderException e) {
             throw providerFailure(e);
         }
     }
@@ -95,7 +96,7 @@ final class Session {
             Cipher cipher = CIPHER.get();
             cipher.init(Cipher.ENCRYPT_MODE, key, new GCMParameterSpec(TAG_BITS, nonce));
             cipher.doFinal(message, 0, message.length, value, start);
-        } catch (GeneralSecurityException e) {
+        } catch (GeneralSecurityException | ProviderException e) {
             throw providerFailure(e);
         }
         return value;
@@ -111,20 +112,19 @@ final class Session {
     byte[] decrypt(byte[] value, int from, int length) throws AEADBadTagException {
         int nonceOffset = from + head.length;
         int sealedLength = length - head.length - Head.NONCE;
-        byte[] message = new byte[sealedLength - Head.TAG];
         try {
             Cipher cipher = CIPHER.get();
             cipher.init(
                     Cipher.DECRYPT_MODE,
                     key,
                     new GCMParameterSpec(TAG_BITS, value, nonceOffset, Head.NONCE));
-            cipher.doFinal(value, nonceOffset + Head.NONCE, sealedLength, message, 0);
-        } catch (AEADBadTagException e) {
-            throw e;
-        } catch (GeneralSecurityException e) {
+            // The provider allocates the result, as SunPKCS11 wants room for the tag too.
+            return cipher.doFinal(value, nonceOffset + Head.NONCE, sealedLength);
+        } catch (BadPaddingException e) { // providers need not throw its subclass for a wrong tag
+            throw new AEADBadTagException();
+        } catch (GeneralSecurityException | ProviderException e) {
             throw providerFailure(e);
         }
-        return message;
     }
 
     /** HKDF-SHA256 (RFC 5869) for 64 bytes: the message key and the commitment. */
@@ -138,7 +138,7 @@ final class Session {
     private static byte[] sha256(byte[] data) {
         try {
             return MessageDigest.getInstance("SHA-256").digest(data);
-        } catch (GeneralSecurityException e) {
+        } catch (GeneralSecurityException | ProviderException e) {
             throw providerFailure(e);
         }
     }
@@ -151,7 +151,7 @@ final class Session {
                 mac.update(part);
             }
             return mac.doFinal();
-        } catch (GeneralSecurityException e) {
+        } catch (GeneralSecurityException | ProviderException e) {
             throw providerFailure(e);
         }
     }
@@ -165,7 +165,7 @@ final class Session {
     private static Cipher newCipher() {
         try {
             return Cipher.getInstance("AES/GCM/NoPadding");
-        } catch (GeneralSecurityException e) {
+        } catch (GeneralSecurityException | ProviderException e) {
             throw providerFailure(e);
         }
     }
@@ -174,7 +174,7 @@ final class Session {
      * Wraps a failure of the JVM's provider in an Error: the record is not at fault, so no handler
      * may skip it.
      */
-    private static StoppedError providerFailure(GeneralSecurityException e) {
+    private static StoppedError providerFailure(Exception e) {
         return new StoppedError(
                 "a cryptographic operation failed in this JVM's security provider: " + e);
     }

@@ -2,13 +2,13 @@ package strongbox.messages;
 
 import static java.nio.charset.StandardCharsets.US_ASCII;
 
+import java.math.BigInteger;
 import java.nio.file.Path;
 import java.security.AlgorithmParameters;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.PrivateKey;
 import java.security.interfaces.ECKey;
-import java.security.interfaces.ECPrivateKey;
 import java.security.interfaces.ECPublicKey;
 import java.security.spec.ECGenParameterSpec;
 import java.security.spec.ECParameterSpec;
@@ -21,6 +21,8 @@ import strongbox.messages.custody.SecretFile;
 /** Parses the ECDSA P-256 keys with which writers sign their sessions. */
 final class SigningKeys {
     private static final ECGenParameterSpec P256 = new ECGenParameterSpec("secp256r1");
+    // The DER of PKCS#8's version 0, and of the algorithm id-ecPublicKey with the curve P-256.
+    private static final String PKCS8_P256 = "020100301306072a8648ce3d020106082a8648ce3d030107";
     private static final String BEGIN = "-----BEGIN PRIVATE KEY-----";
     private static final String END = "-----END PRIVATE KEY-----";
 
@@ -48,11 +50,10 @@ final class SigningKeys {
             try {
                 byte[] data =
                         Base64.getMimeDecoder().decode(text.substring(begin + BEGIN.length(), end));
-                ECPrivateKey key =
-                        (ECPrivateKey)
-                                KeyFactory.getInstance("EC")
-                                        .generatePrivate(new PKCS8EncodedKeySpec(data));
-                if (isP256(key)) {
+                PrivateKey key =
+                        KeyFactory.getInstance("EC").generatePrivate(new PKCS8EncodedKeySpec(data));
+                // A key inside a PKCS#11 token does not show its curve.
+                if (key instanceof ECKey ? isP256((ECKey) key) : isNamedP256(data)) {
                     return key;
                 }
             } catch (GeneralSecurityException | IllegalArgumentException e) {
@@ -64,6 +65,10 @@ final class SigningKeys {
                         + file
                         + " is not an unencrypted P-256 private key in PEM (PKCS#8): check "
                         + "strongbox.writer.key.file");
+    }
+
+    private static boolean isNamedP256(byte[] pkcs8) {
+        return new BigInteger(1, pkcs8).toString(16).matches("30(81)?.." + PKCS8_P256 + ".*");
     }
 
     private static boolean isP256(ECKey key) throws GeneralSecurityException {

@@ -7,6 +7,9 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.security.Provider;
+import java.security.ProviderException;
+import java.security.Security;
 import java.util.Arrays;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.DynamicTest;
@@ -90,6 +93,25 @@ class VectorsTest {
             changed[at] ^= 1;
             String reason = refusal(changed, "orders");
             assertTrue(!reason.isEmpty(), "changed at " + at);
+        }
+    }
+
+    /** As SunPKCS11 fails once its token has failed a self-test. */
+    @Test
+    void failingProviderIsNotTreatedAsABadRecord() {
+        byte[] value = Vectors.hex(Vectors.ALL.get("taken").get(0), "value");
+        Provider failing =
+                new Provider("Failing", "1", "") {
+                    @Override
+                    public Service getService(String type, String algorithm) {
+                        throw new ProviderException("CKR_DEVICE_ERROR");
+                    }
+                };
+        Security.insertProviderAt(failing, 1);
+        try {
+            assertThrows(StoppedError.class, () -> reader.decrypt(value, "orders"));
+        } finally {
+            Security.removeProvider(failing.getName());
         }
     }
 
