@@ -506,6 +506,8 @@ def select_credentials_to_send(node: BrokerHost) -> dict[ScramUserKey, ScramCred
 
     def derive() -> dict[ScramUserKey, ScramCredential]:
         passwords = scram_user_settings.read_scram_passwords(settings.users)
+        if note := scram_user_settings.describe_short_passwords(passwords):
+            logger.info(note)
         salt = node.read_scram_salt() if passwords else ""
         cluster = f"{node.common.cluster} {salt}" if salt else node.common.cluster
         return derive_scram_credentials(cluster, passwords)

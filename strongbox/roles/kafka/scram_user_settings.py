@@ -10,10 +10,14 @@ from pydantic import BeforeValidator, Field, model_validator
 from strongbox.engine.settings import Settings, validate_principal_name
 from strongbox.operator_io import secret_source
 from strongbox.operator_io.secret_source import Secret, SecretError, parse_command_setting
+from strongbox.operator_io.text import abbreviate
 
 # With two mechanisms, a password can be rotated while the old one still works.
 MECHANISMS = {"sha512": "SCRAM-SHA-512", "sha256": "SCRAM-SHA-256"}
 MIN_PASSWORD_LENGTH = 12
+#: The password is an HMAC key. In FIPS mode NSS needs this length for SHA-512, Bouncy Castle 14.
+FIPS_PASSWORD_LENGTH = 32
+_GENERATE = "generate one with `openssl rand -hex 24`"
 
 _File = Annotated[str, Field(min_length=1)] | None
 _Command = Annotated[tuple[str, ...] | None, BeforeValidator(parse_command_setting)]
@@ -79,7 +83,7 @@ def read_scram_password(name: str, user: ScramUser, short: str) -> Secret:
     if len(text) < MIN_PASSWORD_LENGTH or not text.isascii() or not text.isprintable():
         raise SecretError(
             f"{what} must be one line of at least {MIN_PASSWORD_LENGTH} printable ASCII "
-            "characters: generate one with `openssl rand -hex 24`"
+            f"characters: {_GENERATE}"
         )
     return Secret(text)
 
@@ -95,3 +99,19 @@ def read_scram_passwords(users: Mapping[str, ScramUser]) -> dict[str, dict[str, 
         }
         for name, user in users.items()
     }
+
+
+def describe_short_passwords(passwords: Mapping[str, Mapping[str, Secret]]) -> str:
+    """Return a note on the users whose password a FIPS module may refuse; empty if none has one."""
+    names = [
+        name
+        for name, by_mechanism in passwords.items()
+        if any(len(it.reveal()) < FIPS_PASSWORD_LENGTH for it in by_mechanism.values())
+    ]
+    if not names:
+        return ""
+    return (
+        f"note: kafka_users: {abbreviate(names)}: a Java client in FIPS mode may be unable to use "
+        f"a password of fewer than {FIPS_PASSWORD_LENGTH} characters. For such a client, "
+        f"{_GENERATE}: see `strongbox help fips`"
+    )

@@ -51,6 +51,19 @@ def test_new_clusters_of_one_name_salt_a_password_differently(tmp_path, monkeypa
     assert derive(staging, monkeypatch).password != derive(production, monkeypatch).password
 
 
+@pytest.mark.parametrize(("length", "is_noted"), [(12, True), (31, True), (32, False)])
+def test_password_too_short_for_fips_clients_is_set_with_a_note(
+    tmp_path, monkeypatch, caplog, length, is_noted
+):
+    cluster, password = declare(tmp_path), (PASSWORD * 4)[:length]
+    (tmp_path / "billing").write_text(password)
+    create_ca(cluster)
+    with caplog.at_level("INFO", "pyinfra"):
+        assert derive(cluster, monkeypatch).password
+    assert ("note: kafka_users: billing: a Java client in FIPS mode" in caplog.text) == is_noted
+    assert password not in caplog.text
+
+
 @pytest.mark.parametrize("is_older", [False, True])
 def test_another_ca_changes_no_salt(tmp_path, monkeypatch, is_older):
     cluster = declare(tmp_path)

@@ -1,17 +1,19 @@
 """SASL/SCRAM users: their declaration, their password sources and the credential exchange."""
 
 import hashlib
+import re
 from contextlib import contextmanager
 
 import pytest
 
+from lab.state import PROJECT
 from strongbox.engine.settings import SettingsError
-from strongbox.operator_io.secret_source import SecretError
+from strongbox.operator_io.secret_source import Secret, SecretError
 from strongbox.protocol import kafka_api, scram
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import AUTHENTICATE, HANDSHAKE, ProtocolError
 from strongbox.roles.kafka.host import scram_users
-from strongbox.roles.kafka.scram_user_settings import read_scram_passwords
+from strongbox.roles.kafka.scram_user_settings import describe_short_passwords, read_scram_passwords
 from strongbox.roles.kafka.settings import problems
 from tests.unit.protocol.kafka_api_support import answered
 from tests.unit.roles.kafka.settings_support import cluster, load
@@ -76,6 +78,14 @@ def test_empty_short_multiline_or_non_ascii_password_is_refused(tmp_path, conten
     ) as raised:
         read_scram_passwords(declared({"billing": {"sha512_file": str(file)}}).users)
     assert not content or content not in str(raised.value)
+
+
+def test_commands_that_the_manual_and_the_note_give_create_passwords_for_fips_clients():
+    note = describe_short_passwords({"billing": {"SCRAM-SHA-512": Secret("x" * 12)}})
+    page = (PROJECT / "docs/authentication.md").read_text()
+    for text, pattern in ((note, r"`(openssl .*?)`"), (page, r"(openssl [^>]*) >secrets/")):
+        user = {"billing": {"sha512_command": re.search(pattern, text)[1]}}
+        assert describe_short_passwords(read_scram_passwords(declared(user).users)) == ""
 
 
 def test_password_file_readable_by_others_is_refused(tmp_path):
