@@ -3,6 +3,7 @@
 import json
 import shutil
 import socket
+import ssl
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -60,8 +61,9 @@ def _dial(cluster, *arguments):
         return in_lab.submit(socket.create_connection, *arguments).result()
 
 
-def hold(cluster, host, port, keystore):
-    return HeldConnection((cluster.address(host), port), keystore, dial=partial(_dial, cluster))
+def hold(cluster, host, port, keystore, version=ssl.TLSVersion.TLSv1_3):
+    address = (cluster.address(host), port)
+    return HeldConnection(address, keystore, version, dial=partial(_dial, cluster))
 
 
 def can_connect(cluster, host, port, keystore):
