@@ -70,6 +70,7 @@ nav:
       - revocation.md
   - Security:
       - encryption.md
+      - fips.md
       - threat-model.md
       - hardening.md
       - log-redaction.md
