@@ -241,7 +241,7 @@ def test_a_search_quotes_six_sections_and_names_the_other_pages(pages):
     ("question", "page", "heading"),
     [
         ("renew client certificate", "client-setup", "Renew a bundle"),
-        ("is it FIPS compliant?", "limitations", "Not supported"),
+        ("is it FIPS compliant?", "fips", "What you may claim"),
         ("disk is full", "outages", "When a disk is full"),
         ("how do I add a broker?", "scaling", "Add a broker"),
         ("who deleted a topic?", "audit", "Search the audit log"),
