@@ -11,7 +11,11 @@ class DerSignatureTest {
     private static final String FULL = "ff".repeat(32);
 
     @ParameterizedTest
-    @CsvSource({"01,02,3006020101020102", "80,7f,30070202008002017f", "0100,ff,300802020100020200ff"})
+    @CsvSource({
+        "01,02,3006020101020102",
+        "80,7f,30070202008002017f",
+        "0100,ff,300802020100020200ff"
+    })
     void shortNumbersArePaddedOnlyInTheHead(String r, String s, String der) {
         assertConverts(r, s, der);
         assertConverts(FULL, FULL, "3046022100" + FULL + "022100" + FULL);
