@@ -347,7 +347,8 @@ def test_urgent_ca_rotation_finishes_in_one_run_and_keeps_the_anchor_valid(host)
     _chain_to_root(host)
     host.run(0, passphrase=WORDS)
     settings = {"rotate": "ca", "rotate_ca": "cluster", "rotate_without_chain": True}
-    host.run(0, steps=_ROTATE.format(settings), passphrase=WORDS)
+    warning = "this run retires CA cluster g1, and hosts then refuse its certificates. This cannot"
+    host.run(0, warning, steps=_ROTATE.format(settings), passphrase=WORDS)
     assert host.trusted() == (ca_directory.load(host.ca).get_generation(NAME, 2).certificate,)
     host.changes_nothing(0)
 
@@ -361,7 +362,8 @@ def test_dry_run_shows_a_rotation_that_only_advances_a_ca(host):
     count = "import pyinfra\nprint('changes:', pyinfra.state.meta[pyinfra.host].ops_change)"
     dry = {"steps": _ROTATE.format({}) + count, "how": "--dry"}
     host.changes_nothing(0, "CA cluster g2 advances to the stage offered", "changes: 1", **dry)
-    host.run(1, "CA cluster g2 is trusted by every host", steps=_ROTATE.format({}))
+    output = host.run(1, "CA cluster g2 is trusted by every host", steps=_ROTATE.format({}))
+    assert "cannot be undone" not in output
     assert "advances" not in host.changes_nothing(0, "changes: 0", **dry)
 
 

@@ -366,7 +366,9 @@ def test_run_revokes_a_removed_worker_unless_it_is_dry_partial_or_outdated(clust
     assert "that was removed before" in site()  # no list shows such a host
     assert "revoke" not in site().replace(str(cluster.folder.parent), "")
     stolen = _remove_workers(cluster, "w2")
-    assert "TLS: revoke former certificates" in site("--dry")
+    plan = site("--dry")
+    assert "TLS: revoke former certificates" in plan
+    assert "removed host w2.fake.test (destructive)" in plan and ", 1 destructive" in plan
     assert "--host w2.fake.test" in site("-y", "--limit", "@fake/kafka1")
     assert "--host w2.fake.test" in site("-y", "--data", f"custody_stale_confirm={CLUSTER}")
     assert not cluster.list_entries()

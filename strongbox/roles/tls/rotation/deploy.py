@@ -18,7 +18,7 @@ from pyinfra import host, logger, state
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.engine.next_steps import add_next_step, fail_at_end
-from strongbox.engine.operations import barrier, once_per_run
+from strongbox.engine.operations import barrier, once_per_run, warn_of_destructive_change
 from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls._outdated_folder import describe_change_beyond_renewal
@@ -288,9 +288,19 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
         decisions, authorities, announces, forecasts, fleet.settings.recent_certs_skipped_note
     )
     if list_unused_ca_generations(fleet):
-        logger.warning("no host uses ZooKeeper, so the zookeeper CA is retired")
+        warn_of_destructive_change("no host uses ZooKeeper, so the zookeeper CA is retired")
+    _warn_of_retirements(forecasts)
     _open_ca_keys(fleet, authorities, announces, forecasts)
     return _list_changed_hosts(fleet, decisions, announces, forecasts)
+
+
+def _warn_of_retirements(forecasts: Mapping[CaName, CaRotationForecast]) -> None:
+    for name, forecast in forecasts.items():
+        for number, stage in (it for step in forecast.advances.values() for it in step.items()):
+            if stage is RotationStage.RETIRED:
+                warn_of_destructive_change(
+                    f"this run retires CA {name} g{number}, and hosts then refuse its certificates"
+                )
 
 
 def _require_installed_stores(name: str, item: HostCertificates) -> None:
