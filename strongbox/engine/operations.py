@@ -301,7 +301,7 @@ def _log_path_changes(steps: list[PathChange]) -> None:
 @cache
 def _read_template_comments() -> frozenset[str]:
     paths = (it for it in Path(__file__).parents[1].glob("**/templates/*") if it.is_file())
-    lines = (line for path in paths for line in path.read_text("utf-8").splitlines())
+    lines = (line for path in paths for line in path.read_text("utf-8", "replace").splitlines())
     return frozenset(line for line in lines if line.lstrip().startswith("#"))
 
 
