@@ -67,6 +67,9 @@ def _read_record(cluster: Cluster, name: str) -> set[str]:
 def read_origin(cluster: Cluster) -> set[str]:
     """Return the names of the folder's records that its settings do not contradict."""
     names = (FIRST_RELEASE,) if cluster.joins else (FIRST_RELEASE, NO_TAKEOVER)
+    keys = map(version_sort_key, _read_record(cluster, FIRST_RELEASE))
+    if any(key and key <= _LAST_EARLIER_RELEASE for key in keys):
+        return set()
     return {name for name in names if _read_record(cluster, name)}
 
 

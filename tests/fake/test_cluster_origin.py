@@ -58,6 +58,12 @@ def test_new_host_without_a_version_keeps_the_records(run, recorded):
     assert ended(result, 0) and found == BOTH
 
 
+def test_record_that_names_an_earlier_release_is_not_believed(run, tmp_path):
+    trust_anchor.write_list(tmp_path / "ca-trust" / CLUSTER, "origin", "first-release", ["0.1.0"])
+    result, found = run(FIRST)
+    assert ended(result, 0) and found == set()
+
+
 def test_dry_run_keeps_the_records(run):
     result, found = run(EARLIER, "--dry")
     assert ended(result, 0) and found == BOTH

@@ -200,7 +200,7 @@ def enable_dynamic_quorum(quorum: QuorumAccess) -> Commands:
     if any(item.directory.strip("0") for item in require_quorum_status(host.name, quorum).voters):
         host.noop("the quorum is already dynamic")
         return
-    report_change("upgrade kraft.version, so that voters can be added")
+    report_change(f"upgrade kraft.version, so that voters can be added{DESTRUCTIVE}")
     yield _change_quorum(host_call(make_quorum_dynamic, quorum.client))
 
 

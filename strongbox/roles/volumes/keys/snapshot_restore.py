@@ -18,6 +18,7 @@ from pyinfra.api.operation import operation
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, barrier, once_per_run, report_change
 from strongbox.engine.run_options import require_on_command_line
+from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.keys.header_restore import SnapshotHeader, update_header_of_snapshot
 from strongbox.roles.volumes.keys.script_runner import make_key_action_command
@@ -83,7 +84,8 @@ def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
         elif not volume.confirmed:
             _get_unconfirmed_volumes(outcome).append(volume.name)
 
-    report_change(f"{volume.name}: replace the LUKS header with its newest backup, if it is older")
+    change = "replace the LUKS header with its newest backup, if it is older"
+    report_change(f"{volume.name}: {change}{DESTRUCTIVE}")
     yield make_key_action_command(volume, keys, act)
 
 
