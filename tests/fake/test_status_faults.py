@@ -522,10 +522,10 @@ def test_retired_key_file_is_noted_after_the_move_to_a_key_service(hosts, tmp_pa
 
 def test_metadata_version_is_noted_once_all_hosts_have_the_new_release():
     def find(level, **kafka1):
-        seen = ObservedController(quorum=ObservedQuorum(1, [], [], level=level, newest=30))
+        seen = ObservedController(quorum=ObservedQuorum(1, [], [], level=level, newest=33))
         states = table.observe({"kafka1": kafka1}).hosts
         return status_notes.find_unfinalised_upgrade(states, [seen])
 
     (note,) = find(21)
     assert "sudo kafka-cli features upgrade --release-version" in note
-    assert find(30) == find(21, pending_change="other software") == find(21, service="") == []
+    assert find(33) == find(21, pending_change="other software") == find(21, service="") == []

@@ -183,11 +183,11 @@ def find_departed_controllers(
 def finalise_upgrade_command(known: ObservedQuorum) -> str:
     """Return the command that finalises metadata.version at the line that the controllers run.
 
-    It is empty if the level is already the newest.
+    It is empty if no supported line that they can read has a higher level.
     """
     readable = (it for it in list_lines() if it.metadata_level <= known.newest)
     line = max(readable, key=lambda it: it.metadata_level, default=None)
-    if not line or not 0 < known.level < known.newest:
+    if not line or not 0 < known.level < line.metadata_level:
         return ""
     return f"sudo kafka-cli features upgrade --release-version {line.name}"
 

@@ -66,6 +66,12 @@ def test_finalising_command_names_the_installed_line(with_4_3, level, newest, na
     assert command.partition("--release-version ")[2] == named
 
 
+@pytest.mark.parametrize(("level", "newest"), [(21, 27), (25, 27), (33, 36)])
+def test_finalising_command_names_no_line_that_the_cluster_has_reached(level, newest):
+    """The old controllers of a takeover can run a line that strongbox does not know."""
+    assert finalise_upgrade_command(ObservedQuorum(1, [], [], level=level, newest=newest)) == ""
+
+
 @pytest.mark.parametrize("software", ["kafka", "connect"])
 @pytest.mark.parametrize("version", ["3.8.1", "4.3.0", "4.3.2", "4.5.0", "4.40.0", "7.9.0"])
 def test_unsupported_line_never_counts_as_free_of_cves(software, version):

@@ -181,15 +181,15 @@ def test_metadata_version_upgrade_is_left_to_the_operator_and_departed_nodes_unr
 def test_adopted_controllers_are_unregistered_if_the_metadata_version_allows_it(
     level, sent, caplog
 ):
-    """Kafka does not list them. The pending upgrade is reported as well."""
-    known, node = replace(WELL, level=level, newest=34), CONTROLLERS[NAMES[0]]
+    """Kafka does not list them. A pending upgrade is reported as well."""
+    known, node = replace(WELL, level=level, newest=33), CONTROLLERS[NAMES[0]]
     after = CONTROLLERS | {
         NAMES[0]: replace(node, settings=node.settings.with_old_controller_ids({9, 1002}))
     }
     with Run(of({name: said(name, known) for name in NAMES})) as run:
         commands = run.commands(NAMES[0], operations.unregister_old_controllers, controllers=after)
     assert [*map(quorum_change, commands)] == sent
-    assert "features upgrade" in caplog.text
+    assert ("features upgrade" in caplog.text) == (level < 33)
 
 
 @pytest.mark.parametrize(
