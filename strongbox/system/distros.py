@@ -155,7 +155,7 @@ def find_distro(said: str) -> Distro | None:
 
 def find_end_of_life(pretty_name: str) -> datetime.date | None:
     """Return a distribution's end of life from the PRETTY_NAME in os-release; None if unknown."""
-    if not (found := re.match(r"([a-z]+)\D+(\d+)(\.\d+)?", pretty_name.lower())):
+    if not (found := re.match(r"([a-z]+) \D*(\d+)(\.\d+)?", pretty_name.lower())):
         return None
     major = f"{_IDS.get(found[1], found[1])} {found[2]}"
     day = _END_OF_LIFE.get(major + (found[3] or "")) or _END_OF_LIFE.get(major)

@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import time
 from dataclasses import replace
 
 import pytest
@@ -52,6 +53,12 @@ def test_system_without_a_date_is_reported_as_unknown(name):
     assert line.endswith("is unknown")
 
 
+def test_long_name_from_a_host_does_not_stall_the_report():
+    start = time.process_time()
+    assert distros.find_end_of_life("a" * 40_000) is None
+    assert time.process_time() - start < 1
+
+
 def test_every_supported_system_has_an_end_of_life():
     assert distros._END_OF_LIFE.keys() == distros.DISTROS.keys()
 
@@ -69,6 +76,8 @@ def test_report_warns_by_its_own_date_and_keeps_its_result():
     new, old = (replace(passed, time=passed.time.replace(year=year)) for year in (2025, 2999))
     assert json.loads(new.as_json())["ageing"] == [] and "ageing" not in shown(new)
     assert len(json.loads(old.as_json())["ageing"]) == 3
-    text = " ".join(shown(old).split())
-    assert all(it in text for it in ("days old", "LTS reached its end", "4.4.0 is past its end"))
+    warnings = ("days old", "LTS reached its end", "4.4.0 is past its end")
+    for text in (" ".join(shown(old).split()), old.as_html("")):
+        assert all(it in text for it in warnings)
+    assert not any(it in new.as_html("") for it in warnings)
     assert (old.exit_code, old.headline) == (0, new.headline)
