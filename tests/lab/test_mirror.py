@@ -9,7 +9,6 @@ import shlex
 import signal
 import subprocess
 import sys
-import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -18,13 +17,12 @@ from pathlib import Path
 
 import pytest
 
-from lab import fetch, network
+from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, MIRRORMAKER_4, Release, build
-from lab.state import PROJECT
-from strongbox import project
 from strongbox.cli.mirror_setup import MIRROR_ACLS
 from strongbox.roles.custody import age_identity
-from tests.support.cluster.lab_cluster import INVENTORY, Cluster
+from tests.support.cluster.lab_cluster import Cluster
+from tests.support.cluster.mirrored_site import ALONE, SEND, Site
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
@@ -32,75 +30,6 @@ from tests.support.execution.thorough import takes_long
 pytestmark = takes_long
 _EAST = {"orders": {"partitions": 1}, "encrypted-orders": {"partitions": 1}}
 _WEST = {"encrypted-others": {"partitions": 1}}
-_ALONE = {
-    "kafka_default_replication_factor": 1, "kafka_min_insync_replicas": 1,
-    "kafka_allow_acks_from_one_copy": True, "kafka_allow_unsafe_restart": True,
-    "messages_domain": "shops",
-    "access_rights": {
-        "shop": {"produces": ["*"], "consumes": ["*"], "groups": ["*"]},
-        "payments": {"produces": ["*"]}, "billing": {"consumes": ["*"], "groups": ["*"]},
-        "mirror": {"may": [*MIRROR_ACLS]},
-    },
-}  # fmt: skip
-# Both clusters are in one lab, so that they reach each other.
-_INVENTORY = """\
-import runpy
-_lab = runpy.run_path({lab!r})
-_more = _lab["all"][1] | {more!r}
-access_topics = {topics!r}
-controllers, brokers, connect = (
-    [(name, data | _more | {{"access_topics": access_topics}})
-     for name, data in _lab[group] if name.endswith("{number}")]
-    for group in ("controllers", "brokers", "connect")
-)
-del access_topics
-"""
-# The lab's settings for a cluster folder, which keeps its own CAs and passphrase.
-_GROUP_DATA = """\
-import runpy as _runpy
-globals().update({{
-    name: value for name, value in _runpy.run_path({lab!r}).items()
-    if not name.startswith(("_", "tls_"))
-}})
-tls_passphrase_file = "passphrase"
-"""
-_SEND = """
-import itertools, sys, time
-from confluent_kafka import Producer
-from strongbox_messages import load
-producer = Producer({**load(sys.argv[1]), "linger.ms": 50, "acks": "all"})
-def told(error, message):
-    error or print(message.value().decode(), flush=True)
-for number in range(int(sys.argv[3])):
-    producer.produce("orders", f"{sys.argv[2]}{number}", on_delivery=told)
-    producer.poll(0)
-    time.sleep(0.01)
-producer.flush()
-"""
-_READ = """
-import sys
-from confluent_kafka import Consumer, KafkaError
-from strongbox_messages import load
-file, group, most = sys.argv[1:]
-consumer = Consumer({
-    **load(file), "group.id": group, "auto.offset.reset": "earliest", "enable.partition.eof": True,
-    "enable.auto.commit": False,
-})
-consumer.subscribe(["orders"])
-last, left = None, int(most) or 10**9
-while left:
-    message = consumer.poll(120)
-    assert message, "nothing came"
-    if message.error():
-        assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-        left *= int(most) > 0
-        continue
-    print(message.value().decode())
-    last, left = message, left - 1
-if last:
-    consumer.commit(last, asynchronous=False)
-consumer.close()
-"""
 # Runs with the bundles payments and billing, on the local and the mirrored topic.
 _ENCRYPTED = """
 import sys
@@ -139,75 +68,6 @@ except Refused as refused:
 # A record that fits only when compressed, in a new partition.
 send(east, "encrypted-orders", bytes(3_000_000), 1)
 """
-
-
-@dataclass
-class Site:
-    """A cluster of one host with a controller and a broker, and perhaps a worker's host.
-
-    :ivar clients: bundles of its applications.
-    :ivar home: its own cluster folder, if it does not share the clone.
-    """
-
-    hosts: Cluster
-    inventory: Path
-    number: int
-    clients: Path
-    release: Release
-    home: Path | None = None
-
-    def create_folder(self, home: Path) -> None:
-        """What `strongbox new` writes, with the lab's settings."""
-        project.write(home, "premises")
-        self.home, self.inventory = home, home / f"inventories/{home.name}.py"
-        settings = _GROUP_DATA.format(lab=str(PROJECT / "group_data/lab.py"))
-        (home / f"group_data/{home.name}.py").write_text(settings)
-        (home / "passphrase").touch(0o600)
-        (home / "passphrase").write_text(f"a long passphrase for the CAs of {home.name}")
-
-    def python(self, *arguments: str) -> list[str]:
-        """The command that runs Python in the cluster's folder."""
-        where = ("-C", str(self.home or PROJECT), f"PYTHONPATH={PROJECT}")
-        return ["env", *where, sys.executable, *arguments]
-
-    def succeed(self, *arguments: str) -> None:
-        """Run Python in the cluster's folder."""
-        hosts = self.hosts
-        result = hosts.run(*self.python(*arguments)) if self.home else hosts.python(*arguments)
-        assert result.returncode == 0, (result.stdout + result.stderr)[-4000:]
-
-    def declare(self, topics: dict[str, dict[str, int]], **settings: object) -> None:
-        name = "west" if self.number == 1 else "east"
-        archive = str(PROJECT / ".lab/dist" / self.release.archive)
-        more = _ALONE | {"common_cluster": name, "kafka_archive": archive} | settings
-        self.inventory.write_text(
-            _INVENTORY.format(
-                lab=str(PROJECT / INVENTORY), more=more, number=self.number, topics=topics
-            )
-        )
-
-    def provide(self) -> None:
-        for deploy in ("site", "access"):
-            self.run(deploy)
-
-    def run(self, deploy: str, *options: str) -> None:
-        self.succeed("-m", "pyinfra", "-y", str(self.inventory), f"deploys/{deploy}.py", *options)
-
-    def client(self, program: str, *words: object) -> list[str]:
-        """Return a command that runs with the shop's client certificate."""
-        file = self.clients / "shop/librdkafka.properties"
-        inside = network.inside_with_names(self.hosts.lab)
-        return [*inside, sys.executable, "-c", program, str(file), *map(str, words)]
-
-    def send(self, kind: str, count: int) -> None:
-        self.hosts.run(*self.client(_SEND, kind, count)).check_returncode()
-
-    def read(self, group: str = "", count: int = 0) -> list[str]:
-        """Consume orders from the group's committed offsets, up to a number or to the end.
-        Without a group, return all of them."""
-        result = self.hosts.run(*self.client(_READ, group or uuid.uuid4(), count))
-        assert result.returncode == 0, result.stderr
-        return result.stdout.split()
 
 
 def _resize(hosts: Cluster, release: Release, sites: int, workers: int = 0) -> None:
@@ -304,7 +164,7 @@ class Mirror:
 def _ordering(site: Site, told: Path) -> Iterator[None]:
     """Produce orders and record the acknowledged ones, until their cluster is lost."""
     with told.open("wb") as file:
-        process = subprocess.Popen(site.client(_SEND, "east", 10**6), stdout=file)
+        process = subprocess.Popen(site.client(SEND, "east", 10**6), stdout=file)
         try:
             yield
         finally:
@@ -387,7 +247,7 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
             for name in sources
         }
         kept_out = {"mirror": {"may": [*MIRROR_ACLS], "may_not": ["All topic workers-*"]}}
-        rights = _ALONE["access_rights"] | kept_out
+        rights = ALONE["access_rights"] | kept_out
         site.declare(topics, connect_mirrors=found, access_rights=rights)
 
     def stop(site: Site, topics: dict[str, dict[str, int]]) -> None:

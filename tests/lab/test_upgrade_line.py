@@ -12,10 +12,10 @@ import pytest
 from lab import fetch
 from lab.dist.__main__ import KAFKA_4, KAFKA_4_PREVIOUS
 from strongbox.cli.mirror_setup import MIRROR_ACLS
-from tests.lab.test_mirror import Site
 from tests.scenarios.long.release_support import restart_under_load
 from tests.scenarios.scenario_support import ACCESS, LEDGER, Scenario
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
+from tests.support.cluster.mirrored_site import Site
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long

@@ -39,7 +39,7 @@ def declare(monkeypatch):
         properties=(),
         with_others=False,
     ):
-        access = SimpleNamespace(with_others=with_others, votes=True)
+        access = SimpleNamespace(with_others=with_others, votes=True, can_remove_controllers=True)
         controllers = {
             f"new{n}": SimpleNamespace(
                 controller=SimpleNamespace(id=n), declared=ids, quorum=access, skipped={}
