@@ -234,7 +234,7 @@ def test_settings_that_the_archives_kafka_release_does_not_support_are_refused(
         "@fake/kafka1: access_topics: orders: 'max.decompressed.message.bytes' is not a setting of "
         "a topic in Kafka 3.9: it needs Kafka 4.4",
         f"@fake/kafka2: kafka_archive: {tmp_path}/kafka2.tgz has Kafka 4.4, which cannot use "
-        "ZooKeeper: use 3.9",
+        "ZooKeeper: use 3.9, or first migrate to KRaft (`strongbox help kraft-migration`)",
         f"@fake/kafka3: kafka_archive: {tmp_path}/kafka3.tgz has Kafka 4.0, which this strongbox "
         "does not support: use 4.4, or 3.9 with ZooKeeper",
     ]

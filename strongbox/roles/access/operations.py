@@ -216,4 +216,7 @@ def _log_diff(found: AccessDiff) -> None:
     for part, names in found.others.items():
         if names:
             label = _LABELS.get(part, part)
-            logger.info(f"{host.print_prefix}undeclared {label} are kept: {abbreviate(names)}")
+            kept = "kept"
+            if part != "topics":
+                kept = f"kept, and stay in force until access_complete has {label.lower()!r}"
+            logger.info(f"{host.print_prefix}undeclared {label} are {kept}: {abbreviate(names)}")

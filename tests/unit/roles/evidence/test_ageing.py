@@ -2,7 +2,6 @@
 
 import datetime
 import json
-import time
 from dataclasses import replace
 
 import pytest
@@ -54,9 +53,8 @@ def test_system_without_a_date_is_reported_as_unknown(name):
 
 
 def test_long_name_from_a_host_does_not_stall_the_report():
-    start = time.process_time()
-    assert distros.find_end_of_life("a" * 40_000) is None
-    assert time.process_time() - start < 1
+    """A quadratic search would take hours."""
+    assert distros.find_end_of_life("a" * 1_000_000) is None
 
 
 def test_every_supported_system_has_an_end_of_life():
