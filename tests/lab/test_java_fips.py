@@ -1,9 +1,8 @@
-"""A broker and a controller on a host whose java.security offers only Bouncy Castle FIPS."""
+"""A broker and a controller on a Java that offers only Bouncy Castle FIPS."""
 
 import base64
 import json
 import secrets
-import shlex
 import subprocess
 from functools import partial
 from ssl import TLSVersion
@@ -23,20 +22,16 @@ from tests.support.verification.verify_runs import VERIFY, answers
 
 pytestmark = takes_long
 HOST, FOLDER = "kafka1", "/opt/fips"
-JAVA = f"{FOLDER}/java"
-JAVA_SECURITY = "/etc/java-*-openjdk/security/java.security"
+JAVA = f"{FOLDER}/java/bin/java"
 
 
 def install_bouncy_castle(cluster, folder):
-    """Replace the providers of the host's Java, and add a launcher that finds their classes."""
+    """Give the host a Java runtime with the module built in, as docs/fips.md describes."""
     fips_java.build(folder)
-    options = shlex.join(fips_java.list_options(FOLDER))
-    (folder / "java").write_text(f'#!/bin/sh\nexec /usr/bin/java {options} "$@"\n')
-    packed = subprocess.check_output(["tar", "-cC", folder, "java", "agent.jar", "modules"])
+    fips_java.link_runtime(folder, FOLDER)
+    packed = subprocess.check_output(["tar", "-cC", folder, "java", "modules"])
     unpack = f"mkdir -p {FOLDER}; base64 -d | tar -xC {FOLDER}; chmod -R 755 {FOLDER}"
     cluster.ssh(HOST, f"set -e; {unpack}", stdin=base64.b64encode(packed).decode())
-    text = fips_java.replace_providers(cluster.ssh(HOST, f"cat {JAVA_SECURITY}"), "bouncy-castle")
-    cluster.ssh(HOST, f"tee {JAVA_SECURITY}", stdin=text)
 
 
 def run(cluster, *words):
@@ -95,7 +90,7 @@ def _same_processes_with_only_the_module(cluster):
 
 
 def list_topics_from_java(cluster, bundle, edit=str):
-    """Return the output of Kafka's own client, on the host's Java, with a bundle's settings."""
+    """Return the output of Kafka's own client, on that Java, with a bundle's settings."""
     for name in ("client.properties", "truststore.pem"):
         script = f"umask 077; mkdir -p {bundle}; cat >{bundle / name}"
         cluster.ssh(HOST, script, stdin=edit((bundle / name).read_text()))
@@ -144,10 +139,9 @@ def test_revoked_certificate_is_refused_on_open_resumed_and_new_connections(clus
     exchange(cluster, "revoked", "hello", renewed)
 
 
-def test_verification_reports_only_the_launcher_and_the_tests_agent(cluster):
+def test_verification_passes(cluster):
     result = cluster.python("-m", "pyinfra", str(cluster.lab.folder / "lab.py"), VERIFY, "--json")
     assert result.stdout, result.stderr[-3000:]
     report = json.loads(result.stdout)
-    assert answers(report, "could not tell") == {}
-    assert set(answers(report, "finding")) == {("service.options", HOST), ("service.attach", HOST)}
+    assert answers(report, "could not tell") == answers(report, "finding") == {}
     assert ("wire.cipher", HOST) in answers(report, "holds")

@@ -30,7 +30,8 @@ def build(folder):
     sources = (_DATA / "Remainder.java", _DATA / "ProviderReport.java")
     subprocess.run(["javac", "--release", "17", "-d", classes, *sources], check=True)
     manifest.write_text("Premain-Class: fips.ProviderReport\n")
-    subprocess.run(["jar", "cfm", folder / "agent.jar", manifest, "-C", classes, "."], check=True)
+    jar = folder / "modules/agent.jar"
+    subprocess.run(["jar", "cfm", jar, manifest, "-C", classes, "."], check=True)
 
 
 def list_options(folder):
@@ -38,18 +39,29 @@ def list_options(folder):
     return [
         f"--module-path={folder}/modules",
         "--add-modules=ALL-MODULE-PATH",
-        f"-javaagent:{folder}/agent.jar",
-        *(f"--add-exports={package}=ALL-UNNAMED" for package in _JDK_PROVIDERS),
+        *(f"--add-exports={package}=agent" for package in _JDK_PROVIDERS),
         "-Djavax.net.ssl.trustStoreType=JKS",
     ]
 
 
+def _find_java_home():
+    return Path(shutil.which("java")).resolve().parents[1]
+
+
+def link_runtime(folder, target):
+    """Link *folder*/java, which has only Bouncy Castle once *folder* is copied to *target*."""
+    options = " ".join([*list_options(target), f"-javaagent:{target}/modules/agent.jar"])
+    link = ["jlink", f"--module-path={_find_java_home()}/jmods", "--add-modules=ALL-MODULE-PATH"]
+    subprocess.run([*link, f"--add-options= {options}", "--output", folder / "java"], check=True)
+    security = folder / "java/conf/security/java.security"
+    security.write_text(replace_providers(security.read_text(), "bouncy-castle"))
+
+
 def write_launcher(folder, module):
     """Return a `java` for this machine with the providers of *module*. Call `build` first."""
-    home = Path(shutil.which("java")).resolve().parents[1]
     launcher, security = folder / module / "bin/java", folder / module / "java.security"
     launcher.parent.mkdir(parents=True)
-    original = (home / "conf/security/java.security").read_text()
+    original = (_find_java_home() / "conf/security/java.security").read_text()
     security.write_text(replace_providers(original, module))
     options = [*list_options(folder), f"-Djava.security.properties=={security}"]
     if module == "nss":
