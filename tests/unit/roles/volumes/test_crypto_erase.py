@@ -241,7 +241,8 @@ def test_plan_and_record_say_whether_key_backups_are_deleted(
     disk.volume.keys = replace(disk.keys, confirmed=confirmed)
     disk.log.begin(disk.make_record(operator="interrupted"))
     step, act = plan_erasure()
-    assert step.partition(":")[0].endswith(announced)
+    assert step.endswith(" (destructive)")
+    assert step.removesuffix(" (destructive)").partition(":")[0].endswith(announced)
     list(act(disk.volume.life()))
     (record,) = disk.log.list_unfinished()
     assert record.was_replaced is disk.has_backups is are_kept
