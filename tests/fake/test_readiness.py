@@ -358,7 +358,8 @@ def test_one_question_about_earlier_releases_is_asked_only_if_one_may_have_deplo
     # With SCRAM, the manual has operators add the salt to older folders.
     folder.add(kafka_listeners={"SASL": {"port": 9097, "auth": "scram"}})
     assert "skipped-upgrade-steps" in folder.items()
-    trust_anchor.write_list(folder.path / "ca-trust/payments", "origin", "first-release", ["1"])
+    first = ["2027.2.1.5+g0123456"]
+    trust_anchor.write_list(folder.path / "ca-trust/payments", "origin", "first-release", first)
     assert not folder.items().keys() & {*earlier, "replaced-csr", "exit-code-without-a-run"}
 
 
