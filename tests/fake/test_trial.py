@@ -38,7 +38,8 @@ def run(inventory, pyinfra, tmp_path, **responses):
 def test_prerequisite_self_tests_run_only_on_a_new_host(inventory, pyinfra, tmp_path):
     output = ended(run(inventory, pyinfra, tmp_path), 0)
     (line,) = [line for line in output.splitlines() if "Java in the service's sandbox" in line]
-    assert "kafka1" in line and "The next step" in output
+    step = output.partition(f"\n{line}")[0].splitlines()[-1]
+    assert "kafka1" in step and "The next step" in output
     assert "the lookup of the hosts' names" in line
     assert "cryptsetup" not in line, "it has no volumes, as a container"
 
