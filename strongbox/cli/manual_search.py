@@ -76,17 +76,19 @@ def _score_phrase(database: sqlite3.Connection, phrase: str) -> dict[int, float]
     return scores
 
 
+@functools.cache
+def _join_stems(text: str) -> str:
+    """Return all stems of `text` between spaces, so that a substring is a run of whole words."""
+    return f" {' '.join(map(_stem, _WORD.findall(text.lower())))} "
+
+
 def _list_synonyms(word: str, query: str) -> set[str]:
     """Return the synonyms of `word`, and of each phrase of `query` that contains it."""
-
-    def join_stems(text: str) -> str:
-        return f" {' '.join(map(_stem, _WORD.findall(text.lower())))} "
-
-    stems, asked = join_stems(word), join_stems(query)
+    stems, asked = _join_stems(word), _join_stems(query)
     synonyms: set[str] = set()
     for line in SYNONYMS.strip().splitlines():
         group = line.split(", ")
-        if any(stems in phrase and phrase in asked for phrase in map(join_stems, group)):
+        if any(stems in phrase and phrase in asked for phrase in map(_join_stems, group)):
             synonyms.update(group)
     return synonyms
 
