@@ -156,7 +156,7 @@ _GAPS = (
         Severity.MEDIUM,
         GapKind.DEFECT,
         when.ALWAYS,
-        title="A restore briefly reinstates old access rights",
+        title="A restore briefly reinstates old ACLs and passwords",
         statement="After a restore from snapshots, brokers accept the ACLs and passwords of that "
         "time until `strongbox run site` and `strongbox run access` have finished. A snapshot from "
         "before a re-encryption is not authenticated.",
@@ -490,7 +490,7 @@ _GAPS = (
         Severity.LOW,
         GapKind.DEFECT,
         when.ALWAYS,
-        title="An isolated broker keeps old access rights",
+        title="An isolated broker keeps old ACLs and passwords",
         statement="A broker that cannot reach the controllers or ZooKeeper keeps serving with its "
         "former ACLs and passwords. Runs fail and name it, unless it is skipped or belongs to a "
         "takeover's old cluster. Verification does not compare passwords or topics between "
