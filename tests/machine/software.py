@@ -32,10 +32,13 @@ def hybrid_java() -> str:
     return str(java25.unpack(OUTPUT, Path(_folder().name) / "java25"))
 
 
-@cache
 def compiled(redactor: Redactor, libs: Path) -> str:
-    """Compile strongbox's classes as a host does; return the folder that stands in for ``/opt``."""
+    """Compile strongbox's classes as a host does, unless their directory exists; return the folder
+    that stands in for ``/opt``.
+    """
     opt = _folder().name
+    if Path(opt, redactor.directory.removeprefix("/opt/")).exists():
+        return opt
     subprocess.run(
         ["sh", "-c", redactor.build_install_command("java", str(libs)).replace("/opt/", f"{opt}/")],
         input=base64.b64encode(redactor.build_source_archive()), check=True,
