@@ -40,6 +40,7 @@ from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.operator_io.interrupts import replace_pyinfra_handler
 from strongbox.roles.tls.pki import ca_passphrase
 from strongbox.runtime.command_form import follow_command_line
+from strongbox.runtime.confirmation_prompt import read_answer_for_pyinfra
 from strongbox.runtime.host_selection import match_hosts, validate_selection
 from strongbox.runtime.process_secrets import disable_core_dumps
 from strongbox.runtime.ssh.known_hosts import load_known_hosts
@@ -99,6 +100,8 @@ def _read_run_options() -> None:
     replace_pyinfra_handler()  # if strongbox was imported before pyinfra set it
     ca_passphrase.pop_passphrase_from_environ(ca_passphrase.DEFAULT_VARIABLE)
     pyinfra_patches.silence_duplicate_tracebacks()
+    if pyinfra.is_cli:
+        pyinfra_patches.replace_prompt_input(read_answer_for_pyinfra)
     options = _parse_command_line()
     follow_command_line(options)
     for option, reason in (

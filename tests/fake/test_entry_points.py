@@ -54,9 +54,9 @@ class Project:
     ready: Any
     hosts: dict[str, dict[str, Any]]
 
-    def run(self, *words, **variables):
+    def run(self, *words, typed="", **variables):
         variables |= {"HOME": str(self.folder.parent), **page.PASSPHRASE}
-        return forked_run(self.ready, self.folder.parent, [*words], variables, cwd=self.folder)
+        return forked_run(self.ready, self.folder.parent, [*words], variables, typed, self.folder)
 
     def answer(self, name, **answers):
         self.hosts[name]["fake_responses"] |= {key: answer(it) for key, it in answers.items()}
@@ -194,6 +194,14 @@ def test_keystore_role_refuses_a_host_without_python(project):
     del project.hosts["a"]
     project.hosts["b"]["fake_responses"]["has_python"] = [NEW_HOST]
     project.refuses(KEYSTORES, "python3 is needed")
+
+
+@pytest.mark.parametrize(("typed", "code"), [("yes\n", 0), ("no\n", 1)])
+def test_prompt_takes_the_same_answers_as_that_of_a_cluster(project, typed, code):
+    role = "from strongbox.entry_points import session\n"
+    role += "session.entry_point('Role')(session.begin_role)()"
+    output = ended(project.call(role, "--parallel=1", typed=typed), code, "Press enter")
+    assert ("Beginning operation run" in output) is (code == 0)
 
 
 def test_missing_systemd_unit_stops_hardening_before_it_writes_files(project):
