@@ -272,7 +272,8 @@ def test_recovery_adopts_a_released_directory_and_replaces_its_expired_ca(host):
     ).get_generation(NAME, 1)
     ca_directory.as_released(host.ca)
     (host.tls / "internal-trust.pem").write_bytes(pem(expired.certificate))
-    host.run(0, "ca-trust/payments was created", passphrase=WORDS, steps=RECOVER)
+    warning = "this run replaces CA cluster. This cannot be undone"
+    host.run(0, "ca-trust/payments was created", warning, passphrase=WORDS, steps=RECOVER)
     assert host.trusted() == (ca_directory.load(host.ca).get_generation(NAME, 2).certificate,)
     assert "trusted cluster-g1" not in (anchor_of(host.ca) / "cas.txt").read_text()
     host.changes_nothing(0)

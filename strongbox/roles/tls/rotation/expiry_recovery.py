@@ -12,7 +12,7 @@ from dataclasses import replace
 import click
 from pyinfra import host
 
-from strongbox.engine.operations import barrier, once_per_run
+from strongbox.engine.operations import barrier, once_per_run, warn_of_destructive_change
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.deploy import preload_ca_private_keys, require_ca_dir_matches_host
 from strongbox.roles.tls.facts import fetch_keystores_uncached, fetch_port_handshakes
@@ -86,6 +86,8 @@ def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bo
         if item.is_expired(get_renewal_reference_time())
     ]
     click.echo("\n".join(["", *lines]), err=True)
+    for name in sorted(expired):
+        warn_of_destructive_change(f"this run replaces CA {name}")
     preload_ca_private_keys(fleet.first, ca_names - expired)
 
 

@@ -64,6 +64,7 @@ from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 
 T = TypeVar("T")
 _done = "done: {}".format
+_REMOVALS = (plan.KeyChange.KILL, plan.KeyChange.FORGET)
 
 
 def observe_luks_headers(name: str, keys: VolumesHost) -> dict[LuksVolume, LuksHeader]:
@@ -126,7 +127,7 @@ def _log_and_run_key_steps(
 ) -> Commands:
     clear_fact_cache()
     for step in steps:
-        removes_key = isinstance(step, plan.KeyStep) and step.change is plan.KeyChange.KILL
+        removes_key = isinstance(step, plan.KeyStep) and step.change in _REMOVALS
         report_change(f"{volume.name}: {step}{DESTRUCTIVE if removes_key else ''}")
     yield make_key_action_command(volume, keys, act)
 

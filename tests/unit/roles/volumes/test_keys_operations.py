@@ -11,15 +11,16 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedDisk
+from strongbox.roles.volumes.keys import operations
 from strongbox.roles.volumes.keys.operations import (
     get_keyslots_confirmed_for_removal,
     plan_volume_keys,
 )
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
-from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.settings import VolumesSettings
+from strongbox.roles.volumes.token import Purpose
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run
 from tests.unit.roles.volumes.operations_support import SETTINGS, Run
 from tests.unit.simulated_volume import SimulatedVolume
@@ -65,9 +66,7 @@ def volume() -> Iterator[SimulatedVolume]:
         yield SimulatedVolume.formatted(Path(folder))
 
 
-def steps(
-    volume: SimulatedVolume, found: LuksHeader, before: VolumeAction | None = None
-) -> list[str]:
+def plan_steps(volume, found, before=None, rotate=frozenset()):
     keys = VolumesHost(
         volume.keys.cluster,
         volume.keys.host,
@@ -78,9 +77,11 @@ def steps(
         "kafka",
         str(volume.records._folder),
     )
-    return [
-        str(step) for step in plan_volume_keys(volume.keys, found, keys, frozenset(), before)[2]
-    ]
+    return plan_volume_keys(volume.keys, found, keys, rotate, before)[2]
+
+
+def steps(volume, found, before=None):
+    return [*map(str, plan_steps(volume, found, before))]
 
 
 def test_fresh_keys_are_planned_for_a_disk_that_will_be_formatted(volume: SimulatedVolume) -> None:
@@ -122,6 +123,21 @@ def test_header_repair_plans_a_new_backup_but_no_new_keys(
     ]
     with pytest.raises(OperatorError):
         steps(volume, found)
+
+
+def test_plan_of_a_key_rotation_marks_the_removed_keyslot_and_backups(volume, monkeypatch):
+    run(volume)
+    header = fetch_luks_header(volume.run, volume.keys)
+    planned = plan_steps(volume, header, rotate=frozenset({Purpose.RECOVERY}))
+    reported = []
+    monkeypatch.setattr(operations, "report_change", reported.append)
+    monkeypatch.setattr(operations, "make_key_action_command", lambda *_: None)
+    with Run(EMPTY):
+        list(operations._log_and_run_key_steps(volume.keys, None, planned, None))
+    assert [line.partition(": ")[2] for line in reported if "destructive" in line] == [
+        "remove keyslot 1, after testing the recovery key (destructive)",
+        "delete older backups of the header and the recovery key (destructive)",
+    ]
 
 
 def test_repair_is_refused_if_both_header_copies_are_damaged(volume: SimulatedVolume) -> None:
