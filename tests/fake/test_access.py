@@ -48,7 +48,7 @@ def test_long_list_hides_no_removal_and_counts_a_changed_value_once(inventory, p
     changes += ["- topic b: retention.ms=9", "+ topic b: retention.ms=5", "- c: Read group x=y"]
     changes += ["- topic d, with all its messages"]
     losses = ["topic d: this run deletes all its records", "topic b: Kafka deletes old records"]
-    answer(inventory, changes=changes, losses=losses)
+    answer(inventory, changes=changes, losses=losses, shortened_topics=1)
     output = ended(
         pyinfra(inventory, ACCESS, "--dry"), 0,
         "  - c: Read group x=y (destructive)\n  - topic d, with all its messages (destructive)\n",

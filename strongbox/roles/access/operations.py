@@ -146,8 +146,7 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
     if diff.changes:
         clear_fact_cache()
         count_listed_changes(diff.changes)
-        # A deleted topic is among the changes too.
-        count_changes(destructive=sum("this run deletes all" not in it for it in diff.losses))
+        count_changes(destructive=diff.shortened_topics)
         yield from change_access(question, wanted, diff.lasts_s)
     if diff.replicas:
         yield FunctionCommand(

@@ -109,6 +109,7 @@ class AccessDiff:
     :param lasts_s: the minimum time that Kafka needs to create and delete the partitions.
     :param losses: a line for each topic of which the changes delete stored records.
     :param topic_settings: by declared topic, the undeclared properties that are left in place.
+    :param shortened_topics: how many of the *losses* come from a new retention, not a deletion.
     """
 
     changes: Sequence[str]
@@ -120,6 +121,7 @@ class AccessDiff:
     lasts_s: float = 0
     losses: Sequence[str] = ()
     topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    shortened_topics: int = 0
 
     def __post_init__(self) -> None:
         if not self.kept.keys() == self.others.keys() == {*PARTS}:
@@ -327,6 +329,7 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
         "rights": len(state.acls & wanted.acls),
         "quotas": len(state.quotas.keys() & (wanted.quotas.keys() - changes.quotas.keys())),
     }
+    losses = find_record_losses(connection, changes)
     return AccessDiff(
         format_access_changes(changes, state),
         refused,
@@ -335,8 +338,9 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
         replicas=find_replication_factor_mismatches(state, wanted),
         absent=sorted(wanted.delete - state.topics.keys()),
         lasts_s=estimate_throttling_s(state, wanted, changes),
-        losses=find_record_losses(connection, changes),
+        losses=losses,
         topic_settings=find_undeclared_topic_settings(state, wanted),
+        shortened_topics=len(losses) - len(changes.old_topics),
     )
 
 

@@ -499,3 +499,13 @@ def test_undeclared_quota_of_a_declared_user_is_listed_as_kept(monkeypatch):
     monkeypatch.setattr(reconcile, "query_any_server", lambda *_: found)
     diff = reconcile.diff_access(None, DesiredAccess(quotas={billing: {"consumer_byte_rate": 1}}))
     assert (diff.changes, diff.others["quotas"]) == ([], ["producer_byte_rate of billing"])
+
+
+def test_deleted_topic_is_not_counted_among_those_with_a_shorter_retention(monkeypatch):
+    found = ObservedAccess({name: ExistingTopic([[1]], {}) for name in ("orders", "old")})
+    replies = iter([found, {"orders": []}])
+    monkeypatch.setattr(reconcile, "query_any_server", lambda *_: next(replies))
+    monkeypatch.setattr(reconcile, "send_changes", lambda *_, dry: ([], None))
+    topics = {"orders": Topic(settings={"retention.ms": "1000"})}
+    diff = reconcile.diff_access(None, DesiredAccess(topics, delete=frozenset({"old"})))
+    assert (len(diff.losses), diff.shortened_topics) == (2, 1)
