@@ -68,13 +68,22 @@ def format_step(
     everyone: Collection[str] = (),
     width: int = 0,
 ) -> str:
-    """Return a pyinfra operation's name and hosts, and below them a line for each change.
+    """Return the lines of `list_step_lines` as one text, wrapped at *width* unless that is 0."""
+    lines = list_step_lines(name, changed, reasons, everyone)
+    return "\n".join(wrap_line(line, width) if width else line for line in lines)
+
+
+def list_step_lines(
+    name: str,
+    changed: Collection[str],
+    reasons: Mapping[str, Sequence[str]],
+    everyone: Collection[str],
+) -> list[str]:
+    """Return a line with a pyinfra operation's name and hosts, and then a line for each change.
 
     A long list is cut, except for its destructive changes.
 
     :param reasons: the operation's messages by host, including hosts on which it changes nothing.
-    :param width: that of the terminal, at which lines are wrapped. A log keeps whole lines, which
-        can be searched.
     """
     hosts = sort_naturally({*changed, *reasons})
     where = (
@@ -85,8 +94,7 @@ def format_step(
     shown = shorten_changes(changes, _MAX_CHANGES)
     if omitted := len(changes) - len(shown):
         shown.append(f"and {count_with_noun(omitted, 'more line')}, which --diff prints")
-    lines = [f"{name} [{where}]" if where else name, *(f"{STEP_INDENT}{it}" for it in shown)]
-    return "\n".join(wrap_line(line, width) if width else line for line in lines)
+    return [f"{name} [{where}]" if where else name, *(f"{STEP_INDENT}{it}" for it in shown)]
 
 
 def format_merged_output(

@@ -250,8 +250,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
         self.passed += self.warnings
         self.warnings.clear()
         everyone, width = self._list_host_names(), get_terminal_width()
-        step = run_output_lines.format_step(name, {*changed, *details}, reasons, everyone)
-        head, *changes = step.split("\n")
+        hosts = {*changed, *details}
+        head, *changes = run_output_lines.list_step_lines(name, hosts, reasons, everyone)
         print_wrapped_step(head, name)
         for line in changes:
             print_message(
