@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import functools
 import re
-import sqlite3
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
+
+import click
 
 from strongbox.cli._search_synonyms import SYNONYMS
+
+if TYPE_CHECKING:
+    import sqlite3
 
 T = TypeVar("T")
 
@@ -61,6 +65,21 @@ def list_stems(text: str) -> list[str]:
     ]
 
 
+def _open_database() -> sqlite3.Connection | None:
+    """Return an empty database; None if this Python was built without SQLite or its FTS5."""
+    try:
+        import sqlite3
+    except ImportError:
+        return None
+    database = sqlite3.connect(":memory:")
+    try:
+        _index_texts(database, "probe", ())
+    except sqlite3.OperationalError:
+        database.close()
+        return None
+    return database
+
+
 def _index_texts(database: sqlite3.Connection, table: str, texts: Iterable[str]) -> None:
     database.execute(f"CREATE VIRTUAL TABLE {table} USING fts5(text, tokenize='porter unicode61')")
     database.executemany(f"INSERT INTO {table}(rowid, text) VALUES (?, ?)", enumerate(texts))
@@ -101,11 +120,18 @@ def score_sections(
     A section is given as its keywords, its heading and its text. SQLite's FTS5 ranks each of these
     apart (BM25), so that a long text does not weaken a heading. The relevance is 0 unless a section
     has two of the words, or the only one. A synonym counts less than the word, and the whole query
-    as a phrase counts as a further word.
+    as a phrase counts as a further word. Without FTS5, it warns and all results are 0.
     """
+    if (database := _open_database()) is None:
+        click.echo(
+            "warning: this Python has no SQLite with FTS5, so the search is unranked and finds "
+            "only the text as typed: give a few separate words, or use another Python",
+            err=True,
+        )
+        return [(0, 0)] * len(sections)
     words = sorted({it for it in _WORD.findall(query.lower()) if not _FILLER_WORDS.fullmatch(it)})
     found: list[list[float]] = [[] for _ in sections]
-    with closing(sqlite3.connect(":memory:")) as database:
+    with closing(database):
         for number, table in enumerate(_FIELD_WEIGHTS):
             _index_texts(database, table, (section[number] for section in sections))
         for word in words:

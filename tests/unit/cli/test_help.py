@@ -3,6 +3,8 @@
 import json
 import re
 import shlex
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -221,6 +223,32 @@ def test_pages_for_contributors_are_shown_but_not_searched():
 def test_query_syntax_of_sqlite_is_only_text(pages, asked):
     shown = run(f"help -s -- {shlex.quote(asked)}")
     assert shown.exit_code == 0 or shown.stderr.startswith("strongbox: no page mentions")
+
+
+NO_SQLITE = "import sys; sys.modules['_sqlite3'] = None"
+NO_FTS5 = """
+import functools, sqlite3
+class Connection(sqlite3.Connection):
+    def execute(self, statement, *values):
+        return super().execute(statement.replace("fts5", "missing"), *values)
+sqlite3.connect = functools.partial(sqlite3.connect, factory=Connection)
+"""
+
+
+@pytest.mark.parametrize("setup", [NO_SQLITE, NO_FTS5], ids=["sqlite", "fts5"])
+def test_python_without_fts5_shows_pages_and_finds_words_as_typed(setup):
+    def start(line):
+        program = f"{setup}\nfrom strongbox.cli import main; main()"
+        command = [sys.executable, "-c", program, *line.split()]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    for line in ("help acls", "settings metrics_port"):
+        shown = start(line)
+        assert (shown.returncode, shown.stderr) == (0, "")
+    found = start("help -s ProxyCommand bastion")
+    assert found.returncode == 0 and "ssh-and-offline-hosts: " in found.stdout
+    (warning,) = found.stderr.splitlines()
+    assert "FTS5" in warning
 
 
 def test_a_phrase_as_it_was_typed_comes_before_its_words_in_another_order(pages):
