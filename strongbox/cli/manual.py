@@ -204,6 +204,7 @@ def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     A passage with all words as they were typed counts more, and matches also inside longer words.
     Further pages are named if a section has all words. The contributors' pages are left out.
     """
+    words = [word.replace("\u2019", "'") for word in words]  # as in a pasted question
     index = _read_text(pages["index"]) if "index" in pages else ""
     for_contributors = index.partition("\n## For contributors")[2]
     pages = {name: path for name, path in pages.items() if f"({name}.md)" not in for_contributors}

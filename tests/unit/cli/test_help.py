@@ -176,6 +176,7 @@ def test_a_search_shows_sections_with_a_matching_heading_first(pages):
         ("-s 'ing resta'", ["access"]),
         ("-s this", ["disaster-recovery"]),
         ('-s "Why doesn\'t my CA sign?"', ["access"]),
+        ("-s 'Why won\u2019t it sign?'", ["access"]),
         ("-s 'restarted rolls'", ["access"]),
         ("-s signing listener", ["access"]),
         ("-s mirror failover xyzzy", ["disaster-recovery"]),
