@@ -201,6 +201,8 @@ def _format_overview(items: Sequence[Item]) -> Iterator[str]:
     if _select(items, State.OPEN):
         heading = "Apply these in order (! is required, ? is a question for you):"
         yield from _format_rows(heading, [*filter(_is_to_do, items)])
+        if later := sum(not _is_to_do(it) for it in _select(items, State.QUESTION)):
+            yield f"Not listed: {count_with_noun(later, 'question')} for when no item is open."
     else:
         questions = _select(items, State.QUESTION)
         heading = "No item is open. Questions that only you can answer:"

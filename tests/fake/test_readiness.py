@@ -320,6 +320,15 @@ def test_overview_fits_on_a_screen_in_the_order_of_the_manual(folder):
     assert "--data" not in everything and "asks a key service" not in everything
 
 
+def test_overview_says_how_many_questions_it_leaves_out(folder):
+    items = folder.items()
+    count = len(select(items, "question"))
+    ended(folder.run("readiness"), 2, f"{count} questions", f"Not listed: {count - 1} questions")
+    assert "Not listed" not in ended(folder.run("readiness", "--all"), 2)
+    folder.add(evidence_accepted={name: {"reason": "a lab"} for name in select(items, "open")})
+    assert "Not listed" not in ended(folder.run("readiness"), 0)
+
+
 def test_required_step_of_an_upgrade_comes_first_in_a_folder_in_git(folder):
     folder.run_shell_steps({"steps": [{"command": "git init -q"}]})
     (cas := folder.path / "ca/payments").mkdir(parents=True)
