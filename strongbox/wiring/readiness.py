@@ -595,11 +595,18 @@ def _assess_key_dates(cluster: Cluster, places: SettingPlaces) -> Iterator[Item]
 
 
 def _assess_former_hosts(cluster: Cluster) -> Iterator[Item]:
-    if lines := [it.rpartition(": ") for it in describe_unrevoked_hosts(cluster)]:
+    problems: list[str] = []
+    steps: list[Step] = []
+    for line in describe_unrevoked_hosts(cluster):
+        text, _, command = line.rpartition(": ")
+        problem, _, condition = text.partition(". If ")
+        problems.append(problem)
+        steps += [f"If {condition}:", Command(command)] if condition else [Command(command)]
+    if problems:
         yield Item(
             _FORMER_HOSTS, 4, "Revoke the hosts that have left",
             "A broker's or controller's certificate makes its holder a super user.", "revocation",
-            problems=[it[0] for it in lines], steps=[Command(it[2]) for it in lines],
+            problems=problems, steps=steps,
         )  # fmt: skip
 
 

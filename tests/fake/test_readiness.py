@@ -17,7 +17,7 @@ from strongbox import project
 from strongbox.cli.readiness import render_settings_table
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.project import declaration
-from strongbox.roles.custody import age_identity, recovery_drill_log
+from strongbox.roles.custody import age_identity, header_backup_list, recovery_drill_log
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
@@ -502,6 +502,18 @@ def test_manual_has_the_recommended_settings_and_their_pages():
     assert render_settings_table() in page, "paste the output of `strongbox readiness --markdown`"
     for item in (*(it.advice for it in list_recommended_settings()), *list_all_questions()):
         assert (PROJECT / f"docs/{item.page}.md").is_file()
+
+
+def test_host_that_may_have_left_is_revoked_only_on_that_condition(folder):
+    (folder.path / "ca-trust/payments" / header_backup_list.FOLDER / "old.test").mkdir(parents=True)
+    item = folder.items()["former-hosts"]
+    assert item["problems"] == [
+        "old.test is not in the inventory, and its certificates are not revoked"
+    ]
+    assert item["steps"] == [
+        {"text": "If it has left the cluster:"},
+        {"command": "strongbox revoke --host old.test"},
+    ]
 
 
 def test_broker_is_no_siem(folder):
