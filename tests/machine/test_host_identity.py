@@ -272,10 +272,9 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     if code == ROLE:
         operator.use_single_roles()
     option = ("--data", f"{CONFIRM}=kafka1")
-    cancelled = 0 if code == ROLE else 1  # single roles keep pyinfra's own prompt
     declined = operator.deploy(*option, code=code, answer="no\n")
     assert not operator.read_identities()
-    ended(declined, cancelled, "Enroll TPMs")
+    ended(declined, 1, "Enroll TPMs")
     ended(operator.deploy(*option, code=code, answer="\n"), 0, "is now enrolled")
     assert operator.one.take_secret()
 
@@ -285,7 +284,7 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
     operator.one.commands.clear()
     operator.refuses("nothing was changed", options=option, code=code, answer="no\n")
     assert not operator.one.commands
-    ended(operator.deploy(*option, code=code, answer="\nno\n"), cancelled, "Enroll TPMs")
+    ended(operator.deploy(*option, code=code, answer="\nno\n"), 1, "Enroll TPMs")
     assert operator.read_identities() == before and not operator.one.take_secret()
     ended(operator.deploy(*option, code=code, answer="\n\n"), 0, "in place of")
     assert operator.one.take_secret()
