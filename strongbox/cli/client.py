@@ -16,7 +16,7 @@ from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
 from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
 from strongbox.inventory.cluster import Cluster
-from strongbox.operator_io import atomic_write
+from strongbox.operator_io import _prompts, atomic_write
 from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle, delivery
@@ -124,7 +124,7 @@ def _confirm_verb_as_name(name: str) -> None:
         "renew and forget clients, see `strongbox clients --help`",
         err=True,
     )
-    if sys.stdin.isatty() and not click.confirm(f"Issue a bundle to {name}?", err=True):
+    if sys.stdin.isatty() and not _prompts.confirm(f"Issue a bundle to {name}?", err=True):
         raise CliError("nothing was issued")
 
 

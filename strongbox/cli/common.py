@@ -28,6 +28,7 @@ from strongbox.engine.setting_aliases import alias_conflict_message
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
+from strongbox.operator_io import _prompts
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.suggested_commands import (
     INVENTORY_VARIABLE,
@@ -180,7 +181,7 @@ def ask_to_confirm(question: str) -> bool:
     :raises CliError: if there is no input.
     """
     try:
-        return click.confirm(question)
+        return _prompts.confirm(question)
     except click.Abort:
         if sys.stdin.isatty():
             raise

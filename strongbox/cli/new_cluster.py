@@ -21,7 +21,7 @@ from strongbox.cli.common import CliError, load_cluster_for_cli
 from strongbox.cli.new_dialog import Dialog, format_proposal
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.engine.host_identity import CONFIRM_SETTING, IDENTITY_SETTING
-from strongbox.operator_io import atomic_write, git
+from strongbox.operator_io import _prompts, atomic_write, git
 from strongbox.operator_io.secret_source import SecretSource
 from strongbox.operator_io.suggested_commands import format_flag
 from strongbox.project import declaration, kafka_archive, ssh_aliases
@@ -69,7 +69,7 @@ def create_cluster(
     controllers = dialog.choose_controllers(targets)
     if archive is None and dialog.can_ask:
         question = f"Kafka's archive, as a file or URL (Enter downloads {kafka_archive.VERSION})"
-        archive = click.prompt(question, "", show_default=False).strip() or None
+        archive = _prompts.ask(question, "", show_default=False).strip() or None
     source = ArchiveSource.choose(archive, sha512)
     source.require_available()
 
@@ -85,7 +85,9 @@ def create_cluster(
         dialog.confirm_weaker_settings(hosts)
         click.echo(format_proposal(hosts))
         hosts = _propose_tpms(hosts, surveys, dialog.can_ask)
-        if dialog.can_ask and not click.confirm(f"Create {name} with these hosts?", default=True):
+        if dialog.can_ask and not _prompts.confirm(
+            f"Create {name} with these hosts?", default=True
+        ):
             raise CliError("nothing was created")
         click.echo(f"getting {source.places[0]}")
         source.fetch_into(staging / "dist")
@@ -135,7 +137,7 @@ def _propose_tpms(
         f'TPM found on {", ".join(names)}: with {IDENTITY_SETTING} = "tpm2", a copy of a host\'s '
         "disks gets no secret, unless it includes a virtual TPM (`strongbox help host-identity`)"
     )
-    if can_ask and not click.confirm("Have hosts prove their identity with it?", default=True):
+    if can_ask and not _prompts.confirm("Have hosts prove their identity with it?", default=True):
         return hosts
     return [replace(host, uses_tpm=host.name in names) for host in hosts]
 

@@ -13,6 +13,7 @@ import click
 
 from strongbox.cli.common import CliError
 from strongbox.engine.settings import validate_principal_name
+from strongbox.operator_io import _prompts
 from strongbox.operator_io.text import count_with_noun
 from strongbox.project import host_names
 from strongbox.project.declaration import (
@@ -121,7 +122,7 @@ class Dialog:
             answer = ",".join(named or names[: 3 if len(names) == 3 or len(names) >= 6 else 1])
             if self.can_ask:
                 question = "Controllers (the others are brokers; if you name all, each runs both)"
-                answer = click.prompt(question, answer)
+                answer = _prompts.ask(question, answer)
         chosen = {find_target(targets, name, "--controllers").name for name in split_names(answer)}
         if not chosen:
             raise CliError("a cluster needs a controller: name at least one with --controllers")
@@ -151,7 +152,7 @@ class Dialog:
                     f"from {compare}"
                 )
             click.echo(f"{shown}.\nCompare it with {compare}.")
-            if not click.confirm("Is it the same?"):
+            if not _prompts.confirm("Is it the same?"):
                 raise CliError(f"{target.name}: its key was not confirmed, so nothing was created")
         file = target.trust(key)
         click.echo(f"{target.name}: key added to {'known_hosts' if target.known_hosts else file}")
@@ -206,7 +207,7 @@ class Dialog:
                 if not self.can_ask:
                     refusals.append(f"{problem}: give it with --dns-name {host}=NAME")
                     break
-                name = click.prompt(f"{problem}. Its name for clients and other hosts")
+                name = _prompts.ask(f"{problem}. Its name for clients and other hosts")
             chosen[host] = name
         if refusals:
             raise CliError("\n".join(refusals))
@@ -247,7 +248,7 @@ class Dialog:
         click.echo(listing if disks else f"{host.name} has no unused disk.")
         more = ", further ones hold the partitions" if host.is_broker else ""
         while has_unused:
-            answer = click.prompt(f"Disks to format (the first is main{more}), or {_NO_DISK}")
+            answer = _prompts.ask(f"Disks to format (the first is main{more}), or {_NO_DISK}")
             try:
                 return replace(host, disks=_find_disks(host, disks, answer))
             except CliError as error:
@@ -262,7 +263,7 @@ class Dialog:
                 "\n".join(f"{why}: for a test, give --weaker {key}" for key, why in missing.items())
             )
         for key, reason in missing.items():
-            if not click.confirm(f"Only for tests: {reason}. Set {key}?"):
+            if not _prompts.confirm(f"Only for tests: {reason}. Set {key}?"):
                 raise CliError(f"{key} was declined, so nothing was created")
 
 

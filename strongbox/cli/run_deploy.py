@@ -110,7 +110,7 @@ def _build_command(name: str) -> click.Command:
         click.Option(
             ["--full-diff"],
             is_flag=True,
-            help="As --diff, with each host's whole files and with programs.",
+            help="As --diff, for each host apart, with comments, programs and whole digests.",
         ),
         click.Option(["-v", "verbosity"], count=True, help="Show pyinfra's output; up to -vvv."),
         click.Option(

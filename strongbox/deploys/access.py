@@ -10,12 +10,16 @@ Examples:
 """
 
 from pyinfra import host
+from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.operations import once_per_run
+from strongbox.engine.run_options import get_run_options
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.access.deploy import apply_declared_access, restore_revocation_list_and_acls
+from strongbox.roles.access.operations import _plan_access_of_new_cluster
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.runtime.deploy_startup import _has_broker_unit, begin_deploy
 from strongbox.services.broker_confirmation import Confirmation, require_confirmations
 from strongbox.wiring import get_host_context
 from strongbox.wiring.access import (
@@ -29,11 +33,15 @@ NEEDS = DeployNeeds(kafka=True)
 
 def access() -> None:
     cluster = begin_deploy()
+    wanted = once_per_run("declared access", lambda: desired_access_state(cluster))
+    if get_run_options().dry and once_per_run("is new", lambda: _is_not_installed(cluster)):
+        if host.name == once_per_run("host that lists the access", lambda: host.name):
+            _plan_access_of_new_cluster(name="Kafka: topics, ACLs and quotas", wanted=wanted)
+        return
     revoked = once_per_run("revocations", lambda: load_cluster_revocations(cluster))
     connections = build_broker_connections(cluster)
     deferred: list[Confirmation] = []
     restore_revocation_list_and_acls(revoked, connections, in_kafka=False, deferred=deferred)
-    wanted = once_per_run("declared access", lambda: desired_access_state(cluster))
     apply_declared_access(wanted, connections, deferred)
     broker = get_host_context(cluster, host.name).broker if host.name in cluster.brokers else None
     sizes = (it.settings.get("max.message.bytes") for it in cluster.access_settings.topics.values())
@@ -41,3 +49,13 @@ def access() -> None:
     if broker and broker.record_limit in map(int, filter(None, sizes)):
         kafka.advise_on_pending_record_limit(broker)
     require_confirmations(deferred)
+
+
+def _is_not_installed(cluster: Cluster) -> bool:
+    """Return whether the cluster is known to have no broker yet, so that none can be asked."""
+    if cluster.joins or cluster.excluded_down_hosts or not cluster.brokers:
+        return False
+    try:
+        return not any(map(_has_broker_unit, cluster.brokers))
+    except OperationError:  # one host cannot be read, but another broker may answer
+        return False

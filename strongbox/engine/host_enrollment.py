@@ -88,9 +88,12 @@ def waive_confirmed_pins(hosts: Sequence[Any], may_change: bool) -> None:
     """
     confirmed = _select_confirmed(hosts)
     replaced = ", ".join(host.name for host, pin in confirmed.items() if pin.exists)
-    if replaced and may_change and pyinfra.is_cli and not _is_approved():
+    may_ask = pyinfra.is_cli and not (get_run_options().yes or _is_approved())
+    if replaced and may_change and may_ask:
         try:
-            refusal = ask_for_enter(f"trust whichever machine answers as {replaced}")
+            refusal = ask_for_enter(
+                f"trust whichever machine answers as {replaced}", needs_yes=True
+            )
         except EOFError as error:
             refusal = str(error)
         if refusal:

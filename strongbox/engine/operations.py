@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import base64
 import difflib
-import re
 import secrets
 import shlex
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
@@ -30,6 +29,7 @@ from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
 from strongbox.compat_support.former_argument_names import accepts_former_args
+from strongbox.engine._approval import record_or_require_approval
 from strongbox.engine.fact_cache import (
     HostQuery,
     cached_probe_results,
@@ -59,7 +59,7 @@ from strongbox.engine.host.path_probes import probe_paths
 from strongbox.engine.host.text_file_probes import probe_properties_file, read_files_masking_secrets
 from strongbox.engine.host_calls import NoResponseError as NoResponseError
 from strongbox.engine.service_accounts import Account, create_account_command, explain_refusals
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import DESTRUCTIVE_MARK, Change
 from strongbox.operator_io.mask_secrets import mask_config_secrets
 from strongbox.system.archive_spec import ZOOKEEPER, Archive, ArchiveError, verify_local_archive
 from strongbox.system.distros import Distro, explain_unsupported_hosts, find_distro
@@ -67,11 +67,11 @@ from strongbox.system.distros import Distro, explain_unsupported_hosts, find_dis
 T = TypeVar("T")
 Command = StringCommand | FunctionCommand | FileUploadCommand
 Commands = Generator[Command, None, None]
+# A run creates this folder with its first change, whichever that is, to record its version.
+_STATE_FOLDER = "/etc/strongbox"
 _MOST_JOINED = 50  # an argument can have at most 128 KiB
 # An audit event has the first 300 characters of a command, which begins with the operator's name.
 _MOST_PATH_CHARACTERS = 170
-# A line with the old or the new value of a topic's, quota's or connector's property.
-_PROPERTY = re.compile(r"[-+] (.*?: [^\s=]+)=")
 
 
 def is_host_in_limit(name: str) -> bool:
@@ -111,8 +111,8 @@ def read_cached_or_recheck(question: HostQuery[T], what: str, due: Callable[[T],
 
 
 def should_print_changes() -> bool:
-    """Return whether to print changes now: always while pyinfra plans, and during execution only if
-    ``-y`` skipped the preview.
+    """Return whether to print the diffs and warnings of changes now: always while pyinfra plans,
+    and during execution only if ``-y`` skipped the preview.
     """
     return not state.is_executing or not bool(state.should_check_for_changes())  # type: ignore[no-untyped-call]
 
@@ -152,43 +152,44 @@ def count_changes(changes: int = 0, restarts: int = 0, destructive: int = 0) -> 
         get_change_counts(operation, host.name).add(ChangeCounts(changes, restarts, destructive))
 
 
-def mark_removals(lines: Iterable[str]) -> list[str]:
-    """Return ``+`` and ``-`` lines, of which those that remove more than a property are marked as
-    destructive.
-    """
-    return [
-        f"{line}{DESTRUCTIVE}" if line.startswith("- ") and not _PROPERTY.match(line) else line
-        for line in lines
-    ]
-
-
-def count_listed_changes(lines: Sequence[str]) -> None:
-    """Count ``+`` and ``-`` lines. The old and the new value of a property are one change."""
-    subjects = {found[1] if (found := _PROPERTY.match(line)) else line for line in lines}
-    removals = sum(line.endswith(DESTRUCTIVE) for line in mark_removals(lines))
-    count_changes(len(subjects), destructive=removals)
-
-
 def warn_of_destructive_change(what: str) -> None:
-    """Warn once of an effect of the whole run that cannot be undone, and count it."""
+    """Announce and count, once, a destructive effect of the whole run.
+
+    :raises OperationError: during the execution, if the approved plan lacks it.
+    """
+    change = Change(what, is_destructive=True, is_cluster_wide=True)
 
     def warn() -> None:
-        logger.warning(f"{what}. This cannot be undone")
-        get_change_counts().destructive += 1
+        record_or_require_approval("", [change])
+        logger.warning(f"{change}. This cannot be undone", extra={"change": change})
+        get_change_counts().add(ChangeCounts(changes=1, destructive=1))
 
     once_per_run(what, warn)
 
 
-def report_change(what: str) -> None:
+def report_change(what: str | Change) -> None:
     """Announce and count one change that an operation is about to make on the current host, and
-    clear the fact cache.
+    clear the fact cache. Call it before the operation's first command, at which planning stops.
 
-    :param what: ends with `DESTRUCTIVE` if it is.
+    :param what: a text counts as destructive if it ends with `` (destructive)``.
+    :raises OperationError: if it is destructive, and the approved plan lacks it.
     """
+    if isinstance(what, str):
+        text = what.removesuffix(DESTRUCTIVE_MARK)
+        what = Change(text, is_destructive=text != what)
+    _report_changes([what])
+
+
+def _report_changes(changes: Sequence[Change]) -> None:
+    """Do what `report_change` does for several changes, with at most one question."""
+    record_or_require_approval(host.name, changes)
     clear_fact_cache()
-    count_changes(1, destructive=what.endswith(DESTRUCTIVE))
-    if should_print_changes():
-        host.log(what)
+    for change in changes:
+        count_changes(1, destructive=change.is_destructive)
+        log = partial(logger.info, extra={"change": change})
+        if change.former:
+            host.log(change.former, log)
+        host.log(str(change), log)
 
 
 def write_file_command(
@@ -265,11 +266,7 @@ def show_diff(path: str, old: list[str], new: list[str]) -> None:
         logger.info(f"{host.print_prefix}{format_text(line, colour) if colour else line}")
 
 
-def _log_path_changes(steps: list[PathChange]) -> None:
-    for step in steps:
-        host.log(f"{step.item.path}: {step.reason}")
-    if not state.config.DIFF:
-        return
+def _show_file_diffs(steps: list[PathChange]) -> None:
     changed = {
         step.item: step.reason != "create"
         for step in steps
@@ -401,7 +398,7 @@ def ensure_files_and_folders(
     + wanted: the desired paths, each folder before the files in it
     + after: commands that run if anything was changed, such as ``systemctl daemon-reload``
     """
-    plan = partial(plan_path_changes, wanted)
+    plan = partial(_plan_after_earlier_steps, wanted)
     try:
         steps = plan(_read_cached_paths_or_recheck([item.path for item in wanted], plan))
     except PlanError as error:
@@ -409,13 +406,40 @@ def ensure_files_and_folders(
     if not steps:
         host.noop("files and folders are up to date")
         return
-    clear_fact_cache()
-    count_changes(len(steps))
-    if should_print_changes():
-        _log_path_changes(steps)
+    for step in steps:
+        _predict_path(step.item)
+    listed = [it for it in steps if not (it.write and it.item.path == _STATE_FOLDER)]
+    _report_changes([Change(f"{step.item.path}: {step.reason}") for step in listed])
+    if state.config.DIFF and should_print_changes():
+        _show_file_diffs(steps)
     yield from _merge_path_changes(steps)
     for command in after:
         yield StringCommand(command)
+
+
+def _get_predicted_paths() -> dict[str, PathState]:
+    """Return what the plan's steps so far leave on the current host; nothing in the execution."""
+    return {} if state.is_executing else once_per_run(f"predicted paths of {host.name}", dict)
+
+
+def _predict_path(item: ManagedDirectory | ManagedFile) -> None:
+    """Have the plan's later steps assume that the current host has this file or folder."""
+    if isinstance(item, ManagedFile):
+        predicted = PathState(PathKind.FILE, item.owner, item.group, item.mode, item.sha256)
+    else:
+        predicted = PathState(PathKind.DIRECTORY, item.owner, item.group, item.mode)
+    _get_predicted_paths()[item.path] = predicted
+
+
+def _is_planned_to_change(path: str) -> bool:
+    """Return whether an earlier step of the plan changes a path; False in the execution."""
+    return path in _get_predicted_paths()
+
+
+def _plan_after_earlier_steps(
+    desired: Sequence[ManagedDirectory | ManagedFile], observed: Mapping[str, PathState]
+) -> list[PathChange]:
+    return plan_path_changes(desired, {**observed, **_get_predicted_paths()})
 
 
 def _path_change_command(step: PathChange) -> StringCommand:

@@ -93,6 +93,13 @@ def replace_prompt_input(read_answer: Callable[[], str]) -> None:
     vars(cli)["input"] = read_answer
 
 
+def _wrap_prompt(wrapper: Wrapper) -> None:
+    """Wrap pyinfra's prompts, as they take an Enter that was pressed before they appeared."""
+    from pyinfra_cli import cli
+
+    cli._do_confirm = wrapper(vars(cli).setdefault("_unwrapped_do_confirm", cli._do_confirm))
+
+
 def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
     """Replace the SSH client, as pyinfra's reads only part of OpenSSH's configuration."""
     ssh.SSHClient = client  # type: ignore[misc, assignment]

@@ -29,6 +29,7 @@ class RunOptions:
     ``after_locking`` is called once, however the deploy begins, and may refuse the run.
     ``inventory`` is its path, which the hosts' greenlets cannot get from click.
     ``is_essential`` holds if it does for all its deploys: see `DeployNeeds`.
+    ``approved_tokens`` are those of ``common_approve``, if that is set.
     """
 
     dry: bool = False
@@ -38,6 +39,8 @@ class RunOptions:
     after_locking: Callable[[], None] = lambda: None
     inventory: str = field(default_factory=_read_inventory_argument)
     is_essential: bool = False
+    yes: bool = False
+    approved_tokens: frozenset[str] | None = None
 
 
 def get_run_options() -> RunOptions:

@@ -528,6 +528,13 @@ _NO_UNKNOWN_BASTIONS = Recommended(
 )
 
 
+def _validate_approval(tokens: tuple[str, ...] | None) -> tuple[str, ...] | None:
+    # An empty value may come from a variable that was not set, and must not approve everything.
+    if tokens is None or (tokens and all(re.fullmatch("none|[a-z2-7]{20}", it) for it in tokens)):
+        return tokens
+    raise ValueError("must be the token that a dry run printed, or none")
+
+
 class CommonSettings(RoleSettings):
     """The ``common_…`` settings, which describe a host and its cluster whichever service
     it runs.
@@ -611,4 +618,10 @@ class CommonSettings(RoleSettings):
         description="Refuse a bastion's unknown key even if the SSH configuration has "
         "`StrictHostKeyChecking accept-new` or `no` for it. If one host sets it, it applies to "
         "all. `strongbox new` sets it in new folders.",
+    )
+    approve: Annotated[Names | None, AfterValidator(_validate_approval)] = Field(
+        default=None,
+        description="The token that a dry run printed for its destructive changes, or `none`. The "
+        "run stops before any other destructive change, also with -y. For one run: --data "
+        "common_approve=none.",
     )

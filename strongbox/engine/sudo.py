@@ -18,6 +18,7 @@ from typing import Any, cast
 from gevent.lock import RLock
 
 from strongbox.engine.ssh_frame import FramedCommand, FrameError, NotStartedError
+from strongbox.operator_io import _prompts
 from strongbox.operator_io.secret_source import (
     Secret,
     SecretError,
@@ -178,16 +179,17 @@ def _ask_on_terminal(user: str) -> str:
     sys.stderr.flush()  # erases the progress line
     # A run's own handler of Ctrl-C exits at once, which would leave the terminal without echo.
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)
-    try:
-        return getpass.getpass(f"sudo password of {user} on the hosts: ")
-    except EOFError:
-        return ""
-    except KeyboardInterrupt:
-        signal.signal(signal.SIGINT, handler)
-        signal.raise_signal(signal.SIGINT)
-        raise
-    finally:
-        signal.signal(signal.SIGINT, handler)
+    with _prompts.prompting():
+        try:
+            return getpass.getpass(f"sudo password of {user} on the hosts: ")
+        except EOFError:
+            return ""
+        except KeyboardInterrupt:
+            signal.signal(signal.SIGINT, handler)
+            signal.raise_signal(signal.SIGINT)
+            raise
+        finally:
+            signal.signal(signal.SIGINT, handler)
 
 
 def _explain_failure(error: NotStartedError, user: str) -> str:

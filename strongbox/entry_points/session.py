@@ -39,8 +39,8 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.operator_io.interrupts import replace_pyinfra_handler
 from strongbox.roles.tls.pki import ca_passphrase
+from strongbox.runtime import confirmation_prompt
 from strongbox.runtime.command_form import follow_command_line
-from strongbox.runtime.confirmation_prompt import read_answer_for_pyinfra
 from strongbox.runtime.host_selection import match_hosts, validate_selection
 from strongbox.runtime.process_secrets import disable_core_dumps
 from strongbox.runtime.ssh.known_hosts import load_known_hosts
@@ -101,7 +101,7 @@ def _read_run_options() -> None:
     ca_passphrase.pop_passphrase_from_environ(ca_passphrase.DEFAULT_VARIABLE)
     pyinfra_patches.silence_duplicate_tracebacks()
     if pyinfra.is_cli:
-        pyinfra_patches.replace_prompt_input(read_answer_for_pyinfra)
+        confirmation_prompt._replace_pyinfra_prompts()
     options = _parse_command_line()
     follow_command_line(options)
     for option, reason in (
@@ -115,6 +115,8 @@ def _read_run_options() -> None:
     validate_selection(inventory, options)
     if "skip_hosts" in inventory.get_override_data():  # type: ignore[no-untyped-call]
         raise SessionError("skip_hosts is for a whole cluster's deploys: use --exclude here")
+    if any(it.data.get("common_approve") is not None for it in inventory):
+        raise SessionError("common_approve is for a whole cluster's deploys: leave it out here")
     state.strongbox_options = RunOptions(dry=bool(options.get("dry")))  # type: ignore[attr-defined]
 
 

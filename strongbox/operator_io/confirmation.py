@@ -6,20 +6,14 @@ operations, and one that inspects the cluster may then find something to change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import sys
+from collections.abc import Callable
 
 import click
 
-#: Ends the line of a change that deletes data, keys or permissions. No plan leaves it out.
-DESTRUCTIVE = " (destructive)"
+from strongbox.operator_io._prompts import NOTHING_CHANGED, prompting
+
 _PENDING: list[Callable[[], None]] = []
-
-
-def shorten_changes(lines: Sequence[str], most: int) -> list[str]:
-    """Return the first lines of a plan's step, and all that are destructive."""
-    if len(lines) <= most + 1:  # to say that one is left out would take a line too
-        return [*lines]
-    return [line for at, line in enumerate(lines) if at < most or line.endswith(DESTRUCTIVE)]
 
 
 def is_confirming(answer: str) -> bool:
@@ -27,23 +21,29 @@ def is_confirming(answer: str) -> bool:
     return not answer or answer.strip().lower() in ("y", "yes")
 
 
-def ask_for_enter(action: str) -> str:
+def ask_for_enter(action: str, needs_yes: bool = False, consequence: str = NOTHING_CHANGED) -> str:
     """Ask whether to take an action. Return an empty string if confirmed, or else the reason.
 
+    :param needs_yes: on a terminal, Enter alone does not confirm.
+    :param consequence: what it means if the action is not confirmed.
     :raises EOFError: with the fix, if there is no input.
     """
-    click.echo(f"Press Enter to {action}, or Ctrl-C to cancel: ", err=True, nl=False)
+    needs_yes = needs_yes and sys.stdin.isatty()
+    how = "Type yes" if needs_yes else "Press Enter"
     try:
-        answer = input()
+        with prompting(consequence):
+            click.echo(f"{how} to {action}, or Ctrl-C to cancel: ", err=True, nl=False)
+            answer = input()
     except EOFError:
         click.echo(err=True)
         raise EOFError(
-            "there is no input to confirm with, so nothing was changed: use -y to apply without "
+            f"there is no input to confirm with, so {consequence}: use -y to apply without "
             "confirmation"
         ) from None
-    if is_confirming(answer):
+    if is_confirming(answer) and (answer or not needs_yes):
         return ""
-    return f"nothing was changed: the answer was {answer!r}, and only Enter, y or yes confirms"
+    accepted = "y or yes" if needs_yes else "Enter, y or yes"
+    return f"{consequence}: the answer was {answer!r}, and only {accepted} confirms"
 
 
 def require_confirmation(ask: Callable[[], None]) -> None:

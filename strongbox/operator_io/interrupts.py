@@ -18,7 +18,22 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import NoReturn
 
-_MESSAGE = "interrupted: run the same command again to finish\n"
+# What the operator is told after "interrupted". The last entry applies.
+_CONSEQUENCES = ["run the same command again to finish"]
+
+
+@contextmanager
+def _report_interrupt_as(consequence: str) -> Iterator[None]:
+    """Say this, instead of the advice to run again, if a signal arrives during the block."""
+    _CONSEQUENCES.append(consequence)
+    try:
+        yield
+    finally:
+        _CONSEQUENCES.pop()
+
+
+def _format_message() -> str:
+    return f"interrupted: {_CONSEQUENCES[-1]}\n"
 
 
 def replace_pyinfra_handler() -> None:
@@ -65,9 +80,12 @@ def _exit(clean_up: Callable[[], None], number: int, _frame: object) -> NoReturn
     try:
         _ignore_hangup()
         _restore_echo()
+        if len(_CONSEQUENCES) > 1:  # the cursor is behind a prompt
+            with suppress(OSError):
+                os.write(2, b"\n")
         clean_up()
         with suppress(OSError):  # Ctrl-C may have ended the reader of a pipe too
-            sys.stderr.write(_MESSAGE)
+            sys.stderr.write(_format_message())
             sys.stderr.flush()
         sys.stdout.flush()
     finally:
@@ -97,7 +115,7 @@ def _restore_echo() -> None:
 def _raise_exit(number: int, _frame: object) -> NoReturn:
     _ignore_hangup()
     with suppress(OSError):
-        os.write(2, f"\n{_MESSAGE}".encode())
+        os.write(2, f"\n{_format_message()}".encode())
     sys.exit(128 + number)
 
 

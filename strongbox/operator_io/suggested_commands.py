@@ -42,7 +42,12 @@ _PLACEHOLDER = re.compile(
 _SHARED_OPTIONS = re.compile(r"--(dry|diff|yes|json|data|limit|exclude)|-y|-v+")
 # The settings that are options of every deploy in `strongbox run`.
 _FLAGS_OF_ALL = "custody_stale_confirm skip_hosts"
-# The further ones of each deploy.
+# The deploys that can make a destructive change, and so have the option of `common_approve`.
+_DESTRUCTIVE_DEPLOYS = (
+    "access adopt connectors ebs ebs-reencrypt erase-volumes migrate-to-kraft move-partitions "
+    "reencrypt-volumes rotate-certs rotate-volume-keys site unlock"
+)
+# The further options of each deploy.
 _FLAGS = {
     "access": "access_delete_topics",
     "adopt": "adopt_finalise adopt_quiet_hours adopt_replace adopt_rollback "
@@ -80,6 +85,8 @@ def has_flag(deploy: str, key: str) -> bool:
     :param deploy: any name but that of one of strongbox's deploys has the options of them all.
     """
     is_packaged = deploy.replace("-", "_") in _list_deploy_names()
+    if key == "common_approve":
+        return not is_packaged or deploy in _DESTRUCTIVE_DEPLOYS.split()
     flags = [_FLAGS.get(deploy, "")] if is_packaged else _FLAGS.values()
     return key in " ".join([_FLAGS_OF_ALL, *flags]).split()
 

@@ -11,7 +11,7 @@ from strongbox.operator_io import atomic_write, git
 PIPELINES = {"github": ".github/workflows/kafka.yml", "gitlab": ".gitlab-ci.yml"}
 _TEMPLATES = Path(__file__).parent / "templates"
 # In each template. Raise it when existing folders must update their pipeline.
-_VERSION = b"# strongbox pipeline version 4"
+_VERSION = b"# strongbox pipeline version 5"
 
 
 def write_pipeline(folder: Path, service: str) -> Iterator[str]:

@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
 from pyinfra import state
 from pyinfra.api.exceptions import PyinfraError
 
+from strongbox.engine import _approval, pyinfra_patches
 from strongbox.engine.operations import fail_operation
+from strongbox.operator_io._change import Change
+from strongbox.operator_io._prompts import prompting
 from strongbox.operator_io.confirmation import (
     ask_for_enter,
     confirm_before_change,
     is_confirming,
     require_confirmation,
 )
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.runtime.terminal import print_message
+
+_ENDED = "the run ended there"
 
 
 def prompt_for_confirmation() -> str:
@@ -26,10 +32,37 @@ def prompt_for_confirmation() -> str:
 
     :raises PyinfraError: if there is no input.
     """
+    _repeat_changes("These changes need your attention:", _approval.list_notable_changes())
+    is_destructive = bool(_approval.list_destructive_changes())
     try:
-        return ask_for_enter("apply these changes")
+        return ask_for_enter("apply these changes", needs_yes=is_destructive)
     except EOFError as error:
         raise PyinfraError(str(error)) from None
+
+
+def _bind_to_plan_on_terminal() -> None:
+    """Have the run ask again before a destructive change that its plan lacks."""
+    if sys.stdin.isatty() and not _approval.is_bound():
+        _approval.bind_to_plan(_ask_about_unplanned)
+
+
+def _ask_about_unplanned(changes: Sequence[Change]) -> str:
+    _repeat_changes("The plan did not show these changes:", changes)
+    try:
+        refusal = ask_for_enter("apply them too", needs_yes=True, consequence=_ENDED)
+    except EOFError as error:
+        return str(error)
+    if not refusal:
+        require_confirmation(lambda: None)  # in place of the question about a first change
+    return refusal
+
+
+def _repeat_changes(heading: str, changes: Sequence[Change]) -> None:
+    if changes:
+        print_message(heading)
+    for change in changes:
+        colour = "red" if change.is_destructive else "yellow"
+        print_message(f"  {escape_unprintable(str(change))}", colour)
 
 
 def read_answer_for_pyinfra() -> str:
@@ -40,6 +73,28 @@ def read_answer_for_pyinfra() -> str:
         print_message(f"cancelled: the answer was {answer!r}")
         sys.exit(1)
     return answer
+
+
+def _replace_pyinfra_prompts() -> None:
+    """Give pyinfra's own prompts the rules of strongbox's. ``-v`` and single roles use them."""
+    pyinfra_patches.replace_prompt_input(read_answer_for_pyinfra)
+    pyinfra_patches._wrap_prompt(lambda ask: partial(_ask_for_pyinfra, ask))
+
+
+def _ask_for_pyinfra(ask: Callable[[str], bool], message: str) -> bool:
+    """:param ask: pyinfra's function, which asks about the plan, or about failed hosts."""
+    if state.is_executing:
+        with prompting(_ENDED):
+            return ask(message)
+    _bind_to_plan_on_terminal()
+    if not (sys.stdin.isatty() and _approval.list_notable_changes()):
+        with prompting():
+            return ask(message)
+    print_message(message)
+    if refusal := prompt_for_confirmation():
+        print_message(refusal)
+        sys.exit(1)
+    return True
 
 
 def confirm_at_first_change(step: Callable[[], str]) -> None:

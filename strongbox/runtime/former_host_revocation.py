@@ -27,7 +27,7 @@ from strongbox.engine.operations import (
     report_change,
 )
 from strongbox.inventory.cluster import Cluster
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access import revocation_list
 from strongbox.roles.tls.facts import make_keystores_probe
@@ -175,7 +175,7 @@ def _find_departures(cluster: Cluster) -> list[Departure]:
 @operation()
 def _revoke(cluster: Cluster, due: list[Departure]) -> Commands:
     for item in due:
-        report_change(f"revoke {item}{DESTRUCTIVE}")
+        report_change(Change(f"revoke {item}", is_destructive=True, is_cluster_wide=True))
     yield FunctionCommand(_revoke_all, (cluster,), {})
 
 

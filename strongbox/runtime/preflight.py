@@ -38,7 +38,12 @@ from strongbox.inventory.stored_confirmations import describe_stored_confirmatio
 from strongbox.operator_io.interrupts import exit_on_interrupt
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
-from strongbox.runtime import deploys_on_command_line, run_output_lines, run_reporter
+from strongbox.runtime import (
+    _approval_token,
+    deploys_on_command_line,
+    run_output_lines,
+    run_reporter,
+)
 from strongbox.runtime.command_form import follow_command_line
 from strongbox.runtime.deploy_startup import announce_or_refuse_skipping
 from strongbox.runtime.host_selection import validate_selection
@@ -135,7 +140,10 @@ def install_pyinfra_hooks() -> None:
             raise PreflightError(f"{error}\n    {skip}".rstrip()) from None
         if (verdict := getattr(state, "strongbox_verdict", None)) is not None:
             sys.exit(verdict)
-        return reporter.show_plan_and_confirm(can_diff) if reporter else can_diff, *rest
+        if reporter:
+            return reporter.show_plan_and_confirm(can_diff), *rest
+        _approval_token.print_or_check_token()
+        return can_diff, *rest
 
     pyinfra_patches.wrap_connect_and_plan(
         lambda connect_all: partial(check_and_connect, connect_all),
@@ -282,7 +290,12 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         deploys=tuple(deploys),
         after_locking=partial(announce_or_refuse_skipping, cluster),
         is_essential=is_essential,
+        yes=bool(params.get("yes")),
+        approved_tokens=_read_approved_tokens(cluster),
     )
+    has_plan = not any(it.sets_exit_code for it in deploys)
+    if has_plan and state.strongbox_options.approved_tokens is not None:
+        state.check_for_changes = True  # -y alone makes no plan
     if cluster.excluded_down_hosts:
         state.limit_hosts = [
             item
@@ -291,6 +304,11 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         ]
         if not state.limit_hosts:
             raise PreflightError("every selected host is skipped: select at least one other")
+
+
+def _read_approved_tokens(cluster: Cluster) -> frozenset[str] | None:
+    tokens = [token for node in cluster.nodes.values() for token in node.common.approve or ()]
+    return frozenset(tokens) if tokens else None
 
 
 def _find_archive_need(

@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
 from typing import TYPE_CHECKING
 
-from strongbox.operator_io.confirmation import shorten_changes
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.host_list_abbreviation import collapse_host_ranges, sort_naturally
 
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 #: Begins each line below a step's name.
 STEP_INDENT = "  "
 # How many lines a step has without --diff, apart from destructive changes.
-_MAX_CHANGES = 20
+_MAX_CHANGES = 50
 # How many different causes of a failure are named.
 _MAX_LISTED = 3
 # A failed command gives its reason in its first line or in its last lines. A failed start quotes
@@ -78,21 +77,29 @@ def list_step_lines(
     changed: Collection[str],
     reasons: Mapping[str, Sequence[str]],
     everyone: Collection[str],
+    destructive: Collection[str] = (),
 ) -> list[str]:
     """Return a line with a pyinfra operation's name and hosts, and then a line for each change.
 
     A long list is cut, except for its destructive changes.
 
     :param reasons: the operation's messages by host, including hosts on which it changes nothing.
+    :param destructive: those of the messages that belong to destructive changes.
     """
     hosts = sort_naturally({*changed, *reasons})
     where = (
         "" if len(hosts) == 1 and hosts[0] in name.split() else format_host_list(hosts, everyone)
     )
-    said = {host: [*dict.fromkeys(filter(None, reasons.get(host, ())))] for host in hosts}
-    changes = [*format_merged_output(said, everyone)]
-    shown = shorten_changes(changes, _MAX_CHANGES)
-    if omitted := len(changes) - len(shown):
+    by_host = {host: [*dict.fromkeys(filter(None, reasons.get(host, ())))] for host in hosts}
+    merged = _merge_lines(by_host)
+    # To say that one line is left out would take a line too.
+    most = len(merged) if len(merged) == _MAX_CHANGES + 1 else _MAX_CHANGES
+    shown = [
+        _prefix_with_hosts(line, its_hosts, len(hosts), everyone)
+        for at, (line, its_hosts) in enumerate(merged)
+        if at < most or line in destructive
+    ]
+    if omitted := len(merged) - len(shown):
         shown.append(f"and {count_with_noun(omitted, 'more line')}, which --diff prints")
     return [f"{name} [{where}]" if where else name, *(f"{STEP_INDENT}{it}" for it in shown)]
 
@@ -102,7 +109,15 @@ def format_merged_output(
 ) -> Iterator[str]:
     """Yield each line of the hosts once. One that not all of them have begins with its hosts."""
     for line, hosts in _merge_lines(said):
-        yield line if len(hosts) == len(said) else f"[{format_host_list(hosts, everyone)}] {line}"
+        yield _prefix_with_hosts(line, hosts, len(said), everyone)
+
+
+def _prefix_with_hosts(
+    line: str, hosts: Collection[str], hosts_of_step: int, everyone: Collection[str]
+) -> str:
+    if len(hosts) == hosts_of_step:
+        return line
+    return f"[{format_host_list(hosts, everyone)}] {line}"
 
 
 def _merge_lines(by_host: Mapping[str, Sequence[str]]) -> list[tuple[str, list[str]]]:

@@ -30,13 +30,14 @@ from pyinfra.context import ctx_host
 from pyinfra_cli import prints
 
 from strongbox import version
-from strongbox.engine import pyinfra_patches
+from strongbox.engine import _approval, pyinfra_patches
 from strongbox.engine.operations import ChangeCounts, get_change_counts
 from strongbox.engine.run_session import hosts_changed_by_operation
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime import (
+    _approval_token,
     confirmation_prompt,
     deploys_on_command_line,
     run_diff,
@@ -62,6 +63,7 @@ _PYINFRA_DIRS = tuple(
 )
 _TICK_S = 1.0
 _COLOURS = {"+": "green", "-": "red", "@": "cyan"}
+_HOST_LIST = re.compile(r"^\[.*?\] ")
 LinesByOperation = defaultdict[str, dict[str, list[str]]]
 
 
@@ -73,9 +75,9 @@ def install_run_output() -> RunReporter | None:
     options = context.params if context else {}
     if not deploys_on_command_line.is_deploy_invocation(options.get("operations") or ()):
         return None
+    confirmation_prompt._replace_pyinfra_prompts()
     if not pyinfra_patches.can_replace_console_output():
         return None
-    pyinfra_patches.replace_prompt_input(confirmation_prompt.read_answer_for_pyinfra)
     atexit.register(discard_unwritable_stderr)
     handler = RunReporter(options)
     if not options.get("debug"):
@@ -122,7 +124,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         self.reasons: LinesByOperation = defaultdict(dict)
         self.details: LinesByOperation = defaultdict(dict)
         self.errors: LinesByOperation = defaultdict(dict)
-        self.foreseen: LinesByOperation = defaultdict(dict)
+        self.destructive_lines: set[str] = set()
         self.announced: set[tuple[str, str]] = set()
         # Each host's error lines, for the run's final message.
         self.causes: dict[str, list[str]] = {}
@@ -181,15 +183,23 @@ class RunReporter(BaseStateCallback, logging.Handler):
         elif record.funcName != "log" and record.pathname.startswith(_PYINFRA_DIRS):
             return
         elif operation and name and not _is_inside_pyinfra_callback():
-            # With --diff, each reason is printed next to its diff.
-            is_reason = record.funcName == "log" and not state.config.DIFF
-            store = self.reasons if is_reason else self.details
-            store[operation].setdefault(name, []).append(text)
-            self.announced.add((name, text.removesuffix(DESTRUCTIVE)))
+            self._store_step_line(record, operation, name, text)
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
         elif (name, run_output_lines.strip_done_marker(text)) not in self.announced:
             print_message(f"{name}: {text}" if name else text.removeprefix("--> "))
+
+    def _store_step_line(
+        self, record: logging.LogRecord, operation: str, name: str, text: str
+    ) -> None:
+        # With --diff, each reason is printed next to its diff.
+        is_reason = record.funcName == "log" and not state.config.DIFF
+        store = self.reasons if is_reason else self.details
+        store[operation].setdefault(name, []).append(text)
+        change: Change | None = getattr(record, "change", None)
+        self.announced.add((name, change.text if change else text))
+        if change and change.is_destructive:
+            self.destructive_lines.add(text)
 
     def _split_host_prefix(self, message: str) -> tuple[str, str]:
         """Split a log message into the host name that pyinfra prefixed, if any, and the remaining
@@ -207,7 +217,7 @@ class RunReporter(BaseStateCallback, logging.Handler):
         :return: whether pyinfra should also show its own plan.
         """
         dry, as_json = self.options["dry"], self.options["json_output"]
-        if self.options["yes"]:
+        if not state.check_for_changes:
             if dry:
                 print_message(
                     "-y skips change detection: use --dry without -y to see what would change",
@@ -218,21 +228,25 @@ class RunReporter(BaseStateCallback, logging.Handler):
         for operation in planned:
             hosts = operation["hosts_with_change"] + operation["hosts_with_conditional_change"]
             self._print_step(operation["op_hash"], hosts)
-        if as_json:
-            return can_diff
-        if dry or self.changes:
+        has_changes = bool(self.changes or _approval.list_destructive_changes())
+        if not as_json and (dry or has_changes):
             self._print_summary("would change")
-        if not dry:
-            if not self.changes:  # the steps still run, as some only check the cluster
-                confirmation_prompt.confirm_at_first_change(
-                    lambda: prints.pretty_op_name(state.op_meta[self.running])
-                )
-            elif refusal := confirmation_prompt.prompt_for_confirmation():
-                print_message(refusal)
-                sys.exit(1)
-            self.began, self.changes, self.counts = time.monotonic(), 0, ChangeCounts()
-            self.foreseen, self.reasons = self.reasons, defaultdict(dict)
-        return False
+        _approval_token.print_or_check_token()
+        if not (dry or as_json or self.options["yes"]):
+            self._ask_for_confirmation(has_changes)
+        self.began, self.changes, self.counts = time.monotonic(), 0, ChangeCounts()
+        self.reasons.clear()
+        return can_diff and as_json
+
+    def _ask_for_confirmation(self, has_changes: bool) -> None:
+        confirmation_prompt._bind_to_plan_on_terminal()
+        if not has_changes:  # the steps still run, as some only check the cluster
+            confirmation_prompt.confirm_at_first_change(
+                lambda: prints.pretty_op_name(state.op_meta[self.running])
+            )
+        elif refusal := confirmation_prompt.prompt_for_confirmation():
+            print_message(refusal)
+            sys.exit(1)
 
     def _print_step(self, operation: str, changed: Sequence[str]) -> None:
         """Print a step with its hosts, reasons and details, if it changes something or has logged
@@ -251,13 +265,13 @@ class RunReporter(BaseStateCallback, logging.Handler):
         self.warnings.clear()
         everyone, width = self._list_host_names(), get_terminal_width()
         hosts = {*changed, *details}
-        head, *changes = run_output_lines.list_step_lines(name, hosts, reasons, everyone)
+        head, *changes = run_output_lines.list_step_lines(
+            name, hosts, reasons, everyone, self.destructive_lines
+        )
         print_wrapped_step(head, name)
         for line in changes:
-            print_message(
-                run_output_lines.wrap_line(line, width) if width else line,
-                "red" if line.endswith(DESTRUCTIVE) else None,
-            )
+            colour = self._choose_colour(line.removeprefix(run_output_lines.STEP_INDENT))
+            print_message(run_output_lines.wrap_line(line, width) if width else line, colour)
         if os.environ.get(run_diff.FULL_DIFF):
             lines = [*run_output_lines.format_grouped_output(details, everyone)]
         else:
@@ -266,14 +280,18 @@ class RunReporter(BaseStateCallback, logging.Handler):
             )
             self.is_condensed |= is_condensed
         for line in lines:
-            sign = re.sub(r"^\[.*?\] ", "", line)[:1]
-            colour = "red" if line.endswith(DESTRUCTIVE) else _COLOURS.get(sign)
+            sign = _HOST_LIST.sub("", line)[:1]
+            colour = self._choose_colour(line)
             line = f"{run_output_lines.STEP_INDENT}{line}"
             if width and sign not in "+-@ ":
                 line = run_output_lines.wrap_line(line, width)
             print_message(line, colour)
         if state.config.DIFF:
             print_message("")
+
+    def _choose_colour(self, line: str) -> str | None:
+        text = _HOST_LIST.sub("", line)
+        return "red" if text in self.destructive_lines else _COLOURS.get(text[:1])
 
     def _list_host_names(self) -> list[str]:
         return [host.name for host in state.activated_hosts]
@@ -286,8 +304,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
         hosts = len(self._list_host_names())
         if self.is_condensed:
             print_message(
-                "programs and new files' comments are left out: use --full-diff with `strongbox "
-                f"run`, or set {run_diff.FULL_DIFF}=1"
+                "programs, comments and the ends of digests are left out: use --full-diff with "
+                f"`strongbox run`, or set {run_diff.FULL_DIFF}=1"
             )
         self.counts.add(get_change_counts())
         print_message(
@@ -307,9 +325,6 @@ class RunReporter(BaseStateCallback, logging.Handler):
         """Print the finished step and its failures. Also called for a step that aborted the run."""
         self.running = ""
         changed = [host.name for host in hosts_changed_by_operation(state, operation)]
-        for name in changed:
-            if reasons := self.foreseen[operation].get(name):
-                self.reasons[operation].setdefault(name, reasons)
         self._print_step(operation, changed)
         self.print_failures()
 

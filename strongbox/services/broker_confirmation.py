@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Protocol, TypeVar
 
 import gevent
-from pyinfra import host, inventory, logger, state
+from pyinfra import host, inventory, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
@@ -25,9 +25,10 @@ from strongbox.engine.host_calls import (
     advise_making_reachable,
     host_call,
 )
-from strongbox.engine.operations import Commands, is_host_in_limit, once_per_run
+from strongbox.engine.operations import Commands, _report_changes, is_host_in_limit, once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.wait_status import track_wait_status
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.services.host.own_broker import (
@@ -240,6 +241,5 @@ def _confirm_changes(confirmations: Sequence[Confirmation]) -> Commands:
         return
     if state.is_executing:
         raise OperationError("\n".join(lines))
-    for line in lines:
-        logger.info(f"{host.print_prefix}{line}")
+    _report_changes([Change(line, depends_on_run=True) for line in lines])
     yield StringCommand(":")  # counts as drift

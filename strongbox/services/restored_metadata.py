@@ -21,20 +21,19 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import clear_fact_cache, make_probe_query, query_uncached
+from strongbox.engine.fact_cache import make_probe_query, query_uncached
 from strongbox.engine.file_plan import majority_size
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
     barrier,
-    count_changes,
     is_host_in_limit,
     once_per_run,
     report_change,
     require_fact,
 )
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.services.host.metadata_logs import (
     MetadataCopy,
     ObservedLog,
@@ -139,11 +138,10 @@ def _observe(quorum: RestoredQuorum) -> tuple[_Logs, _Logs]:
 @operation()
 def _delete_conflicting_copy(quorum: RestoredQuorum, is_voter: bool) -> Commands:
     copy = (quorum.voters if is_voter else quorum.brokers)[host.name]
+    text = f"delete {copy.unit}'s copy of the metadata, if it conflicts with the other nodes'"
+    change = Change(text, is_destructive=True, depends_on_run=not state.is_executing)
     if not state.is_executing:  # the volumes may be closed
-        report_change(
-            f"delete {copy.unit}'s copy of the metadata, if it conflicts with the other nodes'"
-            f"{DESTRUCTIVE}"
-        )
+        report_change(change)
         yield StringCommand("true")  # planning only needs to know that something may change
         return
     voters, brokers = once_per_run(f"restored logs of {quorum.title}", lambda: _observe(quorum))
@@ -161,10 +159,6 @@ def _delete_conflicting_copy(quorum: RestoredQuorum, is_voter: bool) -> Commands
             "sync: check `strongbox status INVENTORY` before applications connect",
             logger.warning,
         )
-    clear_fact_cache()
-    count_changes(destructive=1)
+    report_change(change)
     yield CallCommand(host_call(delete_metadata_log, copy, logs[host.name]))
-    host.log(
-        f"{copy.unit}'s copy of the metadata was deleted: it fetches one when it starts"
-        f"{DESTRUCTIVE}"
-    )
+    host.log(f"{copy.unit}'s copy of the metadata was deleted: it fetches one when it starts")

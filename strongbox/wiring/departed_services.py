@@ -29,7 +29,7 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.inventory.cluster import DeclaredHost
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.connect.files import WorkerLayout
 from strongbox.roles.controller.files import ControllerLayout
@@ -304,7 +304,10 @@ def remove_service(here: HostContext, service: DepartedService) -> Commands:
     layout, unit = service.layout, f"{service.unit}.service"
     path = f"/etc/systemd/system/{unit}"
     report_change(
-        f"delete the unit, configuration, data, logs and keys of {service.unit}{DESTRUCTIVE}"
+        Change(
+            f"delete the unit, configuration, data, logs and keys of {service.unit}",
+            is_destructive=True,
+        )
     )
     if state.is_executing and service.controller_id is not None:
         status = _fetch_quorum(here)

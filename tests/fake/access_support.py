@@ -1,5 +1,6 @@
 """Recorded replies about topics, ACLs and quotas, for several test files."""
 
+from strongbox.operator_io._change import Change, list_unmarked_lines
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.reconcile import AccessListing
 from strongbox.services.host.own_broker import BrokerReport, BrokerState
@@ -15,8 +16,14 @@ def set_replies(inventory, call, **by_host):
         inventory.data(name).setdefault("fake_responses", {})[call] = reply
 
 
-def answer(inventory, outdated=(), **changed):
-    said = {"changes": [], "refused": [], "others": NOTHING,
+def answer(inventory, outdated=(), changes=(), **changed):
+    """:param changes: each a `Change`, or the line of an ACL that is added or removed."""
+    pending = [
+        Change(it, is_destructive=it[0] == "-", is_cluster_wide=True) if isinstance(it, str) else it
+        for it in changes
+    ]
+    changed |= {"changes": list_unmarked_lines(pending), "pending": pending}
+    said = {"refused": [], "others": NOTHING,
             "kept": {"topics": 1, "rights": 9998, "quotas": 0},
             "replicas": [], "absent": []}  # fmt: skip
     inventory.data("kafka1")["fake_responses"] = {

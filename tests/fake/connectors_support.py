@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from strongbox.operator_io._change import Change
 from strongbox.roles.connectors.host.reconcile import ConnectorDiff
 from tests.support.hosts import call_replies
 from tests.unit.tls_support import canary
@@ -40,6 +41,7 @@ def answer(inventory, kept=(1, 1), there=(), **changed):
     :param there: the connectors that the workers list.
     """
     diff = replace(ConnectorDiff([], [], [], [], 1), **changed)
+    diff = replace(diff, pending=diff.pending or [*map(Change, diff.changes)])
     for number, latest in enumerate(kept, 1):
         inventory.data(f"connect{number}")["fake_responses"] = replies(
             probe_secret_versions={"shop-db": {"all": [latest], "same": [latest]}},

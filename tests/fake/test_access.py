@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.operator_io._change import Change
 from tests.fake.access_support import LIST, NOTHING, OUTDATED, answer, set_replies
 from tests.fake.audit_support import found, page
 from tests.fake.conftest import ended
@@ -38,20 +39,26 @@ def test_added_and_removed_acls_and_undeclared_topics_are_listed(inventory, pyin
 def test_long_list_of_changes_is_cut_off_after_50(inventory, pyinfra):
     changes = [f"+ a{number}: Read topic a" for number in range(60)]
     answer(inventory, changes=changes, replicas=[f"t{it} lacks replicas" for it in range(70)])
-    brief = ended(pyinfra(inventory, ACCESS, "--dry"), 0, "and 10 more, which -v prints")
+    brief = ended(
+        pyinfra(inventory, ACCESS, "--dry"),
+        0,
+        "and 10 more lines, which --diff prints",
+        "and 20 more, which -v prints",
+    )
     assert brief.count("Read topic a") == brief.count("lacks replicas") == 50
     ended(pyinfra(inventory, ACCESS, "--dry", "-v"), 0, "+ a59: Read topic a")
 
 
 def test_long_list_hides_no_removal_and_counts_a_changed_value_once(inventory, pyinfra):
     changes = [f"+ a{number}: Read topic a" for number in range(3000)]
-    changes += ["- topic b: retention.ms=9", "+ topic b: retention.ms=5", "- c: Read group x=y"]
-    changes += ["- topic d, with all its messages"]
+    changes += [Change("+ topic b: retention.ms=5", "- topic b: retention.ms=9", True)]
+    changes += ["- c: Read group x=y", "- topic d, with all its messages"]
     losses = ["topic d: this run deletes all its records", "topic b: Kafka deletes old records"]
     answer(inventory, changes=changes, losses=losses, shortened_topics=1)
     output = ended(
         pyinfra(inventory, ACCESS, "--dry"), 0,
         "  - c: Read group x=y (destructive)\n  - topic d, with all its messages (destructive)\n",
+        "  - topic b: retention.ms=9\n  + topic b: retention.ms=5 (destructive)\n",
         "topic b: Kafka deletes old records", ": 3003 changes, 0 restarts, 3 destructive\n",
     )  # fmt: skip
     assert len(output.splitlines()) < 65

@@ -168,10 +168,10 @@ def test_long_step_hides_no_destructive_change_and_every_run_counts_alike(
     inventory, pyinfra, write, options
 ):
     path = write(BUSY)
-    *lines, last = said(pyinfra(inventory, path, *options, answer="y\n"), path).splitlines()
-    assert "something: 601 changes, 0 restarts, 2 destructive" in last
+    *lines, last = pyinfra(inventory, path, *options, answer="y\n").stderr.splitlines()
+    assert "something: 602 changes, 0 restarts, 2 destructive" in last
     assert "  [@fake/kafka2] remove ann (destructive)" in lines
-    is_cut = "  and 80 more lines, which --diff prints" in lines
+    is_cut = "  and 50 more lines, which --diff prints" in lines
     assert is_cut is ("--diff" not in options) is ("  add user99" not in lines)
 
 

@@ -37,7 +37,12 @@ def _use_kraft(inventory):
 
 
 def _list_deleted(output):
-    return sorted(re.findall(r"(\w+)\]\n  ([\w-]+)'s copy of the metadata was deleted", output))
+    return sorted(
+        re.findall(
+            r"(\w+)\]\n  delete .* \(destructive\)\n  ([\w-]+)'s copy of the metadata was deleted",
+            output,
+        )
+    )
 
 
 def test_oldest_zookeeper_server_is_emptied(inventory, pyinfra):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from uuid import uuid4
 from cryptography import x509
 
 from lab.state import PROJECT
+from tests.support.cluster import listed_changes
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, Result
 from tests.support.cluster.run_results import nothing_lost, said
 from tests.support.cluster.topologies import ATTACH
@@ -38,6 +40,7 @@ ACCESS = {
 _INVENTORY = """\
 import runpy as _runpy
 
+_runpy.run_path({recorder!r})["record"]()
 _lab = _runpy.run_path({lab!r})
 _declared = {declared!r}
 zookeepers, controllers, brokers, connect = (
@@ -58,11 +61,13 @@ class Scenario(Cluster):
     :ivar state: what later steps need, as JSON. It is saved after each step.
     :ivar completed: the deploys that the current step ran to their end.
     :ivar variables: further environment variables of every command.
+    :ivar plans: what the last command listed if it was a dry run, by its deploy and settings.
     """
 
     state: dict[str, Any] = field(default_factory=dict, repr=False)
     completed: set[str] = field(default_factory=set, repr=False)
     variables: dict[str, str] = field(default_factory=dict, repr=False)
+    plans: dict[str, Any] = field(default_factory=dict, repr=False)
 
     def __post_init__(self) -> None:
         self.folder = self.lab.folder / "lab"
@@ -72,6 +77,7 @@ class Scenario(Cluster):
         return super().environment(**self.variables | more)
 
     def python(self, *arguments: str, **environment: str) -> Result:
+        self.plans.clear()
         result = super().python(*arguments, **environment)
         if result.returncode == 0 and (name := applied_deploy(*arguments)):
             self.completed.add(name)
@@ -90,7 +96,10 @@ class Scenario(Cluster):
         declared = self.state.setdefault("declared", {})
         merged = declared.get(where, {}) | settings
         declared[where] = {key: value for key, value in merged.items() if value is not None}
-        text = _INVENTORY.format(lab=str(PROJECT / INVENTORY), declared=declared)
+        text = _INVENTORY.format(
+            lab=str(PROJECT / INVENTORY), declared=declared, recorder=listed_changes.__file__
+        )
+        self.plans.clear()
         (self.folder / INVENTORY).write_text(text)
 
     def strongbox(self, *words: str) -> str:
@@ -98,20 +107,41 @@ class Scenario(Cluster):
         return _succeeded(self.python("-m", "strongbox", *words)).stdout
 
     def deploy(self, name: str, /, *options: str, **data: Any) -> str:
-        """Run a deploy with settings for this run. It must succeed. Return all its output."""
-        result = _succeeded(self._run_deploy(name, options, data))
-        return result.stdout + result.stderr
+        """Run a deploy with settings for this run. It must succeed. Return all its output.
+
+        Directly after its dry run, it must list the same changes.
+        """
+        settings = {key: value for key, value in data.items() if key != "common_approve"}
+        key = repr((name, settings, [it for it in options if it not in ("--dry", "--diff")]))
+        plan, path = self.plans.get(key), self.lab.folder / "listed-changes"
+        path.write_text("")
+        variables = {listed_changes.VARIABLE: str(path)}
+        result = _succeeded(self._run_deploy(name, options, data, **variables))
+        output = result.stdout + result.stderr
+        if "--dry" in options:
+            self.plans[key] = listed_changes.read(path, output)
+        elif plan and "PYTHONPATH" not in self.variables:  # which selects an earlier release
+            listed_changes.assert_same(plan, listed_changes.read(path, output))
+        return output
+
+    def plan_and_deploy(self, name: str, /, *options: str, **data: Any) -> str:
+        """Run a deploy after its dry run, and allow only that plan's destructive changes."""
+        plan = self.deploy(name, *options, "--dry", **data)
+        token = re.search(r"(?m)^to allow .*[ =](\w+)$", plan)
+        return self.deploy(name, *options, **data, common_approve=token[1] if token else "none")
 
     def refused(self, name: str, /, *options: str, **data: Any) -> str:
         """Like `deploy`, but the run must stop with exit code 1."""
         return said(self._run_deploy(name, options, data))
 
-    def _run_deploy(self, name: str, options: tuple[str, ...], data: dict[str, Any]) -> Result:
+    def _run_deploy(
+        self, name: str, options: tuple[str, ...], data: dict[str, Any], **variables: str
+    ) -> Result:
         for key, value in data.items():
             options += ("--data", f"{key}={value if isinstance(value, str) else json.dumps(value)}")
         if "--dry" not in options:  # with -y, pyinfra would make no plan
             options += ("-y",)
-        return self.pyinfra(*options, deploy=f"deploys/{name}.py")
+        return self.pyinfra(*options, deploy=f"deploys/{name}.py", **variables)
 
     def install(self) -> None:
         """Install the cluster on hosts that are `up`, with its topics and two client bundles."""

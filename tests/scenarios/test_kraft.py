@@ -37,6 +37,7 @@ _PARTITIONS = 12  # of the topic that is reassigned
 
 def test_install(cluster):
     cluster.up(*hosts_of(KRAFT))
+    cluster.deploy("site", "--dry")
     cluster.install()
     assert {*map(cluster.active, cluster.hosts)} == {"active"}
 

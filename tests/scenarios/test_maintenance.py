@@ -64,6 +64,7 @@ def test_install(cluster):
     cluster.up("--driver", "uml", "--corporate", "--hosts", "1", "--data-disks", "2")
     _declare_volumes(cluster, "main", "data1")
     cluster.declare(custody_try_days=30)
+    cluster.deploy("site", "--dry")
     cluster.install()
 
 

@@ -51,7 +51,7 @@ def test_install(cluster):
     assert _MAKE_LAB.commands == "make lab HOSTS=1\n"
     assert _REMOVE_LAB.commands == "git restore group_data/lab.py\nmake lab-down\n"
     cluster.up("--driver", "uml", "--corporate", "--hosts", "1")
-    cluster.deploy("site")
+    cluster.plan_and_deploy("site")
     cluster.deploy("access", messages_topics={})  # the tutorial applies their ACLs
     cluster.issue_bundles()
     for name in (WRITER, READER):
@@ -144,7 +144,7 @@ def test_renewed_bundle_from_vault_connects(cluster, tmp_path):
 def test_rotate_volume_keys(cluster):
     pids, old = cluster.pids(), at_rest.read_keys(cluster, HOST)
     with cluster.loses_nothing():
-        cluster.deploy("rotate_volume_keys", volumes_rotate="all")
+        cluster.plan_and_deploy("rotate_volume_keys", volumes_rotate="all")
     new = at_rest.read_keys(cluster, HOST)
     for kind in ("machine key", "recovery key"):
         assert at_rest.opens(cluster, HOST, new[kind]), kind

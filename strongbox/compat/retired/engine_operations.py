@@ -1,14 +1,41 @@
-"""Runs shell commands and untyped programs on a host. `engine.host_calls` has replaced this."""
+"""Runs shell commands and untyped programs on a host, and counts changes from their lines.
+
+`engine.host_calls` and `operator_io._change.Change` have replaced this.
+"""
 
 from __future__ import annotations
 
 import json
+import re
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from paramiko import SSHException
 from pyinfra.api.command import StringCommand
 
 from strongbox.engine.host_calls import NoResponseError
+from strongbox.engine.operations import count_changes
+from strongbox.operator_io._change import DESTRUCTIVE_MARK
+
+# A line with the old or the new value of a topic's, quota's or connector's property.
+_PROPERTY = re.compile(r"[-+] (.*?: [^\s=]+)=")
+
+
+def mark_removals(lines: Iterable[str]) -> list[str]:
+    """Return ``+`` and ``-`` lines, of which those that remove more than a property are marked as
+    destructive.
+    """
+    return [
+        f"{line}{DESTRUCTIVE_MARK}" if line.startswith("- ") and not _PROPERTY.match(line) else line
+        for line in lines
+    ]
+
+
+def count_listed_changes(lines: Sequence[str]) -> None:
+    """Count ``+`` and ``-`` lines. The old and the new value of a property are one change."""
+    subjects = {found[1] if (found := _PROPERTY.match(line)) else line for line in lines}
+    removals = sum(line.endswith(DESTRUCTIVE_MARK) for line in mark_removals(lines))
+    count_changes(len(subjects), destructive=removals)
 
 
 def run_as_root_unlogged(of: Any, command: str, sent: str = "") -> str:

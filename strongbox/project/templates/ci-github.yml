@@ -1,5 +1,5 @@
 # Created by `strongbox new --ci github`. `strongbox help ci` lists the settings and secrets.
-# strongbox pipeline version 4
+# strongbox pipeline version 5
 name: kafka
 
 on:
@@ -14,6 +14,8 @@ on:
         options: [plan, deploy, audit-reset]
       commit:
         description: For deploy, the commit whose plan you reviewed
+      approval:
+        description: For deploy, the approval that this plan printed, if it is destructive
       hosts:
         description: For audit-reset, the hosts (AUDIT_RESET)
       reason:
@@ -76,6 +78,8 @@ jobs:
           PUSH_TOKEN: ${{ secrets.PUSH_TOKEN }}
           ARCHIVE_URL: ${{ vars.ARCHIVE_URL }}
           REVIEWED_COMMIT: ${{ inputs.commit || 'none' }}
+          # Not from this run's own plan, which nobody may have seen.
+          APPROVE: ${{ inputs.approval }}
       - if: failure() || cancelled()
         run: exec bash ci/run save
         env:

@@ -1,5 +1,5 @@
 # Created by `strongbox new --ci gitlab`. `strongbox help ci` lists the settings and secrets.
-# strongbox pipeline version 4
+# strongbox pipeline version 5
 stages: [validate, plan, change, check]
 
 default:
@@ -53,6 +53,9 @@ plan:
   extends: .on-hosts
   stage: plan
   script: [bash ci/run plan]
+  artifacts:
+    reports:
+      dotenv: approve.env
   rules:
     - if: $AUDIT_RESET
       when: never
@@ -61,6 +64,7 @@ plan:
 deploy:
   extends: [.on-hosts, .changes-state]
   script: [bash ci/run deploy]
+  dependencies: [plan] # for APPROVE, the approval of that plan's destructive changes
   environment:
     name: kafka-deploy
     action: start

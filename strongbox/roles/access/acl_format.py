@@ -6,9 +6,11 @@ Pure, and runs on hosts too.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import replace
 from ipaddress import ip_address
 
+from strongbox.operator_io._change import Change, list_unmarked_lines
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import CLUSTER, AccessChanges, Entity, ObservedAccess, Topic
 
@@ -162,28 +164,36 @@ def format_quota_entity(of: Entity) -> str:
 
 def format_access_changes(changes: AccessChanges, found: ObservedAccess) -> list[str]:
     """Return a line for each planned change: ``+`` for an addition, ``-`` for a removal."""
-    lines = [
-        f"+ topic {name}{_format_topic_details(item)}" for name, item in changes.topics.items()
+    return list_unmarked_lines(_list_access_changes(changes, found, {}))
+
+
+def _list_access_changes(
+    changes: AccessChanges, found: ObservedAccess, shortening: Mapping[str, Collection[str]]
+) -> list[Change]:
+    """:param shortening: by topic, the properties whose change deletes stored records."""
+    listed = [
+        Change(f"+ topic {name}{_format_topic_details(item)}")
+        for name, item in changes.topics.items()
     ]
-    lines += [
-        f"+ topic {name}: partitions={count} in place of {len(found.topics[name].replicas)}"
-        for name, count in changes.partitions.items()
-    ]
+    for name, count in changes.partitions.items():
+        current = len(found.topics[name].replicas)
+        listed.append(Change(f"+ topic {name}: partitions={count} in place of {current}"))
     for name, settings in changes.settings.items():
-        lines += _format_value_changes(f"topic {name}", settings, found.topics[name].settings)
+        listed += _list_value_changes(
+            f"topic {name}", settings, found.topics[name].settings, shortening.get(name, ())
+        )
     for sign, acls in (("+", changes.acls), ("-", changes.old_acls)):
-        lines += [
-            f"{sign} {name}: {text}"
+        listed += [
+            Change(f"{sign} {name}: {text}", is_destructive=sign == "-")
             for name, descriptions in format_acls(acls).items()
             for text in descriptions
         ]
-    for quota_entity, quotas in changes.quotas.items():
-        lines += _format_value_changes(
-            f"quota of {format_quota_entity(quota_entity)}",
-            quotas,
-            found.quotas.get(quota_entity, {}),
-        )
-    return lines + [f"- topic {name}, with all its messages" for name in changes.old_topics]
+    for entity, quotas in changes.quotas.items():
+        subject = f"quota of {format_quota_entity(entity)}"
+        listed += _list_value_changes(subject, quotas, found.quotas.get(entity, {}))
+    for name in changes.old_topics:
+        listed.append(Change(f"- topic {name}, with all its messages", is_destructive=True))
+    return [replace(change, is_cluster_wide=True) for change in listed]
 
 
 def _format_topic_details(topic: Topic) -> str:
@@ -195,17 +205,21 @@ def _format_topic_details(topic: Topic) -> str:
     return f": {', '.join(details)}" if details else ""
 
 
-def _format_value_changes(
-    of: str, changes: Mapping[str, str | float | None], found: Mapping[str, str | float]
-) -> list[str]:
-    return [
-        *(f"- {of}: {name}={_format_value(found[name])}" for name in changes if name in found),
-        *(
-            f"+ {of}: {name}={_format_value(new)}"
-            for name, new in changes.items()
-            if new is not None
-        ),
-    ]
+def _list_value_changes(
+    subject: str,
+    values: Mapping[str, str | float | None],
+    current: Mapping[str, str | float],
+    destructive: Collection[str] = (),
+) -> list[Change]:
+    changes = []
+    for name, new in values.items():
+        former = f"- {subject}: {name}={_format_value(current[name])}" if name in current else ""
+        if new is None:
+            changes.append(Change(former, is_destructive=name in destructive))
+        else:
+            text = f"+ {subject}: {name}={_format_value(new)}"
+            changes.append(Change(text, former, is_destructive=name in destructive))
+    return changes
 
 
 def _format_value(value: str | float) -> str:

@@ -3,30 +3,29 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from typing import Any
 
 from pyinfra import host, inventory, logger, state
-from pyinfra.api.command import FunctionCommand
+from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.engine._approval import list_texts_approved_for_host
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
-    count_changes,
-    count_listed_changes,
+    _report_changes,
     fail_operation,
     lock_holder_pid,
-    mark_removals,
-    report_change,
     should_print_changes,
 )
 from strongbox.engine.run_options import get_run_options
-from strongbox.operator_io.confirmation import shorten_changes
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.roles.access.acl_format import _list_access_changes
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
 from strongbox.roles.access.host.reconcile import (
     AccessDiff,
@@ -37,11 +36,11 @@ from strongbox.roles.access.host.reconcile import (
     list_access,
 )
 from strongbox.roles.access.host.usage_log import UsageLog, read_usage_log
-from strongbox.roles.access.plan import PARTS, DesiredAccess
+from strongbox.roles.access.plan import PARTS, DesiredAccess, ObservedAccess, plan_access_changes
 from strongbox.services.dynamic_settings import UNDECLARED, describe_topic_setting
 from strongbox.services.host.own_broker import BrokerReport
 
-_MAX_CHANGES_SHOWN, _MAX_SETTINGS_SHOWN = 50, 10
+_MAX_REPLICAS_SHOWN, _MAX_SETTINGS_SHOWN = 50, 10
 _LABELS = {"rights": "ACLs"}
 _LONG_S = 60
 _LIMIT_S = 3600  # ten thousand ACLs take minutes
@@ -95,15 +94,21 @@ def query_access_listing(of: Any, connection: ServerConnection) -> AccessListing
 
 
 def make_access_change_call(
-    connection: ServerConnection | str, wanted: DesiredAccess, holder: str = "", lasts_s: float = 0
+    connection: ServerConnection | str,
+    wanted: DesiredAccess,
+    holder: str = "",
+    lasts_s: float = 0,
+    approved: Sequence[str] | None = None,
 ) -> HostCall[None]:
     """Return the call with which a broker applies topics, ACLs and quotas.
 
     :param holder: from `engine.operations.lock_holder_pid`; the call stops when that process ends.
     :param lasts_s: how long Kafka's throttling is expected to take; extends the time limit.
+    :param approved: the texts of the destructive changes that it may make. None allows all.
     """
     limit_s = _LIMIT_S + math.ceil(2 * min(max(lasts_s, 0), _MAX_THROTTLING_S))
-    return host_call(apply_access, ServerConnection.of(connection), wanted, holder).within(limit_s)
+    call = host_call(apply_access, ServerConnection.of(connection), wanted, holder, approved)
+    return call.within(limit_s)
 
 
 def find_unconfirmed_brokers(
@@ -140,14 +145,14 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
     diff = fetch_access_diff(host.name, question, wanted)
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
+    if diff.changes:
+        _report_changes(diff.pending)
     if should_print_changes():
         _log_diff(diff)
         _warn_of_undeclared_topic_settings(diff, wanted)
     if diff.changes:
-        clear_fact_cache()
-        count_listed_changes(diff.changes)
-        count_changes(destructive=diff.shortened_topics)
-        yield from change_access(question, wanted, diff.lasts_s)
+        holder, approved = lock_holder_pid(host), list_texts_approved_for_host(diff.pending)
+        yield CallCommand(make_access_change_call(question, wanted, holder, diff.lasts_s, approved))
     if diff.replicas:
         yield FunctionCommand(
             fail_operation, ("everything is as declared except replication factors: see above",), {}
@@ -157,20 +162,32 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
 
 
 @operation()
+def _plan_access_of_new_cluster(wanted: DesiredAccess) -> Commands:
+    """List all that is declared. For a dry run before the brokers are installed."""
+    nothing = ObservedAccess()
+    changes = _list_access_changes(plan_access_changes(nothing, wanted), nothing, {})
+    logger.warning("no broker is installed yet: this plan is for the cluster that site creates")
+    if not changes:
+        host.noop("no topic, ACL or quota is declared")
+        return
+    _report_changes(changes)
+    yield StringCommand(":")
+
+
+@operation()
 def add_missing_acls(question: ServerConnection | str, wanted: DesiredAccess) -> Commands:
     """Add the ACLs that a service needs before it starts. Removes none."""
     try:
-        changes = fetch_access_diff(host.name, question, wanted).changes
+        changes = fetch_access_diff(host.name, question, wanted).pending
     except OperationError:
         # During planning, brokers that the run starts earlier may still be down.
         if state.is_executing:
             raise
-        changes = [f"{len(wanted.acls)} ACLs"]
+        changes = [Change(f"{len(wanted.acls)} ACLs", depends_on_run=True)]
     if not changes:
         host.noop("the ACLs already exist")
         return
-    for line in changes:
-        report_change(line)
+    _report_changes(changes)
     yield from change_access(question, wanted)
 
 
@@ -196,12 +213,11 @@ def _warn_of_undeclared_topic_settings(found: AccessDiff, wanted: DesiredAccess)
 def _log_diff(found: AccessDiff) -> None:
     for line in found.losses:
         logger.warning(f"{host.print_prefix}{line}. This cannot be undone")
-    for lines in (mark_removals(found.changes), found.replicas):
-        shown = lines if host.state.print_noop_info else shorten_changes(lines, _MAX_CHANGES_SHOWN)
-        omitted = len(lines) - len(shown)
-        rest = [f"and {omitted} more, which -v prints"] if omitted else []
-        for line in (*shown, *rest):
-            logger.info(f"{host.print_prefix}{line}")
+    shown = found.replicas if host.state.print_noop_info else found.replicas[:_MAX_REPLICAS_SHOWN]
+    for line in shown:
+        logger.info(f"{host.print_prefix}{line}")
+    if omitted := len(found.replicas) - len(shown):
+        logger.info(f"{host.print_prefix}and {omitted} more, which -v prints")
     if found.lasts_s > _LONG_S:
         logger.info(
             f"{host.print_prefix}controller_mutation_rate applies to brokers too, so new "

@@ -12,14 +12,13 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import clear_fact_cache
+from strongbox.engine._approval import list_texts_approved_for_host
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
-    count_listed_changes,
+    _report_changes,
     lock_holder_pid,
-    mark_removals,
     report_change,
     should_print_changes,
 )
@@ -220,21 +219,22 @@ def apply_connector_diff(
     connection: WorkerConnection, declared: DeclaredConnectors, diff: ConnectorDiff
 ) -> Commands:
     """Create, change, restart and delete connectors until they are as declared."""
+    if diff.changes:
+        _report_changes(diff.pending)
     if should_print_changes():
-        _log_diff(diff)
+        _log_kept_connectors(diff)
     if not diff.changes:
         host.noop("connectors are as declared")
         return
-    clear_fact_cache()
-    count_listed_changes(diff.changes)
+    holder, approved = lock_holder_pid(host), list_texts_approved_for_host(diff.pending)
     call = host_call(
-        apply_connectors, connection, declared.desired, declared.secrets, lock_holder_pid(host)
+        apply_connectors, connection, declared.desired, declared.secrets, holder, approved
     )
     yield CallCommand(call.within(REST_LIMIT_S))
 
 
-def _log_diff(diff: ConnectorDiff) -> None:
-    lines = [*mark_removals(diff.changes), f"unchanged: {diff.unchanged}"]
+def _log_kept_connectors(diff: ConnectorDiff) -> None:
+    lines = [f"unchanged: {diff.unchanged}"]
     if diff.undeclared:
         lines.append(f"undeclared connectors, which are kept: {abbreviate(diff.undeclared)}")
     if diff.paused:

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from strongbox.operator_io._change import Change, list_unmarked_lines
 from strongbox.operator_io.secret_definition import (
     MASK,
     is_plaintext_secret,
@@ -171,42 +172,56 @@ def format_connector_steps(
     """Return diff-style lines for the planned connector changes: ``+`` for an addition, ``-`` for a
     removal.
     """
-    lines: list[str] = []
+    return list_unmarked_lines(_list_connector_changes(steps, found, wanted))
+
+
+def _list_connector_changes(
+    steps: Iterable[ConnectorStep],
+    found: Mapping[str, ObservedConnector],
+    wanted: DesiredConnectors,
+) -> list[Change]:
+    changes = []
     for does, name in steps:
         if does == "delete":
-            lines.append(f"- connector {name}")
+            changes.append(Change(f"- connector {name}", is_destructive=True, is_cluster_wide=True))
         elif does == "restart":
-            lines += [
-                f"restart {name}: {part} failed: {summarize_stack_trace(part.why)}"
+            changes += [
+                Change(f"restart {name}: {part} failed: {summarize_stack_trace(part.why)}")
                 for part in found[name].failed_statuses
             ]
         elif does == "place":
-            lines.append(f"{name}: resumes from the imported offsets")
+            changes.append(Change(f"{name}: resumes from the imported offsets"))
         elif name not in found:
             suffix = ", which resumes from the imported offsets" if does == "create" else ""
-            lines.append(
-                f"+ connector {name}: {wanted.connectors[name]['connector.class']}{suffix}"
-            )
+            class_name = wanted.connectors[name]["connector.class"]
+            changes.append(Change(f"+ connector {name}: {class_name}{suffix}"))
         else:
-            lines += format_config_diff(name, found[name].config, wanted.connectors[name])
-    return lines
+            changes += _list_config_changes(name, found[name].config, wanted.connectors[name])
+    return changes
 
 
 def format_config_diff(name: str, there: Config, new: Config) -> list[str]:
     """Return a ``-`` and a ``+`` line for each changed property of a connector, with secrets
     masked.
     """
-    lines = []
-    for key in sorted(there.keys() | new.keys()):
-        if there.get(key) != new.get(key):
+    return list_unmarked_lines(_list_config_changes(name, there, new))
+
+
+def _list_config_changes(name: str, current: Config, new: Config) -> list[Change]:
+    changes = []
+    for key in sorted(current.keys() | new.keys()):
+        if current.get(key) == new.get(key):
+            continue
+        former = ""
+        if key in current:
             # A value that moves to 'secrets' was a secret all along, so mask the old one.
-            moves = new.get(key, "").startswith("${dir:") and "${dir:" not in there.get(key, "")
-            if key in there:
-                lines.append(
-                    f"- {name}: {key}={MASK if moves else mask_property_value(key, there[key])}"
-                )
-            lines += [f"+ {name}: {key}={mask_property_value(key, new[key])}"] if key in new else []
-    return lines
+            moves = new.get(key, "").startswith("${dir:") and "${dir:" not in current[key]
+            former = f"- {name}: {key}={MASK if moves else mask_property_value(key, current[key])}"
+        if key in new:
+            changes.append(Change(f"+ {name}: {key}={mask_property_value(key, new[key])}", former))
+        else:
+            changes.append(Change(former))
+    return changes
 
 
 def mask_property_value(key: str, value: str) -> str:

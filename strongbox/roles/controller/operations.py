@@ -14,7 +14,7 @@ from strongbox.engine.file_plan import ManagedFile, NodeRefusal
 from strongbox.engine.host_calls import CallCommand, HostCall, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, report_change, should_print_changes
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import MIN_ISR, ObservedQuorum
 from strongbox.roles.controller import restart_safety
@@ -188,7 +188,7 @@ def stop_and_wipe_controller(node: ControllerHost) -> Commands:
     if not is_running_enabled_or_has_data(observed):
         host.noop("the controller is stopped and has no data")
         return
-    report_change(f"stop the controller and empty its data folder{DESTRUCTIVE}")
+    report_change(Change("stop the controller and empty its data folder", is_destructive=True))
     if observed.running or observed.enabled:  # a reinstalled host has data, but no unit
         yield StringCommand(f"systemctl disable --quiet --now {node.layout.service}")
     yield StringCommand(f"find {node.layout.data} -mindepth 1 -delete")
@@ -200,7 +200,13 @@ def enable_dynamic_quorum(quorum: QuorumAccess) -> Commands:
     if any(item.directory.strip("0") for item in require_quorum_status(host.name, quorum).voters):
         host.noop("the quorum is already dynamic")
         return
-    report_change(f"upgrade kraft.version, so that voters can be added{DESTRUCTIVE}")
+    report_change(
+        Change(
+            "upgrade kraft.version, so that voters can be added",
+            is_destructive=True,
+            is_cluster_wide=True,
+        )
+    )
     yield _change_quorum(host_call(make_quorum_dynamic, quorum.client))
 
 
@@ -235,7 +241,13 @@ def remove_voters(
     if not to_remove:
         host.noop("there are no voters to remove")
         return
-    report_change(f"remove {', '.join(map(str, to_remove))} from the voters{DESTRUCTIVE}")
+    report_change(
+        Change(
+            f"remove {', '.join(map(str, to_remove))} from the voters",
+            is_destructive=True,
+            is_cluster_wide=True,
+        )
+    )
     if not of_ours:
         yield _change_quorum(
             host_call(require_kafka_4_4_controllers, quorum.client, to_remove), *to_remove

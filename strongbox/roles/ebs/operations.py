@@ -18,16 +18,18 @@ from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
+    _report_changes,
     count_changes,
     ensure_files_and_folders,
     ensure_packages_and_accounts,
     host_error,
     once_per_run,
+    report_change,
     require_fact,
     should_print_changes,
 )
 from strongbox.engine.run_options import get_run_options
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
@@ -117,10 +119,7 @@ def ensure_ebs_kms_key(hosts: Hosts) -> Commands:
     if not plan.steps:
         host.noop(f"{plan.arn} is as declared")
         return
-    count_changes(len(plan.steps))
-    if should_print_changes():
-        for step in plan.steps:
-            host.log(f"{plan.alias}: {step.value}")
+    _report_changes([Change(f"{plan.alias}: {step.value}") for step in plan.steps])
     log = host.log
     yield _as_function_command(lambda: reconcile.reconcile_kms_key(aws, node, log))
 
@@ -156,13 +155,11 @@ def ensure_volumes_attached(hosts: Hosts) -> Commands:
     if not pending and not observed.blind:
         host.noop("volumes are attached")
         return
-    count_changes(sum(1 if disk else 2 for disk in pending.values()))
-    if should_print_changes():
-        for name, disk in pending.items():
-            if disk is None:
-                host.log(f"volume {name!r} (new): create the volume")
-            step = "finish its setup" if disk and disk.is_attached else "attach the volume"
-            host.log(f"volume {name!r} ({disk.id if disk else 'new'}): {step}")
+    for name, disk in pending.items():
+        if disk is None:
+            report_change(f"volume {name!r} (new): create the volume")
+        step = "finish its setup" if disk and disk.is_attached else "attach the volume"
+        report_change(f"volume {name!r} ({disk.id if disk else 'new'}): {step}")
     yield from _ensure_python()
     # During planning the key may not exist yet, but no command runs then.
     for name, disk in pending.items():
@@ -232,8 +229,8 @@ def record_verified_volumes(hosts: Hosts) -> Commands:
                 "if it is detached again, look for DetachVolume in CloudTrail to see who detaches "
                 "it"
             )
-        if should_print_changes():
-            host.log("record the volumes as verified, once they are attached")
+        text = "record the volumes as verified, once they are attached"
+        report_change(Change(text, depends_on_run=True))
         yield StringCommand("true")
         return
     assert key
@@ -258,8 +255,7 @@ def ensure_node_tags(hosts: Hosts) -> Commands:
         host.noop("no volume needs its node's tag")
         return
     log = host.log
-    if should_print_changes():
-        log(f"tag {', '.join(untagged)} with {NODE}={node.node}")
+    report_change(f"tag {', '.join(untagged)} with {NODE}={node.node}")
 
     def tag(volume: str) -> None:
         if not aws.set_node_tag(volume, node.node):
@@ -276,9 +272,9 @@ def ensure_node_tags(hosts: Hosts) -> Commands:
 @operation()
 def ensure_volumes_enlarged(hosts: Hosts) -> Commands:
     """Enlarge this host's EBS volumes to their declared size, and wait until the host sees it."""
-    node, aws, log = hosts[host.name], get_shared_aws_client(hosts), host.log
+    node, aws = hosts[host.name], get_shared_aws_client(hosts)
     disks = reconcile.inspect_host_volumes(aws, node)[1]
-    observed, due = observe_host_disks(host.name, node), []
+    observed, due, changes = observe_host_disks(host.name, node), [], []
     for name, disk in disks.items():
         size = node.settings.volumes[name].size_gib
         if disk is None:
@@ -288,17 +284,14 @@ def ensure_volumes_enlarged(hosts: Hosts) -> Commands:
         if seen < size * _GIB:
             due.append((disk, size))
             line = f"enlarge it from {seen // _GIB} to {size} GiB, which cannot be undone"
-            level = logger.info
-        elif disk.size_gib > size:
+            changes.append(Change(f"volume {name!r} ({disk.id}): {line}", is_destructive=True))
+        elif disk.size_gib > size and should_print_changes():
             line = f"it has {disk.size_gib} GiB, and never shrinks: raise size_gib ({size}) to that"
-            level = logger.warning
-        else:
-            continue
-        if should_print_changes():
-            log(f"volume {name!r} ({disk.id}): {line}", level)
+            host.log(f"volume {name!r} ({disk.id}): {line}", logger.warning)
     if not due:
         host.noop("no volume has to be enlarged")
-    count_changes(len(due))
+        return
+    _report_changes(changes)
     for disk, size in due:
         yield _as_function_command(partial(enlarge_volume, aws, disk, size))
         _wait_for_size_on_host(aws, node, disk.id, size)
@@ -426,10 +419,9 @@ def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Comma
         host.noop(f"volume {volume!r} is encrypted under the key")
         return
     is_tried = bool(now and now.old and now.old.is_attached and ReencryptionStep.DETACH in steps)
-    count_changes(is_tried + len(steps), restarts=ReencryptionStep.STOP in steps)
-    if should_print_changes():
-        for planned in ([TRIAL] if is_tried else []) + [step.value for step in steps]:
-            host.log(f"volume {volume!r}: {planned}")
+    planned = ([TRIAL] if is_tried else []) + [step.value for step in steps]
+    _report_changes([Change(f"volume {volume!r}: {text}") for text in planned])
+    count_changes(restarts=ReencryptionStep.STOP in steps)
     if now and is_tried:
         if state.is_executing:
             if now.host.running:
@@ -527,9 +519,8 @@ def delete_replaced_volume(hosts: Hosts, volume: str) -> Commands:
     instances = [node.settings.instance for node in hosts.values()]
     existing = aws.list_volumes(node.cluster), aws.list_snapshots(node.cluster)
     snapshots = plan_old_volume_deletion(volume, get_ebs_key_arn(aws, node), instances, *existing)
-    count_changes(destructive=1)
-    if should_print_changes():
-        host.log(f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}{DESTRUCTIVE}")
+    text = f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}"
+    report_change(Change(text, is_destructive=True, is_cluster_wide=True))
     yield _as_function_command(
         lambda: reconcile.delete_volume_and_snapshots(aws, volume, snapshots)
     )

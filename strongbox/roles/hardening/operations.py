@@ -10,7 +10,6 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import (
-    clear_fact_cache,
     get_cached_or_query,
     query_fresh_before_change,
 )
@@ -19,7 +18,7 @@ from strongbox.engine.file_plan import ManagedDirectory, PathKind
 from strongbox.engine.operations import (
     Command,
     Commands,
-    count_changes,
+    _report_changes,
     get_path_states,
     host_distro,
     host_error,
@@ -29,6 +28,7 @@ from strongbox.engine.operations import (
     should_print_changes,
     show_diff,
 )
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.hardening import heap_dump_destination, plan
 from strongbox.roles.hardening.facts import (
@@ -91,12 +91,9 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
     if not steps:
         host.noop("kernel, swap and hibernation are as declared")
         return
-    clear_fact_cache()
     commands = [*_build_hardening_commands(seen, steps)]
-    count_changes(len(commands))
+    _report_changes([Change(description) for description, _ in commands])
     if should_print_changes():
-        for description, _ in commands:
-            host.log(description)
         for swap in seen.swaps:
             if swap.path in steps.swap_off and not plan.is_swap_encrypted(swap, seen):
                 logger.warning(
@@ -176,23 +173,20 @@ def ensure_files_private(node: HardenedHost) -> Commands:
     if not paths:
         host.noop("file ownership and permissions are correct")
         return
-    clear_fact_cache()
-    count_changes(len(paths))
-    if should_print_changes():
-        owners = {item.path: f"{item.owner}:{item.group}" for item in node.other_directories()}
-        for path in paths:
-            if owner := owners.get(path.rpartition("/")[0]):
-                host.log(f"{path}: change the owner to {owner}")
-                continue
-            is_software = path.startswith(f"{SOFTWARE}/") or path == SOFTWARE
-            action = "modify it" if is_software else "access it"
-            host.log(
-                f"{path}: only {'root' if is_software else _find_user(node, path)} may {action}"
-            )
+    _report_changes([Change(_describe_permission_fix(node, path)) for path in paths])
     for item in node.services:
         yield _build_make_private_command(item.unit, item.folders, item.state)
     yield _build_write_protect_command(node.software)
     yield from map(build_take_over_command, node.other_directories())
+
+
+def _describe_permission_fix(node: HardenedHost, path: str) -> str:
+    for item in node.other_directories():
+        if item.path == path.rpartition("/")[0]:
+            return f"{path}: change the owner to {item.owner}:{item.group}"
+    if path.startswith(f"{SOFTWARE}/") or path == SOFTWARE:
+        return f"{path}: only root may modify it"
+    return f"{path}: only {_find_user(node, path)} may access it"
 
 
 def _find_user(node: HardenedHost, path: str) -> str:
@@ -294,6 +288,7 @@ def ensure_software_manifests(folders: Sequence[str]) -> Commands:
         return
     for folder in missing:
         report_change(f"write the software manifest {checksum_list_path(folder)}")
+    for folder in missing:
         # A deploy that was copied from an early release installs no plugins.
         yield StringCommand(f"[ ! -d {folder} ] || {_build_checksum_list_command(folder)}")
 

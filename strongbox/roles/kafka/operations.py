@@ -14,17 +14,18 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.compat_support.former_argument_names import accepts_former_args
+from strongbox.engine._approval import list_texts_approved_for_host
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
+    _report_changes,
     is_host_in_limit,
     once_per_run,
     report_change,
 )
 from strongbox.engine.wait_status import track_wait_status
-from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import abbreviate, escape_unprintable
+from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.protocol.kafka_api import MIN_ISR, ScramCredential, ScramUserKey
 from strongbox.roles.kafka import replica_placement_analysis, restart_safety, scram_user_settings
@@ -43,6 +44,7 @@ from strongbox.roles.kafka.host.partition_state import wait_until_out_of_isrs
 from strongbox.roles.kafka.host.resync_disk_space import estimate_resync
 from strongbox.roles.kafka.host.scram_users import (
     ScramDiff,
+    _list_credential_changes,
     compare_credentials,
     confirm_credentials,
     set_credentials,
@@ -462,10 +464,10 @@ def sync_scram_users(node: BrokerHost) -> Commands:
             else "every user has the declared password"
         )
         return
-    for verb, slots, end in (("set", to_set, ""), ("remove", diff.to_remove, DESTRUCTIVE)):
-        for name, mechanism in slots:
-            report_change(escape_unprintable(f"{verb} the password of {name} for {mechanism}{end}"))
-    yield CallCommand(host_call(set_credentials, target, wanted))
+    changes = _list_credential_changes(ScramDiff(to_set, diff.to_remove))
+    _report_changes(changes)
+    approved = list_texts_approved_for_host(changes)
+    yield CallCommand(host_call(set_credentials, target, wanted, approved))
 
 
 def confirm_scram_users(brokers: Brokers, wait_s: int) -> list[str]:

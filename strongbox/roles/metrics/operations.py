@@ -13,6 +13,7 @@ from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.operations import (
     Commands,
+    _is_planned_to_change,
     get_path_states,
     host_error,
     install_packages_command,
@@ -33,6 +34,7 @@ from strongbox.roles.metrics.host import exporter_probe
 from strongbox.roles.metrics.host.exporter_probe import probe_exporter
 from strongbox.services.systemd_commands import HELPER_START_TIMEOUT_S, start_unit_commands
 
+_UNIT_FILE = f"/etc/systemd/system/{UNIT}.service"
 _LISTENS = "grep -qsi ':{port:04X} 0*:0000 0A ' /proc/net/tcp /proc/net/tcp6"
 
 
@@ -75,7 +77,7 @@ def ensure_exporter_running(node: MetricsHost) -> Commands:
         "the state of node_exporter",
         lambda seen: not _is_enabled_and_current(seen),
     )
-    if _is_enabled_and_current(state):
+    if _is_enabled_and_current(state) and not _is_planned_to_change(_UNIT_FILE):
         host.noop(f"metrics are served on port {node.port}")
         return
     report_change(f"serve metrics on port {node.port}")
@@ -96,11 +98,10 @@ def _is_enabled_and_current(seen: exporter_probe.ExporterState) -> bool:
 
 def make_exporter_probe(node: MetricsHost) -> HostQuery[exporter_probe.ExporterState]:
     """Return the probe of whether node_exporter runs as declared and whether its port is free."""
-    file, not_installed = (
-        f"/etc/systemd/system/{UNIT}.service",
-        exporter_probe.ExporterState(False, False, taken=False),
+    not_installed = exporter_probe.ExporterState(False, False, taken=False)
+    return fact_cache.make_probe_query(
+        probe_exporter, UNIT, _UNIT_FILE, node.port, blank=not_installed
     )
-    return fact_cache.make_probe_query(probe_exporter, UNIT, file, node.port, blank=not_installed)
 
 
 @operation()

@@ -22,7 +22,7 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.engine.run_options import SessionError
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.moves import admin_client, executor, reassignment_assessment
@@ -145,7 +145,13 @@ def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Co
             if admin_client.fetch_registered_brokers(ask).isdisjoint(wanted.off):
                 host.noop("the brokers are already unregistered")
                 return
-    report_change(f"remove {wanted.format_broker_names(wanted.off)} from the cluster{DESTRUCTIVE}")
+    report_change(
+        Change(
+            f"remove {wanted.format_broker_names(wanted.off)} from the cluster",
+            is_destructive=True,
+            is_cluster_wide=True,
+        )
+    )
     yield FunctionCommand(
         _run_and_log_progress, (partial(executor.finish_broker_decommission, ask, wanted),), {}
     )

@@ -9,14 +9,12 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import ManagedFile, PathKind
 from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
-    count_changes,
     fail_operation,
     host_error,
     merge_file_writes,
@@ -27,6 +25,7 @@ from strongbox.engine.operations import (
     show_diff,
     write_file_command,
 )
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import ca_directory_authentication, trusted_issuers
 from strongbox.roles.tls.csr import create_host_csr, sign_with_external_signer
@@ -72,6 +71,7 @@ def write_key_and_trust_stores(
     description = "truststores" if only_trust else "keys, certificates and truststores"
     if foreseen is not None and not state.is_executing:
         if foreseen:
+            report_change(Change(f"write {description}", depends_on_run=True))
             yield StringCommand(":")
         else:
             host.noop(f"{description} will be up to date")
@@ -91,10 +91,7 @@ def write_key_and_trust_stores(
             raise host_error(blockers)
         host.noop(f"{description} are up to date")
         return
-    clear_fact_cache()
-    count_changes(len(due) + len(wrong_permissions))
-    if should_print_changes():
-        _log_planned_changes(reading.seen, due, wrong_permissions)
+    _report_store_changes(reading.seen, due, wrong_permissions)
     for base in abandoned:
         report_change(f"{base}: remove the unused key that an interrupted run left")
     for path in wrong_permissions:
@@ -217,20 +214,20 @@ def find_wrong_store_permissions(
     return paths
 
 
-def _log_planned_changes(
+def _report_store_changes(
     seen: ObservedHostStores, due: Mapping[str, StoreDecision], untidy: Sequence[str]
 ) -> None:
     for path in untidy:
         item = seen.files[path]
-        host.log(f"{path}: {item.owner}:{item.group} {item.mode} -> mode {MODE}")
+        report_change(f"{path}: {item.owner}:{item.group} {item.mode} -> mode {MODE}")
     for base, decision in due.items():
         how = (
             ", to be signed by the external CA"
             if decision.request or decision.needs_external_signer
             else ""
         )
-        host.log(f"{base}: {decision}{how}")
-        if not state.config.DIFF:
+        report_change(f"{base}: {decision}{how}")
+        if not (state.config.DIFF and should_print_changes()):
             continue
         if decision.issue and not decision.needs_external_signer:
             old = (

@@ -14,14 +14,15 @@ from pyinfra.api.operation import operation
 from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import (
     HostQuery,
-    clear_fact_cache,
     get_cached_or_query,
     query_fresh_before_change,
 )
+from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
-    count_changes,
+    _predict_path,
+    _report_changes,
     host_error,
     once_per_run,
     read_cached_or_recheck,
@@ -31,7 +32,7 @@ from strongbox.engine.operations import (
     show_diff,
 )
 from strongbox.engine.run_options import is_urgent_run
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes import files, growth, plan
@@ -374,12 +375,13 @@ def ensure_volumes_mounted(
     if not any(steps.values()) and not blocks:
         host.noop("volumes are mounted")
         return
-    clear_fact_cache()
-    due = [step for volume_steps in steps.values() for step in volume_steps]
-    count_changes(len(due) + len(blocks), destructive=sum(step.destroys_data for step in due))
+    _report_changes(_list_volume_changes(volumes, observed, steps, blocks))
     if should_print_changes():
         _log_planned_changes(volumes, observed, steps, blocks)
     if not state.is_executing:
+        for item in volumes.desired_volumes:
+            if set_up and item.name in new:  # the root of its new file system
+                _predict_path(ManagedDirectory(item.mount, "root", "root", "755"))
         yield StringCommand("true")  # planning only needs to know that something will change
         return
     if set_up and any(map(plan.needs_unlocking, steps.values())):
@@ -467,16 +469,33 @@ def ensure_volumes_fill_disks(volumes: VolumesHost) -> Commands:
             yield build_volume_step_command(call, device)
 
 
+def _list_volume_changes(
+    volumes: VolumesHost,
+    observed: ObservedVolumes,
+    steps: Mapping[str, list[VolumeStep]],
+    blocks: Mapping[str, list[str]],
+) -> list[Change]:
+    changes = []
+    for item in volumes.desired_volumes:
+        lines = plan.describe_volume_steps(item, steps[item.name], observed.get_disk(item.name))
+        for step, line in zip(steps[item.name], lines, strict=True):
+            changes.append(
+                Change(
+                    line,
+                    is_destructive=step.destroys_data,
+                    is_notable=step.action in (VolumeAction.FORMAT, VolumeAction.LOOK),
+                    depends_on_run=step.action is VolumeAction.LOOK,
+                )
+            )
+    return changes + [Change(f"{path}: update the entries of the volumes") for path in blocks]
+
+
 def _log_planned_changes(
     volumes: VolumesHost,
     looked: ObservedVolumes,
     steps: Mapping[str, list[VolumeStep]],
     blocks: Mapping[str, list[str]],
 ) -> None:
-    for item in volumes.desired_volumes:
-        lines = plan.describe_volume_steps(item, steps[item.name], looked.get_disk(item.name))
-        for step, line in zip(steps[item.name], lines, strict=True):
-            host.log(f"{line}{DESTRUCTIVE}" if step.destroys_data else line)
     for volume in volumes.luks_volumes:
         if any(step.action is VolumeAction.FORMAT for step in steps[volume.volume]):
             with suppress(OperatorError):  # the steps for the keys report a damaged backup
@@ -484,9 +503,8 @@ def _log_planned_changes(
                     host.log(
                         f"{volume.name} gets a new volume key; {OLDER_SNAPSHOTS}", logger.warning
                     )
-    for path, lines in blocks.items():
-        host.log(f"{path}: update the entries of the volumes")
-        if state.config.DIFF:
+    if state.config.DIFF:
+        for path, lines in blocks.items():
             show_diff(path, looked.blocks.get(path, []), lines)
 
 

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.operator_io._change import Change, describe_unapproved, list_unmarked_lines
 from strongbox.protocol.any_server_query import (
     ServerConnection,
     Transport,
@@ -37,6 +38,7 @@ from strongbox.protocol.kafka_api import (
     split_into_requests,
 )
 from strongbox.roles.access.acl_format import (
+    _list_access_changes,
     format_access_changes,
     format_acls,
     format_quota_entity,
@@ -110,6 +112,7 @@ class AccessDiff:
     :param losses: a line for each topic of which the changes delete stored records.
     :param topic_settings: by declared topic, the undeclared properties that are left in place.
     :param shortened_topics: how many of the *losses* come from a new retention, not a deletion.
+    :param pending: the *changes* as values.
     """
 
     changes: Sequence[str]
@@ -122,6 +125,7 @@ class AccessDiff:
     losses: Sequence[str] = ()
     topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     shortened_topics: int = 0
+    pending: Sequence[Change] = ()
 
     def __post_init__(self) -> None:
         if not self.kept.keys() == self.others.keys() == {*PARTS}:
@@ -140,6 +144,14 @@ class AccessListing:
     quotas: Sequence[tuple[Entity, Mapping[str, float]]] = ()
     scram_users: Sequence[tuple[str, str]] = ()
     is_isolated: bool = False
+
+
+@dataclass(frozen=True)
+class _ShorterRetention:
+    """The records that a topic loses, and the changed properties that cause it."""
+
+    lost_records: str
+    properties: Sequence[str]
 
 
 def fetch_access_state(topics: Sequence[str], ask: Transport) -> ObservedAccess:
@@ -262,7 +274,23 @@ def non_retriable_error_messages(refused: Iterable[RefusedChange]) -> list[str]:
 
 def find_record_losses(connection: ServerConnection, changes: AccessChanges) -> list[str]:
     """Return a line for each topic of which the changes delete stored records."""
+    return _describe_record_losses(changes, _find_shortened_topics(connection, changes))
+
+
+def _describe_record_losses(
+    changes: AccessChanges, shortened: Mapping[str, _ShorterRetention]
+) -> list[str]:
     lines = [f"topic {name}: this run deletes all its records" for name in changes.old_topics]
+    for name, retention in shortened.items():
+        lines.append(f"topic {name}: with this run, Kafka deletes {retention.lost_records}")
+    return lines
+
+
+def _find_shortened_topics(
+    connection: ServerConnection, changes: AccessChanges
+) -> dict[str, _ShorterRetention]:
+    """Return the topics whose new properties make Kafka delete stored records."""
+    shortened = {}
     names = [name for name, it in changes.settings.items() if it.keys() & RETENTION_DEFAULTS.keys()]
     for batch in split_into_requests(names):
         request = describe_configs_request(TOPIC, *batch, synonyms=True)
@@ -270,9 +298,31 @@ def find_record_losses(connection: ServerConnection, changes: AccessChanges) -> 
         for name in batch:
             if isinstance(entries := configs[name], ProtocolError):
                 raise entries
-            if records := describe_topic_loss(entries, changes.settings[name]):
-                lines.append(f"topic {name}: with this run, Kafka deletes {records}")
-    return lines
+            settings = changes.settings[name]
+            if records := describe_topic_loss(entries, settings):
+                properties = _find_shortening_properties(entries, settings)
+                shortened[name] = _ShorterRetention(records, properties)
+    return shortened
+
+
+def _find_shortening_properties(
+    entries: Sequence[ConfigEntry], changes: Mapping[str, str | None]
+) -> list[str]:
+    """Return the changed properties on which it depends which records a topic loses."""
+    loss = describe_topic_loss(entries, changes)
+    shortening = []
+    for name in changes:
+        others = {key: value for key, value in changes.items() if key != name}
+        if describe_topic_loss(entries, others) != loss:
+            shortening.append(name)
+    return shortening or [*changes]
+
+
+def _list_pending_changes(
+    changes: AccessChanges, found: ObservedAccess, shortened: Mapping[str, _ShorterRetention]
+) -> list[Change]:
+    shortening = {name: retention.properties for name, retention in shortened.items()}
+    return _list_access_changes(changes, found, shortening)
 
 
 def _fetch_configs(request: bytes, ask: Transport) -> dict[str, list[ConfigEntry] | ProtocolError]:
@@ -329,30 +379,39 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
         "rights": len(state.acls & wanted.acls),
         "quotas": len(state.quotas.keys() & (wanted.quotas.keys() - changes.quotas.keys())),
     }
-    losses = find_record_losses(connection, changes)
+    shortened = _find_shortened_topics(connection, changes)
+    pending = _list_pending_changes(changes, state, shortened)
     return AccessDiff(
-        format_access_changes(changes, state),
+        list_unmarked_lines(pending),
         refused,
         kept,
         others,
         replicas=find_replication_factor_mismatches(state, wanted),
         absent=sorted(wanted.delete - state.topics.keys()),
         lasts_s=estimate_throttling_s(state, wanted, changes),
-        losses=losses,
+        losses=_describe_record_losses(changes, shortened),
         topic_settings=find_undeclared_topic_settings(state, wanted),
-        shortened_topics=len(losses) - len(changes.old_topics),
+        shortened_topics=len(shortened),
+        pending=pending,
     )
 
 
-def reconcile_access(question: ServerConnection, wanted: DesiredAccess, holder: str = "") -> None:
+def reconcile_access(
+    question: ServerConnection,
+    wanted: DesiredAccess,
+    holder: str = "",
+    approved: Sequence[str] | None = None,
+) -> None:
     """Apply changes until Kafka has the desired state.
 
-    :raises CallError: if Kafka rejects one permanently.
+    :param approved: see `describe_unapproved`.
+    :raises CallError: if Kafka rejects one permanently, or one is not approved.
     :raises OSError, ProtocolError: if there has been no progress for a minute, or longer after
         creating many partitions.
     """
     changes = before = None
     busy_s = 0.0
+    approved_acls: set[Acl] = set()
     deadline = time.monotonic() + _SETTLES_S
     while True:
         problem: Exception
@@ -361,6 +420,11 @@ def reconcile_access(question: ServerConnection, wanted: DesiredAccess, holder: 
             changes = plan_access_changes(current, wanted)
             if not changes:
                 break
+            if approved is not None:
+                # One line has several ACLs, and would differ once some of them are deleted.
+                unchecked = replace(changes, old_acls=[*{*changes.old_acls} - approved_acls])
+                _require_approval(question, unchecked, current, approved)
+                approved_acls.update(changes.old_acls)
             busy_s = max(busy_s, _estimate_creation_s(current, changes))
             refused, delay_s = send_changes(question, current, changes, False, holder)
             if lines := non_retriable_error_messages(refused):
@@ -384,6 +448,17 @@ def reconcile_access(question: ServerConnection, wanted: DesiredAccess, holder: 
         time.sleep(_BUSY_PAUSE_S if busy_s else _PAUSE_S)
     if busy_s:
         _wait_for_busy_brokers(ServerConnection.of(question), wanted, busy_s)
+
+
+def _require_approval(
+    connection: ServerConnection,
+    changes: AccessChanges,
+    found: ObservedAccess,
+    approved: Sequence[str],
+) -> None:
+    pending = _list_pending_changes(changes, found, _find_shortened_topics(connection, changes))
+    if refusal := describe_unapproved(pending, approved):
+        raise CallError(refusal)
 
 
 def _estimate_creation_s(found: ObservedAccess, changes: AccessChanges) -> float:
@@ -438,12 +513,17 @@ def compare_access(connection: ServerConnection, wanted: DesiredAccess) -> Acces
         raise CallError(str(error)) from None
 
 
-def apply_access(connection: ServerConnection, wanted: DesiredAccess, holder: str) -> None:
+def apply_access(
+    connection: ServerConnection,
+    wanted: DesiredAccess,
+    holder: str,
+    approved: Sequence[str] | None = None,
+) -> None:
     """Run `reconcile_access`, and raise CallError if it fails."""
     try:
         with suppress(OSError):  # `reconcile_access` waits for a broker
             connection = survey_brokers(connection).connection
-        reconcile_access(connection, wanted, holder)
+        reconcile_access(connection, wanted, holder, approved)
     except _QUERY_ERRORS as error:
         raise CallError(
             f"topics, ACLs and quotas are not as declared yet: {error}; run deploys/access.py "

@@ -7,13 +7,14 @@ cleanup. Results and errors have the connectors' secrets masked.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.operator_io._change import Change, describe_unapproved, list_unmarked_lines
 from strongbox.operator_io.secret_definition import (
     embeds_secret,
     is_plaintext_secret,
@@ -34,6 +35,7 @@ from strongbox.roles.connectors.plan import (
     ConnectorStep,
     DesiredConnectors,
     ObservedConnector,
+    _list_connector_changes,
     describe_differing_properties,
     format_connector_steps,
     is_secret_reference,
@@ -63,6 +65,7 @@ class ConnectorDiff:
     :param undeclared: the connectors that are kept although they are not declared.
     :param paused: the declared connectors that stay paused or stopped.
     :param unchanged: the number of connectors whose configuration is as declared.
+    :param pending: the *changes* as values.
     """
 
     changes: list[str]
@@ -70,6 +73,7 @@ class ConnectorDiff:
     undeclared: list[str]
     paused: list[str]
     unchanged: int
+    pending: Sequence[Change] = ()
 
 
 @dataclass(frozen=True)
@@ -157,11 +161,13 @@ def diff_connectors(
     steps = plan_connector_steps(observed, wanted)
     changed = [name for does, name in steps if does in ("set", "create")]
     not_running = connectors_still_starting(rest, steps, observed, wanted)
+    pending = _list_connector_changes(steps, observed, wanted)
+    for name in not_running:
+        text = f"wait for {name}: the connector or a task is not running"
+        pending.append(Change(text, depends_on_run=True))
     return ConnectorDiff(
-        changes=[
-            *format_connector_steps(steps, observed, wanted),
-            *(f"wait for {name}: the connector or a task is not running" for name in not_running),
-        ],
+        changes=list_unmarked_lines(pending),
+        pending=pending,
         refused=[
             line
             for name in changed
@@ -215,11 +221,16 @@ def apply_connector_step(
 
 
 def reconcile_connectors(
-    rest: RetryingRestClient, wanted: DesiredConnectors, holder: str = ""
+    rest: RetryingRestClient,
+    wanted: DesiredConnectors,
+    holder: str = "",
+    approved: Sequence[str] | None = None,
 ) -> None:
     """Create, update, restart and delete connectors until all are as declared and running.
 
     A failed connector is restarted once. If it fails again, raise CallError with its error.
+
+    :param approved: see `describe_unapproved`.
     """
     # steps that are not repeated, as their effect shows with a delay
     applied_at: dict[ConnectorStep, float] = {}
@@ -232,6 +243,8 @@ def reconcile_connectors(
                       and now - applied_at.get(step, now) > _FAILS_S]:  # fmt: skip
             raise CallError("\n".join(format_connector_steps(failed, observed, wanted)))
         due = [step for step in steps if step not in applied_at]
+        if refusal := describe_unapproved(_list_connector_changes(due, observed, wanted), approved):
+            raise CallError(refusal)
         for step in due:
             if not Path("/proc", holder).exists():
                 raise CallError("aborted: the run that started this change has ended")
@@ -449,12 +462,13 @@ def apply_connectors(
     wanted: DesiredConnectors,
     secrets: Mapping[str, Mapping[str, str]],
     holder: str,
+    approved: Sequence[str] | None = None,
 ) -> None:
     """Change the connectors until all run as declared, or the process *holder* has ended."""
     _with_rest_client(
         connection,
         secrets,
-        lambda rest: reconcile_connectors(rest, wanted, holder),
+        lambda rest: reconcile_connectors(rest, wanted, holder, approved),
         "connectors are not as declared yet",
     )
 

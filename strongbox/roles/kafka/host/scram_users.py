@@ -11,6 +11,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.operator_io._change import Change, describe_unapproved
+from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import (
     PATIENCE_S,
     ServerConnection,
@@ -162,12 +164,29 @@ def batch_without_repeated_users(slots: Iterable[ScramUserKey]) -> list[list[Scr
     return [list(part.values()) for part in parts]
 
 
-def apply_credentials(target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCredential]) -> None:
+def _list_credential_changes(diff: ScramDiff) -> list[Change]:
+    changes = []
+    for verb, slots in (("set", diff.to_set), ("remove", diff.to_remove)):
+        for name, mechanism in slots:
+            text = escape_unprintable(f"{verb} the password of {name} for {mechanism}")
+            changes.append(Change(text, is_destructive=verb == "remove", is_cluster_wide=True))
+    return changes
+
+
+def apply_credentials(
+    target: ScramTarget,
+    wanted: Mapping[ScramUserKey, ScramCredential],
+    approved: Sequence[str] | None = None,
+) -> None:
     """Set and remove SCRAM credentials as declared, and wait until this broker reflects that.
 
+    :param approved: see `describe_unapproved`.
     :raises OSError, ProtocolError: if the broker refuses.
+    :raises CallError: if a removal is not approved.
     """
     diff = compare_credentials(target, wanted)
+    if refusal := describe_unapproved(_list_credential_changes(diff), approved):
+        raise CallError(refusal)
     for part in batch_without_repeated_users([*diff.to_set, *diff.to_remove]):
         new = {slot: wanted[slot] for slot in part if slot in wanted}
         send_credential_changes(target.connection, [it for it in part if it not in new], new)
@@ -180,10 +199,14 @@ def apply_credentials(target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCr
     )
 
 
-def set_credentials(target: ScramTarget, wanted: Mapping[ScramUserKey, ScramCredential]) -> None:
+def set_credentials(
+    target: ScramTarget,
+    wanted: Mapping[ScramUserKey, ScramCredential],
+    approved: Sequence[str] | None = None,
+) -> None:
     """Call `apply_credentials`, and word its errors for the operator."""
     try:
-        apply_credentials(target, wanted)
+        apply_credentials(target, wanted, approved)
     except (OSError, ProtocolError) as error:
         reason = getattr(error, "strerror", None) or error
         raise CallError(f"the SCRAM passwords were not set: {reason}") from None

@@ -53,7 +53,7 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.rotation import operations, plan_table
-from strongbox.roles.tls.rotation.operations import run_on_operator_machine
+from strongbox.roles.tls.rotation.operations import _announce_ca_retirement, run_on_operator_machine
 from strongbox.roles.tls.rotation.participants import (
     RotationHosts,
     build_ca_rotation_states,
@@ -298,9 +298,7 @@ def _warn_of_retirements(forecasts: Mapping[CaName, CaRotationForecast]) -> None
     for name, forecast in forecasts.items():
         for number, stage in (it for step in forecast.advances.values() for it in step.items()):
             if stage is RotationStage.RETIRED:
-                warn_of_destructive_change(
-                    f"this run retires CA {name} g{number}, and hosts then refuse its certificates"
-                )
+                _announce_ca_retirement(name, number)
 
 
 def _require_installed_stores(name: str, item: HostCertificates) -> None:

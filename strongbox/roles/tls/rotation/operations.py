@@ -11,7 +11,7 @@ from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands
+from strongbox.engine.operations import Commands, warn_of_destructive_change
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.key_services.ca_key_creation import format_key_destroy_instructions
@@ -101,6 +101,12 @@ def retire_unused_cas(unused: Sequence[CertificateAuthority], settings: TlsSetti
         _add_key_destruction_step(retired, settings)
 
 
+def _announce_ca_retirement(name: CaName, generation: int) -> None:
+    warn_of_destructive_change(
+        f"this run retires CA {name} g{generation}, and hosts then refuse its certificates"
+    )
+
+
 def can_advance_ca_rotation(hosts: Hosts, load: Load, siem_trusts: str = "") -> bool:
     """Return whether `advance_ca_rotation_stages` has a CA to move."""
     rotations = _fetch_rotations_in_progress(hosts, load, siem_trusts)
@@ -129,6 +135,8 @@ def advance_ca_rotation_stages(
         )
     for name, rotation in rotations.items():
         for number, stage in rotation.list_possible_stage_changes():
+            if stage is RotationStage.RETIRED:
+                _announce_ca_retirement(name, number)
             advanced = ca_lifecycle.set_rotation_stage(
                 load()[0].get_generation(name, number), stage
             )

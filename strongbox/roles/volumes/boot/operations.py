@@ -149,6 +149,7 @@ def remove_unused_credentials(used: str | None) -> Commands:
         host.noop("no unused host credential is installed")
     for path in unused:
         report_change(f"{path}: remove")
+    for path in unused:
         yield StringCommand(f"rm -f {path}")
     if unused and used == files.IDENTITIES["tpm2"]:
         add_next_step(

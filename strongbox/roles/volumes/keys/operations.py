@@ -15,18 +15,19 @@ from pyinfra import host, inventory, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import clear_fact_cache, query_fresh_before_change
+from strongbox.engine.fact_cache import query_fresh_before_change
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
+    _report_changes,
     host_error,
     read_cached_or_recheck,
     report_change,
     require_fact,
     should_print_changes,
 )
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
@@ -123,12 +124,18 @@ def find_header_deviations(volume: LuksVolume, header: LuksHeader, keys: Volumes
 
 
 def _log_and_run_key_steps(
-    volume: LuksVolume, keys: VolumesHost, steps: Iterable[plan.KeyStep | str], act: KeyAction
+    volume: LuksVolume,
+    keys: VolumesHost,
+    steps: Iterable[plan.KeyStep | str],
+    act: KeyAction,
+    is_destructive: bool = False,
 ) -> Commands:
-    clear_fact_cache()
+    changes = []
     for step in steps:
         removes_key = isinstance(step, plan.KeyStep) and step.change in _REMOVALS
-        report_change(f"{volume.name}: {step}{DESTRUCTIVE if removes_key else ''}")
+        text = f"{volume.name}: {step}"
+        changes.append(Change(text, is_destructive=is_destructive or removes_key))
+    _report_changes(changes)
     yield make_key_action_command(volume, keys, act)
 
 
@@ -194,7 +201,9 @@ def reconcile_volume_keys(
     # At execution time the earlier step has already happened, so only the actual header counts.
     before = None if state.is_executing else set_up
     if before is VolumeAction.LOOK:
-        yield StringCommand("true")  # the volume's own operation reports this
+        text = f"{volume.name}: create its keys and key backups"
+        report_change(Change(text, depends_on_run=True))
+        yield StringCommand("true")
         return
 
     def decide(
@@ -333,7 +342,7 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
             f", and delete the key backups{condition}: snapshots of the disk then no longer open "
             "from the folder's current state"
         )
-    yield from _log_and_run_key_steps(volume, keys, [f"{step}{DESTRUCTIVE}"], act)
+    yield from _log_and_run_key_steps(volume, keys, [step], act, is_destructive=True)
 
 
 @operation()

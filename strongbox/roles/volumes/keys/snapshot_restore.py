@@ -18,7 +18,7 @@ from pyinfra.api.operation import operation
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, barrier, once_per_run, report_change
 from strongbox.engine.run_options import require_on_command_line
-from strongbox.operator_io.confirmation import DESTRUCTIVE
+from strongbox.operator_io._change import Change
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.keys.header_restore import SnapshotHeader, update_header_of_snapshot
 from strongbox.roles.volumes.keys.script_runner import make_key_action_command
@@ -85,7 +85,7 @@ def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
             _get_unconfirmed_volumes(outcome).append(volume.name)
 
     change = "replace the LUKS header with its newest backup, if it is older"
-    report_change(f"{volume.name}: {change}{DESTRUCTIVE}")
+    report_change(Change(f"{volume.name}: {change}", is_destructive=True))
     yield make_key_action_command(volume, keys, act)
 
 

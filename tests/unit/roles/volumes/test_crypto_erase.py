@@ -216,13 +216,17 @@ def plan_erasure(disk, monkeypatch):
     """Return a function that plans the operation, and returns its steps with their action."""
     monkeypatch.setattr(operations, "_require_readable_header", lambda *_: disk.header)
     monkeypatch.setattr(operations, "_probe_host_volumes", lambda *_: None)
-    monkeypatch.setattr(
-        operations, "_log_and_run_key_steps", lambda _v, _k, steps, act: [*steps, act]
-    )
+    changes = []
+    monkeypatch.setattr(operations, "_report_changes", changes.extend)
+    monkeypatch.setattr(operations, "make_key_action_command", lambda _v, _k, act: act)
+
+    def plan(**settings):
+        changes.clear()
+        acts = [*operations.erase_luks_volume._inner(disk.volume.keys, disk.declare(**settings))]
+        return [*(str(change).partition(": ")[2] for change in changes), *acts]
+
     with Run(EMPTY):
-        yield lambda **settings: [
-            *operations.erase_luks_volume._inner(disk.volume.keys, disk.declare(**settings))
-        ]
+        yield plan
 
 
 @pytest.mark.parametrize(

@@ -130,11 +130,11 @@ def test_plan_of_a_key_rotation_marks_the_removed_keyslot_and_backups(volume, mo
     header = fetch_luks_header(volume.run, volume.keys)
     planned = plan_steps(volume, header, rotate=frozenset({Purpose.RECOVERY}))
     reported = []
-    monkeypatch.setattr(operations, "report_change", reported.append)
+    monkeypatch.setattr(operations, "_report_changes", reported.extend)
     monkeypatch.setattr(operations, "make_key_action_command", lambda *_: None)
     with Run(EMPTY):
         list(operations._log_and_run_key_steps(volume.keys, None, planned, None))
-    assert [line.partition(": ")[2] for line in reported if "destructive" in line] == [
+    assert [str(it).partition(": ")[2] for it in reported if it.is_destructive] == [
         "remove keyslot 1, after testing the recovery key (destructive)",
         "delete older backups of the header and the recovery key (destructive)",
     ]
