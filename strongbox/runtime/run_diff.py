@@ -22,7 +22,7 @@ _HUNK = re.compile(r"@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@")
 _PROGRAM = re.compile(r"/usr/local/(lib|libexec|sbin)/strongbox[-/].+|/usr/(local/)?bin/kafka-cli")
 _WITH_COMMENTS = (".properties", ".cfg", ".conf", ".service", ".timer", ".socket", ".rules")
 _UNITS = (".service", ".timer", ".socket")
-_DIGEST = re.compile(r"(?<![0-9a-z])([0-9a-f]{12})[0-9a-f]{28,}(?![0-9a-z])")
+_DIGEST = re.compile(r"(?<![0-9a-z])([0-9a-f]{16})[0-9a-f]{24,}(?![0-9a-z])")
 
 
 class _File(NamedTuple):

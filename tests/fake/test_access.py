@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.engine.host_calls import NEW_HOST
 from strongbox.operator_io._change import Change
 from tests.fake.access_support import LIST, NOTHING, OUTDATED, answer, set_replies
 from tests.fake.audit_support import found, page
@@ -87,6 +88,12 @@ def test_run_fails_if_no_broker_lists_topics_and_acls(inventory, pyinfra):
     ended(silent, 1, "no broker listed the topics, ACLs and quotas")
     without = pyinfra(inventory, ACCESS, "--dry", "--limit", "zookeepers")
     ended(without, 1, "--limit excludes every broker")
+
+
+def test_dry_run_before_the_installation_lists_what_is_declared(inventory, pyinfra):
+    inventory.everywhere(access_topics={"orders": {}}, fake_responses={"python3 -I": [NEW_HOST]})
+    ended(pyinfra(inventory, ACCESS, "--dry"), 0, "no broker is installed yet", "+ topic orders")
+    ended(pyinfra(inventory, ACCESS, "-y"), 1, "no broker listed")
 
 
 def test_drift_lists_additions_and_removals_and_exits_with_2(inventory, pyinfra):

@@ -17,6 +17,7 @@ from tests.support.execution.ci_service import TOKEN, CiService, git, serve
 from tests.support.execution.speed import until
 
 STRONGBOX = """#!/bin/bash
+eval "$FIRST"
 printf '<%s>' "$@"
 case $2 in
 site | rotate-certs) mkdir -p custody && echo $$ >custody/$2 ;;
@@ -307,3 +308,36 @@ def test_killed_delivery_leaves_no_bundle_on_the_runner(ci):
     (ci.root / "strongbox").write_text(script)
     ci.run("gitlab", "renew", 137)
     assert not [*(ci.root / "tmp").iterdir()]
+
+
+def _print_token(deploy, token):
+    return f'[ "$2$3" != {deploy}--dry ] || echo "apply with --common-approve {token}";'
+
+
+@pytest.mark.parametrize("service", PIPELINES)
+def test_deploy_approves_only_what_the_plan_of_site_and_access_printed(ci, service):
+    ci.runner["FIRST"] = _print_token("site", "a" * 20) + _print_token("access", "b" * 20)
+    approval = f"{'a' * 20},{'b' * 20}"
+    assert ci.run(service, "plan").endswith(f"with the approval {approval}\n")
+    output = ci.run(service, "deploy", **({"approval": approval} if service == "github" else {}))
+    for deploy in ("site", "access"):
+        assert f"<{deploy}><-y><--common-approve={approval}>" in output
+
+
+def test_github_approves_no_destructive_change_unless_it_is_entered(ci):
+    ci.runner["FIRST"] = _print_token("access", "b" * 20)
+    ci.run("github", "plan")
+    assert ci.run("github", "deploy").count("<--common-approve=none>") == 2
+
+
+@pytest.mark.parametrize(("health", "status"), [(0, 1), (2, 0)])
+def test_plan_does_without_access_only_if_the_cluster_is_unhealthy(ci, health, status):
+    ci.runner["FIRST"] = f'[ "$2" != access ] || exit 1; [ "$1" != status ] || exit {health}'
+    assert " be planned" in ci.run("github", "plan", status)
+
+
+@pytest.mark.parametrize("deploy", ["", "access"])
+def test_drift_of_site_or_of_access_fails_the_job_after_both_have_run(ci, deploy):
+    ci.runner["FIRST"] = f'echo "compared $2."; [ "$2" != "{deploy}" ] || exit 2'
+    output = ci.run("github", "drift", 2)
+    assert "compared ." in output and "compared access." in output

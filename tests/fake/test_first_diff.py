@@ -53,6 +53,7 @@ def test_first_diff_is_short_and_has_every_setting_of_the_full_diff(plan):
     short, full = (re.sub(r"(?m)^  ", "", it) for it in (short, full))
     assert len(short.splitlines()) < 900
     assert "+# Authorization denials.\n" in full  # such words would begin a secret elsewhere
+    full = re.sub(r"\b([0-9a-f]{16})[0-9a-f]{24,}\b", r"\1…", full)
     assert "STRONGBOX_FULL_DIFF=1" in short and "+import " not in short and "+import " in full
     shown = {re.sub(r"^\[.*?\] ", "", line) for line in short.splitlines()}
     for path, text in re.findall(r"(?m)^\+\+\+ (\S+) .*\n@@.*\n((?:\+.*\n)+)", full):
@@ -62,3 +63,13 @@ def test_first_diff_is_short_and_has_every_setting_of_the_full_diff(plan):
             settings = {it for it in text.splitlines() if not re.match(r"\+(#|$|expires )", it)}
             assert settings <= shown, path
     assert "[@fake/kafka2] +node.id=2\n" in short and short.count("+min.insync.replicas=2\n") <= 2
+
+
+def test_first_plan_lists_each_path_once_and_names_the_disks_above_the_prompt(
+    plan, inventory, pyinfra
+):
+    output = ended(pyinfra(inventory, "deploys/site.py", variables=PASSPHRASE, answer="no\n"), 1)
+    listed, _, repeated = output.partition("need your attention:\n")
+    brokers = re.findall(r"(?m)^  (?:\[[^\]]*kafka1.*?\] )?(/\S+): create$", listed)
+    assert len(brokers) == len({*brokers}) > 20
+    assert repeated.count("volume 'main' on /dev/disk/by-id/main") == 6

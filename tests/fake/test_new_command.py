@@ -258,12 +258,12 @@ def test_new_on_a_terminal_prompts_for_host_keys_and_disks(operator):
     assert len(operator.known.read_text().splitlines()) == 4
 
 
-def test_pressing_enter_does_not_trust_an_unknown_host_key(operator):
+def test_neither_enter_nor_early_input_trusts_an_unknown_host_key(operator):
     operator.known.unlink()
     code, shown = converse(
         [sys.executable, "-m", "strongbox", "new", "payments", *NAMES, "--archive",
          operator.archive],
-        [("Controllers", ""), ("Is it the same", "")],
+        [("Controllers", "\ny\ny"), ("Is it the same", "")], typed_ahead="nobody\ny\n",
         cwd=operator.work, env=os.environ | {"HOME": str(operator.home)},
     )  # fmt: skip
     operator.refuses(subprocess.CompletedProcess([], code, shown, ""), "was not confirmed")

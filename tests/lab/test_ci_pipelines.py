@@ -92,7 +92,7 @@ def test_the_first_job_installs_the_pinned_packages_and_validates(team):
 
 def test_github_jobs_build_a_cluster_with_luks_and_push_its_key_backups(team):
     cluster, ci = team.cluster, team.ci
-    ci.run("github", "plan")
+    assert "+ topic orders" in ci.run("github", "plan")
     assert cluster.active(HOST) != "active"
     ci.run("github", "deploy")
     assert "crypto_LUKS" in cluster.ssh(HOST, "blkid -p /dev/disk/by-id/lab-main")
@@ -118,6 +118,26 @@ def test_gitlab_jobs_report_drift_and_deploy_a_change(team):
     assert team.cluster.pids() != before
     for job in ("renew", "verify"):
         team.ci.run("gitlab", job)
+
+
+def test_acl_that_is_added_after_the_plan_stops_the_deploy(team):
+    cluster, ci = team.cluster, team.ci
+    grant = ("--add", "--operation", "Read", "--topic", "orders", "--allow-principal")
+    cluster.kafka("acls", *grant, "User:early")
+    git(team.folder, "pull", "-q", "../origin.git", "main")
+    with (team.folder / "group_data/all.py").open("a") as settings:
+        settings.write("access_complete = ['acls']\n")
+    push(team.folder)
+    assert "- early: Read topic orders (destructive)" in ci.run("gitlab", "drift", status=2)
+    assert "- early: Read topic orders (destructive)" in ci.run("gitlab", "plan")
+    cluster.kafka("acls", *grant, "User:late")
+    refusal = ci.run("gitlab", "deploy", status=1).partition("stopped: ")[2]
+    assert "- late: Read topic orders" in refusal and "start the pipeline's job plan" in refusal
+    listed = cluster.kafka("acls", "--list")
+    assert "User:early" in listed and "User:late" in listed
+    ci.run("github", "deploy", approval=ci.run("github", "plan").split()[-1])
+    listed = cluster.kafka("acls", "--list")
+    assert "User:early" not in listed and "User:late" not in listed
 
 
 def test_the_reports_of_both_pipelines_form_one_signed_chain(team):

@@ -59,10 +59,11 @@ class Declared:
         wanted = self.desired(**sent)
         return call_locally(host_call(compare_connectors, self.question, wanted, secrets or {}, ()))
 
-    def change(self, **sent: Any) -> str:
+    def change(self, approved=None, **sent: Any) -> str:
         """Apply the connectors, and return the error, or "" on success."""
         try:
-            call_locally(host_call(apply_connectors, self.question, self.desired(**sent), {}, ""))
+            desired = self.desired(**sent)
+            call_locally(host_call(apply_connectors, self.question, desired, {}, "", approved))
         except HostCallError as error:
             assert error.kind == "CallError", error
             return error.reason
@@ -127,7 +128,9 @@ def test_connectors_are_created_updated_and_deleted_as_declared(
 
     goes = ["- connector copy"]
     until(lambda: declared.compare(connectors=other, complete=True).changes == goes, "its return")
-    assert declared.change(connectors=other, complete=True) == ""
+    refusal = declared.change(connectors=other, complete=True, approved=[])
+    assert "the approved plan lacks '- connector copy'" in refusal
+    assert declared.change(connectors=other, complete=True, approved=goes) == ""
     assert declared.change(connectors={}, complete=True) == ""
     until(lambda: declared.names() == [], "the end of all")
 

@@ -6,6 +6,7 @@ import re
 import shutil
 import socket
 import subprocess
+import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import Thread
@@ -16,6 +17,7 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from tests.fake.conftest import PROJECT, ended, forked_run, inventory, ready
 from tests.support.execution.speed import until
+from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts import ssh_host
 from tests.support.hosts.call_replies import answer
@@ -291,6 +293,21 @@ def test_declined_run_neither_writes_nor_replaces_a_pin(operator, code):
 
 
 @takes_long
+def test_only_yes_on_a_terminal_trusts_another_tpm(operator):
+    operator.enroll()
+    operator.one.boot(new_tpm=True)
+    option = printed_option(operator.refuses(REFUSED))
+    operator.one.commands.clear()
+    code, shown = converse(
+        [sys.executable, "-m", "pyinfra", "cluster.py", "own.py", *option],
+        [("Type yes to trust whichever machine", "")], typed_ahead="yes\n",
+        cwd=operator.folder, env=os.environ | {"HOME": str(operator.folder)},
+    )  # fmt: skip
+    assert code == 1 and "only y or yes confirms" in shown, shown
+    assert not operator.one.commands
+    ended(operator.deploy(*option, "--data", "common_approve=none"), 0, "in place of")
+
+
 def test_approved_run_stops_if_a_host_outside_its_limit_cannot_be_enrolled(operator):
     operator.two.tpm.close()
     options = ("--limit", "kafka1", "--data", f"{CONFIRM}=kafka2")

@@ -34,7 +34,7 @@ from confluent_kafka.admin import (
 
 from lab.load import read_properties
 from lab.state import PROJECT
-from strongbox.engine.host_calls import CallCommand, host_call
+from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.access.host.reconcile import compare_access, list_access
@@ -145,6 +145,34 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
     ]
     found = access(broker, "change", gone)
     assert (found["changes"], found["absent"]) == ([], ["bills", "orders"])
+
+
+def test_broker_makes_no_destructive_change_that_arose_after_the_approval(broker: Running) -> None:
+    def declare(**properties):
+        topic = {"replicas": 2, "min.insync.replicas": 1, **properties}
+        return declared_access(topics={"approved": topic}, complete=["rights"])
+
+    def list_destructive(declared):
+        pending = access(broker, "compare", declared)["pending"]
+        return [it["text"] for it in pending if it["is_destructive"]]
+
+    def apply(declared, approved):
+        connection = build_broker_connection(broker.node)
+        call_locally(make_access_change_call(connection, declared, approved=approved))
+
+    access(broker, "change", declare())
+    shorter = declare(**{"retention.ms": 60_000, "segment.ms": 600_000})
+    approved = list_destructive(shorter)
+    assert approved == ["+ topic approved: retention.ms=60000"]
+    with pytest.raises(HostCallError, match=r"plan lacks '\+ topic approved: retention"):
+        apply(shorter, [])
+    access(broker, "change", declared_access(rights={"late": {"may": "Read, Write topic a"}}))
+    with pytest.raises(HostCallError, match="plan lacks '- late: Read, Write topic a'"):
+        apply(shorter, approved)
+    assert list_destructive(shorter) == [*approved, "- late: Read, Write topic a"]
+    apply(shorter, list_destructive(shorter))
+    until(lambda: not list_destructive(shorter), "the approved changes")
+    access(broker, "change", declared_access(delete_topics="approved"))
 
 
 @takes_long

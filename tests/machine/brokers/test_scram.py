@@ -12,7 +12,7 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
 from lab.load import read_properties
-from strongbox.engine.host_calls import host_call
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.operator_io.secret_source import Secret
 from strongbox.roles.kafka import shell_commands
 from strongbox.roles.kafka.host import scram_users
@@ -96,6 +96,8 @@ def test_adoption_keeps_declared_scram_users_and_removes_the_others(broker: Runn
     slots = {"SCRAM-SHA-512": canary()}
     broker.users("set", kept=slots, stranger=slots)
     target = replace(build_scram_target(broker.node), complete=True, untouched=("kept",))
+    with pytest.raises(HostCallError, match="the approved plan lacks 'remove the password of"):
+        call_locally(host_call(scram_users.set_credentials, target, {}, []))
     call_locally(host_call(scram_users.set_credentials, target, {}))
     assert broker.users("look", kept=slots, stranger=slots)["due"] == [["stranger", *slots]]
 

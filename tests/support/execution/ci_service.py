@@ -1,7 +1,8 @@
 """A substitute for GitHub and GitLab: serves a private repository, and runs its pipelines' jobs.
 
 A job runs the commands of the pipeline file in a fresh clone, with only the variables that the
-service would give it. Triggers, approvals and artifacts are not simulated.
+service would give it. Triggers, approvals and artifacts are not simulated, except for GitLab's
+variables from an earlier job.
 """
 
 import base64
@@ -87,6 +88,7 @@ class CiService:
         #: Where GitLab's runner puts the job's token, which only reads: insteadOf, helper or url.
         self.job_token_in = "insteadOf"
         self.clone, self._after_failure = None, []
+        self._dotenv_by_job = {}
 
     def run(self, service, name, status=0, **inputs):
         """Run one job, assert its exit status, and return its output."""
@@ -159,6 +161,10 @@ class CiService:
                 variables[key] = Template(value).substitute(variables)
         git(self.clone, "checkout", "-q", "--detach")
         self._configure_git_as_gitlab_runner()
+        if dotenv := job.get("artifacts", {}).get("reports", {}).get("dotenv"):
+            self._dotenv_by_job[name] = self.clone / dotenv
+        for file in filter(None, map(self._dotenv_by_job.get, job.get("dependencies", ()))):
+            variables |= dict(line.split("=", 1) for line in file.read_text().splitlines())
         variables |= self.environments.get(job.get("environment", {}).get("name"), {}) | inputs
         main = [*job.get("before_script", []), *job["script"]]
         scripts = filter(None, (main, job.get("after_script")))

@@ -4,18 +4,32 @@ import os
 import pty
 import re
 import select
+import signal
 import subprocess
 from contextlib import suppress
+from pathlib import Path
 
-from tests.support.execution.speed import HANGS_S
+from tests.support.execution.speed import HANGS_S, until
 
 
-def converse(words, answers, **options):
+def _answer(process, terminal, answer):
+    if isinstance(answer, signal.Signals):
+        # Python handles no signal between printing a prompt and starting to read.
+        until(lambda: ") S " in Path(f"/proc/{process.pid}/stat").read_text(), "the prompt")
+        process.send_signal(answer)
+    else:
+        os.write(terminal, f"{answer}\n".encode())
+
+
+def converse(words, answers, typed_ahead="", **options):
     """Run the command, and return its exit code and the terminal's output.
 
-    :param answers: for each prompt in order, a pattern that matches it and the text to type.
+    :param answers: for each prompt in order, a pattern that matches it and the text to type, or a
+        signal to send.
+    :param typed_ahead: what is typed before the command starts.
     """
     ours, theirs = pty.openpty()
+    os.write(ours, typed_ahead.encode())
     shown, seen, pending = b"", 0, [*answers]
     with subprocess.Popen(words, stdin=theirs, stdout=theirs, stderr=theirs, **options) as process:
         os.close(theirs)
@@ -24,8 +38,8 @@ def converse(words, answers, **options):
                 while select.select([ours], [], [], HANGS_S)[0]:
                     shown += os.read(ours, 1 << 16)
                     text = shown[seen:].decode(errors="replace")
-                    if pending and re.search(rf"(?s){pending[0][0]}.*: $", text):
-                        os.write(ours, f"{pending.pop(0)[1]}\n".encode())
+                    if pending and re.search(rf"(?s){pending[0][0]}.*(: |execute\.\.\.)$", text):
+                        _answer(process, ours, pending.pop(0)[1])
                         seen = len(shown)
                     elif re.search(r"(\[y/N\]|\[Y/n\]|to cancel): $", text):
                         raise AssertionError(f"an unexpected question: {shown.decode()}")
