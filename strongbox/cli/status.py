@@ -39,7 +39,8 @@ _MAX_CLIENTS_SHOWN = 10
 @json_option
 @click.option("--timeout", default=5, show_default=True, type=click.IntRange(1), metavar="SECONDS",
               help="How long a host may take to accept a connection.")  # fmt: skip
-def status(inventory: str, as_json: bool, timeout: int) -> None:
+@click.option("--fail-on-notes", is_flag=True, help="Exit with 2 also if there is a note.")
+def status(inventory: str, as_json: bool, timeout: int, fail_on_notes: bool = False) -> None:
     """Show the cluster's health, with a fix for each problem.
 
     Causes come before their effects, and unfinished work last. Changes nothing, takes no lock and
@@ -72,7 +73,11 @@ def status(inventory: str, as_json: bool, timeout: int) -> None:
         click.echo(json.dumps(build_status_json(observed, findings), indent=2))
     else:
         click.echo("\n".join(map(escape_unprintable, format_status(observed, findings))))
-    severities = {item.severity for item in findings} - {"note"}
+    severities = {item.severity for item in findings}
+    if observed.notes:
+        severities.add("note")
+    if not fail_on_notes:
+        severities.discard("note")
     sys.exit(EXIT_FINDINGS if severities - {"unknown"} else EXIT_UNKNOWN if severities else EXIT_OK)
 
 

@@ -20,6 +20,15 @@ from strongbox.roles.tls.expiry_report import RECOVER, RENEW, SITE, CertificateS
 from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW
 from strongbox.roles.volumes.plan import FOR_A_NEW_HOST, IF_DATA_IS_LOST
 from strongbox.services.host.service_state import NEARLY_FULL
+from strongbox.wiring._membership import (
+    Membership,
+    Standing,
+    explain_declared_host,
+    explain_foreign_hosts,
+    explain_undeclared_broker,
+    select,
+    select_undeclared_brokers,
+)
 
 UNLOCK = "pyinfra INVENTORY deploys/unlock.py"
 _FULL_DISK_PAGE = "'When a disk is full' in `strongbox help outages`"
@@ -28,10 +37,12 @@ _PULL = "git pull"
 FILES_DIFFER = "files differ from the declaration"
 FULL = 99  # percent
 _CLOCK_TOLERANCE_S = 30  # as in deploys
+_REVOKED = (Membership.REVOKED, Membership.REDECLARED)
 
 #: Scripts rely on these. Each needs a row in the tests' table of faults, and in docs/outages.md.
 FindingId = Literal[
     "host.unreachable", "host.identity", "host.unknown", "clock.host", "clock.operator",
+    "host.undeclared", "host.drained", "host.revoked", "folder.foreign",
     "volume.locked", "volume.unusable", "volume.size", "volume.keys", "volume.rotation",
     "volume.reencryption", "disk.full", "disk.low",
     "service.absent", "service.stopped", "service.failing", "service.outdated",
@@ -144,6 +155,7 @@ class ClusterStatus:
     :param notes: what was left out, and work that can wait.
     :param awaits_chain: a new CA cannot issue before it has a chain to the company's root.
     :param awaits_siem: the ID of a new CA that the SIEM is not known to trust, and its file.
+    :param standings: whether each host is a member of the cluster.
     """
 
     name: str
@@ -164,6 +176,11 @@ class ClusterStatus:
     awaits_chain: bool = False
     awaits_siem: tuple[str, str] | None = None
     is_folder_outdated: bool = False
+    standings: Sequence[Standing] = ()
+
+    def list_names(self, *classes: Membership) -> list[str]:
+        """Return the inventory's hosts of these classes."""
+        return [it.name for it in select(self.standings, *classes)]
 
     @property
     def has_one_broker(self) -> bool:
@@ -200,6 +217,8 @@ class Finding:
 
 def list_findings(status: ClusterStatus) -> list[Finding]:
     """Return what is wrong: causes, then their effects, then what can wait."""
+    membership = [*_find_membership_faults(status)]
+    status = _omit_leaving_hosts(status)
     clocks = _merge_hosts([*_find_wrong_clocks(status)])
     if any(item.id == "clock.operator" and item.severity == "critical" for item in clocks):
         # By this clock, valid certificates and revocations may look expired or postdated.
@@ -209,11 +228,38 @@ def list_findings(status: ClusterStatus) -> list[Finding]:
     causes = _merge_hosts([*_find_host_faults(status), *_find_expired_certificates(status)])
     restarts = _RestartAdvice(status, {name for item in causes for name in item.hosts})
     causes += _merge_hosts([*_find_stopped_services(status, causes, restarts)])
-    effects = [*_find_cluster_faults(status, bool(causes))]
+    has_lost_broker = any(it.has_replicas and not it.is_live for it in status.standings)
+    is_explained = bool(causes or has_lost_broker or status.list_names(*_REVOKED))
+    effects = [*_find_cluster_faults(status, is_explained)]
     pending = [*_find_client_certificate_faults(status, restarts), *_find_pending_work(status)]
     pending += _find_unapplied_changes(status)
-    findings = [*clocks, *causes, *effects, *_merge_hosts(pending)]
+    findings = [*membership, *clocks, *causes, *effects, *_merge_hosts(pending)]
     return sorted(findings, key=lambda item: item.severity == "note")
+
+
+def _find_membership_faults(status: ClusterStatus) -> Iterator[Finding]:
+    declared_brokers = sum(host.unit == "kafka" for host in status.hosts)
+    for broker in select_undeclared_brokers(status.standings):
+        problem, fix = explain_undeclared_broker(broker, declared_brokers)
+        severity = "warning" if broker.is_live else "critical"
+        yield Finding("host.undeclared", severity, [], problem, fix)
+    if foreign := select(status.standings, Membership.FOREIGN):
+        yield Finding("folder.foreign", "warning", [], *explain_foreign_hosts(foreign))
+    for host in select(status.standings, *_REVOKED):
+        yield Finding("host.revoked", "warning", [host.name], *explain_declared_host(host))
+    for host in select(status.standings, Membership.DRAINED):
+        yield Finding("host.drained", "warning", [host.name], *explain_declared_host(host))
+
+
+def _omit_leaving_hosts(status: ClusterStatus) -> ClusterStatus:
+    """Leave out the drained and revoked hosts, as repairing one would undo its removal."""
+    names = status.list_names(Membership.DRAINED, *_REVOKED)
+    return replace(
+        status,
+        hosts=[it for it in status.hosts if it.name not in names],
+        certificates=[it for it in status.certificates if it.host not in names],
+        missed_renewal=[name for name in status.missed_renewal if name not in names],
+    )
 
 
 @dataclass
@@ -241,7 +287,13 @@ class _RestartAdvice:
                 "(`strongbox help restarts`)"
             )
         self.chosen = host
-        return f"sudo systemctl stop {host.unit}; then: {_without_dead_hosts(self.status, UNLOCK)}"
+        stop = f"sudo systemctl stop {host.unit}"
+        if host.unit == "kafka" and host.service != "running":
+            stop += (
+                ", which waits up to 20 minutes for a hung broker; to end that wait, in another "
+                "shell: sudo systemctl kill --signal=KILL kafka"
+            )
+        return f"{stop}; then: {_without_dead_hosts(self.status, UNLOCK)}"
 
     def _describe_risk(self, host: HostStatus) -> str:
         """Return why stopping a server is not known to be safe, or an empty string."""
@@ -303,8 +355,8 @@ def _merge_hosts(findings: Sequence[Finding]) -> list[Finding]:
 
 
 def _without_dead_hosts(status: ClusterStatus, command: str) -> str:
-    dead = _join_dead_hosts(status)
-    return f"{command} --data skip_hosts={dead}" if dead else command
+    skipped = ",".join(filter(None, [_join_dead_hosts(status), *status.list_names(*_REVOKED)]))
+    return f"{command} --data skip_hosts={skipped}" if skipped else command
 
 
 def _once_all_are_back(status: ClusterStatus, command: str) -> str:
@@ -316,6 +368,8 @@ def _advise_site(status: ClusterStatus, needs_all_hosts: bool = False) -> str:
     """Return the advice for work of ``deploys/site.py``, which refuses while a volume is closed."""
     if status.is_folder_outdated:
         return _PULL
+    if leaving := status.list_names(Membership.DRAINED, Membership.REDECLARED):
+        return f"finish the removal of {abbreviate(leaving)} first, then check the status again"
     if any(host.has_closed_volume for host in status.hosts):
         return "open the volumes first, then check the status again"
     advise = _once_all_are_back if needs_all_hosts else _without_dead_hosts
@@ -377,6 +431,12 @@ def _format_offset(ahead_s: int) -> str:
     return f"{datetime.timedelta(seconds=abs(ahead_s))} {'ahead of' if ahead_s > 0 else 'behind'}"
 
 
+def _has_no_replicas(status: ClusterStatus, host: HostStatus) -> bool:
+    if host.broker_id is None or not status.partitions:
+        return False
+    return not any(host.broker_id in it.replicas for it in status.partitions)
+
+
 def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
     for host in status.hosts:
         if host.identity_fix:
@@ -386,6 +446,11 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
                 f"meanwhile, add --data skip_hosts={_join_dead_hosts(status)} to deploys; bring "
                 f"the host back, then: {UNLOCK}"
             )
+            if _has_no_replicas(status, host):
+                fix = (
+                    "it holds no replicas: if you are removing it, go on with 'Remove a broker' in "
+                    f"`strongbox help scaling`; otherwise, {fix}"
+                )
             problem = f"cannot be reached: {host.unreachable}"
             yield Finding("host.unreachable", "critical", [host.name], problem, fix)
     unlock = _without_dead_hosts(status, UNLOCK)

@@ -1,6 +1,6 @@
 """Finds the work that runs have left to the operator, for the notes of ``strongbox status``.
 
-None of it keeps the cluster from serving, so a note does not change the exit code.
+None of it keeps the cluster from serving, so by default a note does not change the exit code.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.volumes.erasure_log import ErasureLog, format_signing_command
 from strongbox.services.host.service_state import ServiceState
 from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring._membership import Membership, Standing, select
 from strongbox.wiring.former_hosts import describe_unrevoked_hosts
 from strongbox.wiring.missed_work import UNAVAILABLE, list_expected_files
 
@@ -107,12 +108,15 @@ def find_unfinalised_upgrade(
 
 
 def find_work_in_folder(
-    cluster: Cluster, cas: ClusterCas, uses: Mapping[str, Collection[CertificateUse]]
+    cluster: Cluster,
+    cas: ClusterCas,
+    uses: Mapping[str, Collection[CertificateUse]],
+    standings: Sequence[Standing] = (),
 ) -> list[str]:
     """Return the notes on removed hosts, erasure records, retired CAs and tests of disk keys."""
     notes: list[str] = []
     for finder in (
-        _find_unrevoked_hosts(cluster, uses),
+        _find_unrevoked_hosts(cluster, uses, standings),
         _find_unsigned_erasures(cluster),
         _find_retired_keys(cluster, cas),
         _find_untested_volumes(cluster),
@@ -125,14 +129,22 @@ def find_work_in_folder(
 
 
 def _find_unrevoked_hosts(
-    cluster: Cluster, uses: Mapping[str, Collection[CertificateUse]]
+    cluster: Cluster, uses: Mapping[str, Collection[CertificateUse]], standings: Sequence[Standing]
 ) -> Iterator[str]:
     """Unlike ``verify``, also name what only may be a host that an earlier release has removed."""
     suspects = {it.volumes_host for it in cluster.nodes.values()}
     for use in (use for items in uses.values() for use in items):
         if (match := _SERVER_SUBJECT.fullmatch(use.subject)) and match[2] == cluster.name:
             suspects.add(match[1])
-    yield from describe_unrevoked_hosts(cluster, suspects, deploy=SITE)
+    serving = select(standings, Membership.UNDECLARED, Membership.UNKNOWN, Membership.FOREIGN)
+    # deploys/site.py would bring such a host back.
+    is_site_safe = not select(standings, Membership.DRAINED, Membership.REDECLARED)
+    yield from describe_unrevoked_hosts(
+        cluster,
+        suspects,
+        deploy=SITE if is_site_safe else "",
+        spared=[it.hostname for it in serving],
+    )
 
 
 def _find_unsigned_erasures(cluster: Cluster) -> Iterator[str]:

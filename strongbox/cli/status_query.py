@@ -36,9 +36,9 @@ from strongbox.protocol.polling import poll
 from strongbox.roles.controller.facts import ObservedController
 from strongbox.roles.kafka.deploy import describe_pending_record_limit
 from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker, build_cluster_report
-from strongbox.roles.kafka.host.partition_state import read_partition_state
+from strongbox.roles.kafka.host.partition_state import BrokerMembers, read_partition_state
 from strongbox.roles.kafka.restart_safety import PartitionStatus
-from strongbox.roles.kafka.shell_commands import build_broker_access
+from strongbox.roles.kafka.shell_commands import build_broker_access, make_members_probe
 from strongbox.roles.migration import plan as migration
 from strongbox.roles.moves.host.added_replicas import list_added_replicas
 from strongbox.roles.tls import expiry_report
@@ -89,6 +89,12 @@ from strongbox.runtime.cli_host_queries import (
 from strongbox.runtime.ssh.login_failures import advise_on_login_failure
 from strongbox.services.host.service_state import RELOAD_S, ServiceState, measure_disk_usage
 from strongbox.wiring import HostContext, get_host_context
+from strongbox.wiring._membership import Membership, Standing, classify_hosts, select
+from strongbox.wiring._membership_evidence import (
+    BrokerUnit,
+    build_evidence,
+    select_disabled_brokers,
+)
 from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
 from strongbox.wiring.host_context import CONTROLLER, KAFKA
 from strongbox.wiring.stale_folder import describe_newer_commit
@@ -158,9 +164,16 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
             replace(state, broker_id=_get_broker_id(here))
             for here, state in zip(services, states, strict=True)
         ]
+        lists = {name: item.stores.revocations for name, item in observed.items()}
+        revocations = plan_revocations(build_revocation_scope(cluster), lists, now)
+        members = _read_members(hosts, contexts, states, report)
+        standings = _classify(cluster, observed, revocations, members)
+        is_revoked_elsewhere = bool(select(standings, Membership.REVOKED))
         newer = describe_newer_commit(lambda it: hosts.query_all(observed, _as_call(it).run_on))
-        notes = [newer] if newer else []
-        if not (newer or unfinished):  # otherwise, the hosts are ahead or in different phases
+        notes = [newer] if newer and not is_revoked_elsewhere else []
+        is_leaving = any(it.name and it.membership is not Membership.MEMBER for it in standings)
+        # Otherwise, the hosts are ahead or in different phases, or site.py would undo a removal.
+        if not (newer or unfinished or is_leaving):
             seen = (state for it in observed.values() for state in it.services.values())
             notes += status_notes.find_outdated_files(hosts, contexts, states)
             notes += status_notes.find_unfinalised_upgrade(states, seen)
@@ -205,14 +218,14 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
         replace(it, start_blockers=[*blockers.get((it.name, it.unit), {}).values()])
         for it in states
     ]
-    lists = {name: item.stores.revocations for name, item in observed.items()}
-    revocations = plan_revocations(build_revocation_scope(cluster), lists, now)
+    if is_revoked_elsewhere:  # a finding of its own
+        revocations.stale.remove(revocations.unanchored)
     states = [_add_revocation_state(it, revocations, lists.get(it.name)) for it in states]
     revocations.problems += [
         f"the certificate {it.name} on {it.host} is revoked: find out who listed it, then run "
         f"{expiry_report.RENEW} --data rotate=leaf --data rotate_again_after_minutes=0"
         for it in certificates
-        if it.host
+        if it.host in {item.name for item in select(standings, Membership.MEMBER)}
         and it.certificate
         and is_certificate_revoked(it.certificate, revocations.entries)
     ]
@@ -224,7 +237,7 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     newest = cas.generations[CaName.CLUSTER][-1]
     has_expired_ca = any(cas.is_issuer_expired(name, now) for name in cas.generations)
     is_software_known = all(it.service_role_input.is_software_known for it in services)
-    notes += status_notes.find_work_in_folder(cluster, cas, uses)
+    notes += status_notes.find_work_in_folder(cluster, cas, uses, standings)
     return ClusterStatus(
         name=cluster.name,
         at=now,
@@ -241,10 +254,54 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
         certificates_problem="" if has_expired_ca else certificates_problem,
         uncommitted=_list_uncommitted_state(cluster),
         notes=notes if is_software_known else [_NO_ARCHIVE, *notes],
-        is_folder_outdated=bool(newer),
+        is_folder_outdated=bool(newer) or is_revoked_elsewhere,
+        standings=standings,
         awaits_chain=COMPANY_ROOT in awaited,
         awaits_siem=(newest.id, str(newest.path)) if SIEM in awaited else None,
     )
+
+
+def _read_members(
+    hosts: HostConnections,
+    contexts: Mapping[str, HostContext],
+    states: Collection[HostStatus],
+    report: ClusterReport,
+) -> BrokerMembers | None:
+    """Return the cluster's brokers; their addresses are read only if one is not declared."""
+    if report.partitions is None or hosts.cluster.joins:  # a takeover has undeclared brokers
+        return None
+    with_replicas = sorted({broker for it in report.partitions for broker in it.replicas})
+    # The report has a rack for each live broker.
+    if report.racks.keys() <= hosts.cluster.broker_hosts_by_id.keys():
+        return BrokerMembers({}, with_replicas)
+
+    def read(host: Any) -> Any:
+        return _as_call(make_members_probe(contexts[host.name].brokers[host.name])).run_on(host)
+
+    serving = [it.name for it in states if it.unit == KAFKA.unit and it.service == "running"]
+    members: BrokerMembers | None = None
+    with suppress(NoResponseError):
+        members = hosts.query_first_available(serving[:2], read)[1]
+    return members or BrokerMembers(dict.fromkeys(report.racks, ""), with_replicas)
+
+
+def _classify(
+    cluster: Cluster,
+    observed: Mapping[str, _Observed],
+    revocations: RevocationPlan,
+    members: BrokerMembers | None,
+) -> list[Standing]:
+    units = {}
+    for name in observed.keys() & cluster.brokers.keys():
+        seen, volumes = observed[name], get_host_context(cluster, name).volumes
+        mounts = (seen.volumes.get_disk(it.name).mount_point for it in volumes.desired_volumes)
+        units[name] = BrokerUnit(
+            seen.services[KAFKA.unit],
+            is_installed=KAFKA.unit not in seen.absent_units,
+            has_unmounted_volume=any(it.state != "mounted" for it in mounts),
+        )
+    disabled = select_disabled_brokers(cluster, units)
+    return classify_hosts(build_evidence(cluster, revocations.removed, members, disabled))
 
 
 def _list_uncommitted_state(cluster: Cluster) -> dict[str, list[str]]:

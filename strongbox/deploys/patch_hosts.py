@@ -30,6 +30,7 @@ from strongbox.roles.patches.operations import (
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.operations import verify_volumes_can_reopen
 from strongbox.roles.volumes.operations import ensure_volumes_mounted
+from strongbox.runtime._membership_steps import find_drained_brokers
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.lifecycle import ensure_service_started, loop_with_barriers
 from strongbox.services.restart_batch_executor import BatchSchedule
@@ -59,8 +60,10 @@ def patch_hosts() -> None:
         opens=partial(verify_volumes_can_reopen, host_site.keys),
         start_order=[item.node.unit for item in host_site.active_services],
     )
-    check_patching_is_safe(node)
-    order = hosts_in_restart_order(cluster)
+    drained = find_drained_brokers(cluster)
+    if host.name not in drained:
+        check_patching_is_safe(node)
+    order = [name for name in hosts_in_restart_order(cluster) if name not in drained]
     # A batch must not hold two members of a quorum, or two workers, so shared hosts are in none.
     brokers = [name for name in order if cluster.nodes[name].units == (KafkaSettings.unit,)]
     rounds = KAFKA.get_restart_batch_schedule(host_site.brokers, brokers, "patch")

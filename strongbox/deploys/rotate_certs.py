@@ -38,6 +38,10 @@ from strongbox.roles.tls.rotation.participants import (
 from strongbox.roles.tls.rotation.plan import RotationStep
 from strongbox.roles.zookeeper import deploy as zookeeper
 from strongbox.roles.zookeeper import restart_request
+from strongbox.runtime._membership_steps import (
+    check_members_for_renewal,
+    check_members_for_rotation,
+)
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
@@ -52,9 +56,12 @@ def rotate_certs() -> None:
     host_site, hosts = get_host_context(cluster, host.name), build_rotation_hosts(cluster)
     if not all(map(is_host_in_limit, hosts.hosts)):
         raise host_error("a rotation works on all hosts, so --limit and --exclude cannot be used")
+    if not is_essential_run():
+        check_members_for_rotation(cluster)
     revoked = sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
     if is_essential_run():
-        hosts = rotation.leave_out_unrenewable_hosts(hosts, revoked.removed)
+        barred, drained = check_members_for_renewal(cluster)
+        hosts = rotation.leave_out_unrenewable_hosts(hosts, revoked.removed, barred, drained)
         if host.name not in hosts.hosts:
             return
         if rotation.applies_settings(host_site.certificates):

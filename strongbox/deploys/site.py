@@ -39,6 +39,7 @@ from strongbox.roles.volumes.boot import deploy as boot
 from strongbox.roles.volumes.keys import deploy as keys
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.zookeeper import deploy as zookeeper
+from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.runtime.former_host_revocation import (
     anchor_client_revocations,
@@ -72,6 +73,7 @@ def site(cluster: Cluster | None = None) -> None:
     cluster = cluster or begin_deploy(prefetch_all=True)
     host_site = get_host_context(cluster, host.name)
     register_prefetch_queries(*host_site.host_queries)
+    check_members_for_site(cluster)
     run_prechecks(cluster)
 
     install_packages_and_accounts(host_site.host_prerequisites)

@@ -17,14 +17,12 @@ from pyinfra import host, logger
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import barrier, host_error
-from strongbox.engine.run_options import is_folder_outdated
+from strongbox.engine.operations import barrier
 from strongbox.roles.common.deploy import install_packages_and_accounts
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.hardening.deploy import harden_kernel
 from strongbox.roles.kafka import deploy as kafka
-from strongbox.roles.tls.pki.revoked_hosts import list_own_subjects
 from strongbox.roles.tls.revocation_sync import sync_revoked_certificates
 from strongbox.roles.volumes import deploy as volumes
 from strongbox.roles.volumes.keys.snapshot_restore import (
@@ -34,6 +32,7 @@ from strongbox.roles.volumes.keys.snapshot_restore import (
 from strongbox.roles.volumes.operations import has_volume_to_set_up
 from strongbox.roles.volumes.plan import format_wipe_option
 from strongbox.roles.zookeeper import deploy as zookeeper
+from strongbox.runtime._membership_steps import check_members_for_unlock, find_drained_brokers
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.services.lifecycle import require_services_checked
 from strongbox.services.restored_metadata import keep_newest_metadata
@@ -49,6 +48,7 @@ NEEDS = DeployNeeds(is_essential=lambda data: not data.get("volumes_snapshot_con
 def unlock(*, reports_missed_work: bool = True) -> None:
     cluster = begin_deploy()
     host_site = get_host_context(cluster, host.name)
+    check_members_for_unlock(cluster)
     if are_disks_restored(host_site.volumes):
         install_packages_and_accounts(host_site.host_prerequisites)
         harden_kernel(host_site.hardening)
@@ -82,14 +82,11 @@ def unlock(*, reports_missed_work: bool = True) -> None:
     reports_missed_work &= not (host_site.is_idle or not_installed or awaits_wipe)
     if reports_missed_work:
         prefetch_missed_work(host_site)
-    revoked = sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
-    subjects = list_own_subjects(cluster.name, host_site.node.common.hostname)
-    if is_folder_outdated() and revoked.removed.issuperset(subjects):
-        raise host_error(
-            "was removed and revoked, so it gets no keys: run `git pull`, or add --data "
-            f"skip_hosts={host.name}. Nothing was changed"
-        )
-    volumes.unlock_volumes(host_site.volumes)
+    drained = find_drained_brokers(cluster)
+    sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
+    # A drained broker's volumes are needed to save its audit log, until they are erased.
+    if not (host.name in drained and has_volume_to_set_up(host.name, all_volumes)):
+        volumes.unlock_volumes(host_site.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
     if not_installed or awaits_wipe:
         return
@@ -100,12 +97,13 @@ def unlock(*, reports_missed_work: bool = True) -> None:
             role.start_stopped(
                 hosts, lambda: _brokers_have_data(host_site), host_site.had_locked_volume
             )
+    brokers = {name: it for name, it in host_site.brokers.items() if name not in drained}
     kafka.start_stopped_brokers(
-        host_site.brokers, lambda _: False, lambda _: True, host_site.had_locked_volume
+        brokers, lambda _: False, lambda _: True, host_site.had_locked_volume
     )
     if host_site.workers:
         connect.start_stopped_workers(host_site.workers, host_site.had_locked_volume)
-    if reports_missed_work:
+    if reports_missed_work and host.name not in drained:
         advise_on_missed_work(name="Compare with the declaration", here=host_site)
     require_services_checked(name="Check that the services were waited for")
 

@@ -7,8 +7,9 @@ the next run, ``verify`` and ``readiness`` find it.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from pyinfra import host, inventory, logger, state
@@ -17,7 +18,7 @@ from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.host_calls import HostCallError
-from strongbox.engine.next_steps import add_next_step
+from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import (
     Commands,
     barrier,
@@ -26,6 +27,7 @@ from strongbox.engine.operations import (
     once_per_run,
     report_change,
 )
+from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.confirmation import DESTRUCTIVE
 from strongbox.operator_io.errors import OperatorError
@@ -44,13 +46,15 @@ if TYPE_CHECKING:  # importing it monkey-patches the standard library
 
 
 def note_replaced_host(here: HostContext) -> None:
-    """Record that the current host has replaced another. Call it before keystores are written, as
-    nothing shows that afterwards.
+    """Record that the current host has replaced another, or is new. Call it before keystores are
+    written: nothing shows a replacement afterwards, and the run may stop while it writes them.
     """
     if _is_replacement(here):
         _list_certificates(name="TLS: note the replaced host", hosts=[here], is_replacement=True)
     elif (earlier := _find_unlisted_hosts(here)) and here.name not in earlier:
         advise_revoking_predecessor(here.node.common.hostname)
+    elif not earlier and not _load(here).list_unrevoked(()):
+        _list_new_host(name="TLS: note the new host", here=here)
 
 
 def _find_unlisted_hosts(here: HostContext) -> list[str]:
@@ -130,13 +134,28 @@ def _list_certificates(hosts: list[HostContext], is_replacement: bool = False) -
             listed.replaced |= listed.holds
         else:
             listed.holds.update(_map_subjects(here).values())
-        try:
-            certified_hosts.save_certified_host(anchor, here.node.common.hostname, listed)
-        except OperatorError as error:
-            raise host_error(str(error)) from None
-        add_next_step(f"commit {anchor}")
+            listed.pending -= listed.holds
+        _save(here, listed)
     host.noop("nothing to do on the host")
     yield from ()
+
+
+@operation()
+def _list_new_host(here: HostContext) -> Commands:
+    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+    if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists():
+        _save(here, replace(_load(here), pending={*_map_subjects(here).values()}))
+    host.noop("nothing to do on the host")
+    yield from ()
+
+
+def _save(here: HostContext, listed: certified_hosts.CertifiedHost) -> None:
+    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+    try:
+        certified_hosts.save_certified_host(anchor, here.node.common.hostname, listed)
+    except OperatorError as error:
+        raise host_error(str(error)) from None
+    add_next_step(f"commit {anchor}")
 
 
 def revoke_former_certificates(here: HostContext) -> None:
@@ -144,25 +163,58 @@ def revoke_former_certificates(here: HostContext) -> None:
     once all services run with their current keystores.
     """
     cluster = here.cluster
-    present = sorted(cluster.nodes.keys() - cluster.excluded_down_hosts)
-    in_run = [here.cluster_context.hosts[it] for it in present if is_host_in_limit(it)]
-
-    def foresee() -> list[Departure]:
-        replaced = [it.node.common.hostname for it in in_run if _is_replacement(it)]
-        found = {it: Departure(it, (), is_removed=False, is_replaced=True) for it in replaced}
-        return [*(found | {it.hostname: it for it in _find_departures(cluster)}).values()]
-
-    if not (due := once_per_run("former certificates", foresee)):
-        return
-    overrides = inventory.get_override_data()  # type: ignore[no-untyped-call]
-    # The revocation changes all servers, and must know all workers.
-    if len(in_run) < len(present) or overrides.get(stale_folder.CONFIRM):
-        for item in due:
-            add_next_step(f"revoke {item}: {item.command}")
+    in_run = [it for _, it in sorted(here.cluster_context.hosts.items()) if _is_in_run(it)]
+    if not (due := once_per_run("former certificates", lambda: _plan_revocations(cluster, in_run))):
         return
     barrier(name="wait for all hosts: services are up to date", label="services are up to date")
-    if host.name == present[0]:
+    if host.name == in_run[0].name:
         _revoke(name="TLS: revoke former certificates", cluster=cluster, due=due)
+
+
+def _plan_revocations(cluster: Cluster, in_run: list[HostContext]) -> list[Departure]:
+    """Return the revocations that the run will make, and report those that it postpones."""
+    departures = {it.hostname: it for it in _find_departures(cluster)}
+    for hostname in (it.node.common.hostname for it in in_run if _is_replacement(it)):
+        known = departures.get(hostname, Departure(hostname, (), False, True))
+        departures[hostname] = replace(known, is_replaced=True)
+    due = []
+    for item in departures.values():
+        if not _is_in_scope(cluster, in_run, item):
+            add_next_step(f"revoke {item}: {item.command}")
+            continue
+        # The run stops a service that has left a host, but neither a removed host nor a connector.
+        target = _make_target(cluster, item)
+        may_stop_users = bool(target.subjects) and not item.is_removed
+        if reason := revocation._foresee_refusal(_connect(cluster), target, may_stop_users):
+            _report_refusal(item, reason)
+        else:
+            due.append(item)
+    return due
+
+
+def _is_in_scope(cluster: Cluster, in_run: list[HostContext], item: Departure) -> bool:
+    """A run with ``--limit`` revokes only the predecessors of the hosts that it names."""
+    if inventory.get_override_data().get(stale_folder.CONFIRM):  # type: ignore[no-untyped-call]
+        return False  # the folder may lack a worker
+    is_in_run = any(it.node.common.hostname == item.hostname for it in in_run)
+    if len(in_run) < len(cluster.nodes.keys() - cluster.excluded_down_hosts):
+        return is_in_run and item.is_replaced
+    return is_in_run or item.is_removed
+
+
+def _connect(cluster: Cluster) -> HostConnections:
+    from strongbox.runtime.cli_host_queries import RunConnections
+
+    return RunConnections(cluster, state)
+
+
+def _report_refusal(item: Departure, reason: str) -> None:
+    reason = reason.removesuffix(f" {revocation.UNCHANGED}")
+    line = f"{item} are not revoked: {reason} To revoke them afterwards: {item.command}"
+    if get_run_options().dry:  # it prints no next steps
+        logger.warning(line)
+    else:
+        add_next_step(line)
 
 
 def _find_departures(cluster: Cluster) -> list[Departure]:
@@ -174,37 +226,55 @@ def _find_departures(cluster: Cluster) -> list[Departure]:
 
 @operation()
 def _revoke(cluster: Cluster, due: list[Departure]) -> Commands:
+    if state.is_executing:
+        current = {it.hostname: it for it in _find_departures(cluster)}
+        due = [it for it in due if it.hostname in current]
+        due = [it for it in due if _is_possible(cluster, current[it.hostname])]
+    if not due:
+        host.noop("no revocation is possible yet")
+        return
     for item in due:
         report_change(f"revoke {item}{DESTRUCTIVE}")
-    yield FunctionCommand(_revoke_all, (cluster,), {})
+    yield FunctionCommand(_revoke_all, (cluster, [it.hostname for it in due]), {})
 
 
-def _revoke_all(state: Any, host: Any, cluster: Cluster) -> bool:
-    from strongbox.runtime.cli_host_queries import RunConnections
+def _is_possible(cluster: Cluster, item: Departure) -> bool:
+    """Make a revocation's checks, so that none is announced and then refused."""
+    target, now = _make_target(cluster, item), datetime.datetime.now(datetime.UTC)
+    try:
+        revocation.revoke_target(
+            _connect(cluster), target, cluster.excluded_down_hosts, now, dry=True
+        )
+    except OperatorError as error:
+        _report_refusal(item, str(error))
+        return False
+    return True
 
-    hosts, tried = RunConnections(cluster, state), set[str]()
-    # One worker's revocation may settle the others'.
-    while item := next((it for it in _find_departures(cluster) if it.hostname not in tried), None):
-        tried.add(item.hostname)
-        try:
-            _revoke_departure(hosts, item)
-        except OperatorError as error:
-            reason = str(error).removesuffix(f" {revocation.UNCHANGED}")
-            add_next_step(f"{item} are not revoked: {reason} To revoke them: {item.command}")
+
+def _revoke_all(state: Any, host: Any, cluster: Cluster, hostnames: Collection[str]) -> bool:
+    for hostname in hostnames:
+        # One worker's revocation may settle the others'.
+        for item in (it for it in _find_departures(cluster) if it.hostname == hostname):
+            try:
+                _revoke_departure(_connect(cluster), item)
+            except OperatorError as error:  # the cluster has changed since the checks
+                fail_at_end(f"{item} are not revoked: {error}. To revoke them: {item.command}")
     for line in former_hosts.describe_zookeeper_exposure(cluster):
         add_next_step(line)
     return True
 
 
-def _revoke_departure(hosts: HostConnections, item: Departure) -> None:
-    cluster, now = hosts.cluster, datetime.datetime.now(datetime.UTC)
+def _make_target(cluster: Cluster, item: Departure) -> revocation.RevocationTarget:
     own = revoked_hosts.list_own_subjects(cluster.name, item.hostname)
     if not (item.is_removed or item.is_replaced):
         own = [it for it in own if it in item.subjects]
     shared = revocation.select_shared_subjects(cluster, item.subjects)
-    target = revocation.RevocationTarget(
-        item.hostname, own, shared, item.is_removed, is_in_run=True
-    )
+    return revocation.RevocationTarget(item.hostname, own, shared, item.is_removed, is_in_run=True)
+
+
+def _revoke_departure(hosts: HostConnections, item: Departure) -> None:
+    cluster, now = hosts.cluster, datetime.datetime.now(datetime.UTC)
+    target = _make_target(cluster, item)
     result = revocation.revoke_target(hosts, target, cluster.excluded_down_hosts, now)
     if result.failures:
         add_next_step(f"{item} may still work ({result.failures[0]}): {item.command}")

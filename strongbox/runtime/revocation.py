@@ -27,6 +27,7 @@ from strongbox.engine.host_identity import get_pin, list_pin_paths
 from strongbox.engine.run_session import LOCK
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.controller.facts import make_quorum_probe
 from strongbox.roles.kafka.shell_commands import make_members_probe
 from strongbox.roles.tls.facts import make_keystores_probe, parse_host_keystore_report
@@ -61,8 +62,10 @@ from strongbox.roles.tls.revocation_plan import (
 )
 from strongbox.services.broker_confirmation import is_new_host_error
 from strongbox.wiring import get_host_context
+from strongbox.wiring._membership import Membership, classify_hosts
+from strongbox.wiring._membership_evidence import build_evidence
 from strongbox.wiring.client_certificates import build_revocation_scope, format_worker_subject
-from strongbox.wiring.former_hosts import record_revocation
+from strongbox.wiring.former_hosts import find_departures, locate_cluster_anchor, record_revocation
 
 if TYPE_CHECKING:  # importing it monkey-patches the standard library
     from strongbox.runtime.cli_host_queries import HostConnections
@@ -83,6 +86,14 @@ class RevokeError(OperatorError):
     """A revocation, or the lifting of one, was refused or is incomplete. The message includes the
     fix.
     """
+
+
+class _StillMemberError(RevokeError):
+    """Kafka's metadata has a server that the revocation may cut off."""
+
+
+class _StillUsedError(RevokeError):
+    """Somebody uses a certificate that the revocation would cover."""
 
 
 @dataclass(frozen=True)
@@ -140,8 +151,10 @@ def revoke_target(
     uses = [use for host in read.keys() & scope.brokers for use in read[host][1]]
     if not force:
         _require_no_other_user(cluster, entries, uses)
-        if target.is_removed_host or (target.is_in_run and target.subjects):
+        if _may_be_server(target):
             _require_departed(hosts, target, read)
+        if target.is_in_run:
+            _require_no_unknown_worker(cluster, entries, uses)
     seen = {host: it[0] for host, it in read.items()}
     if not any(it.is_damaged for it in seen.values()):  # CRLs are needed only for a repair
         scope = replace(scope, crls={})
@@ -161,6 +174,30 @@ def revoke_target(
         )
     is_known = is_listed or bool(pin) or any(it.subject in target.subjects for it in uses)
     return RevocationOutcome(kept, failures, plan.problems, warnings, is_known)
+
+
+def _may_be_server(target: RevocationTarget) -> bool:
+    return target.is_removed_host or bool(target.is_in_run and target.subjects)
+
+
+def _foresee_refusal(hosts: HostConnections, target: RevocationTarget, may_stop_users: bool) -> str:
+    """Return why a deploy that is being planned could not revoke a target at its end, or "".
+
+    What cannot be checked yet is no reason, as the deploy may start servers and write keystores.
+
+    :param may_stop_users: the deploy may stop whatever uses the certificates now.
+    """
+    skipped, now = hosts.cluster.excluded_down_hosts, datetime.datetime.now(datetime.UTC)
+    try:
+        if _may_be_server(target):
+            _require_departed(hosts, target, hosts.cluster.nodes.keys() - skipped)
+        if not may_stop_users:
+            revoke_target(hosts, target, skipped, now, dry=True)
+    except (_StillMemberError, _StillUsedError) as error:
+        return str(error)
+    except OperatorError:
+        return ""
+    return ""
 
 
 def select_shared_subjects(cluster: Cluster, subjects: Collection[str]) -> list[str]:
@@ -357,14 +394,49 @@ def _require_no_other_user(
     known = {*map(parse_address, workers)}
     renewed = {subject for subject, serial in kept if serial != revoked_hosts.NO_SERIAL}
     for use in uses:
-        identity = (use.subject, use.serial, infer_issue_time(use.not_before, use.not_after))
+        identity = _identify_use(use)
         is_renewed = use.subject in renewed and parse_address(use.address) in known
         if use.connections and not is_renewed and any(it.revokes(*identity) for it in entries):
-            raise RevokeError(
+            raise _StillUsedError(
                 f"{use.address} is connected with certificate {use.serial} of {use.subject}, which "
                 "this folder declares nowhere: run `git pull`, or stop it. If it is an intruder, "
                 f"add --force. {UNCHANGED}"
             )
+
+
+def _require_no_unknown_worker(
+    cluster: Cluster, entries: Collection[RevocationEntry], uses: Sequence[CertificateUse]
+) -> None:
+    """Refuse to cut off a stopped worker that only a newer folder has.
+
+    Brokers remember closed connections for a day. Each removed worker explains one unknown user.
+    """
+    kept = {(it.subject, serial) for it in entries for serial in it.kept}
+    addresses = [it for node in cluster.nodes.values() for it in node.common.addresses]
+    addresses += [it.address for it in uses if (it.subject, it.serial) in kept]
+    known = {*map(parse_address, addresses)}
+    listed = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster)).values()
+    earlier = [entry for of_name in listed for entry in of_name if entry]
+    departures = find_departures(cluster)
+    for subject in select_shared_subjects(cluster, {it.subject for it in entries}):
+        unknown = [
+            use
+            for use in uses
+            if use.subject == subject and parse_address(use.address) not in known
+            if not any(it.revokes(*_identify_use(use)) for it in earlier)
+        ]
+        # A worker may have had several certificates, or several addresses.
+        users = min(len({it.serial for it in unknown}), len({it.address for it in unknown}))
+        if users > sum(subject in it.subjects for it in departures):
+            raise _StillUsedError(
+                f"{subject} was used from {abbreviate(sorted({it.address for it in unknown}))}, "
+                "which is more workers than have left this folder: run `git pull`, or get the "
+                f"newest copy. {UNCHANGED}"
+            )
+
+
+def _identify_use(use: CertificateUse) -> tuple[str, str, int]:
+    return use.subject, use.serial, infer_issue_time(use.not_before, use.not_after)
 
 
 def _require_departed(
@@ -392,13 +464,14 @@ def _require_departed(
     fix = f"run `git pull`, or finish its removal. If it is an intruder, add --force. {UNCHANGED}"
     if cluster.brokers and all(it.common.hostname != hostname for it in cluster.brokers.values()):
         members = ask(cluster.brokers, lambda it: make_members_probe(it.broker), "brokers")
-        for node, address in members.addresses.items():
-            if address.rpartition(":")[0] == hostname:
-                raise RevokeError(f"{hostname} is still the live broker {node}: {fix}")
+        standings = classify_hosts(build_evidence(cluster, brokers=members))
+        if live := [it.broker_id for it in standings if it.hostname == hostname and it.is_live]:
+            raise _StillMemberError(f"{hostname} is still the live broker {live[0]}: {fix}")
+        down = [it.broker_id for it in standings if it.has_replicas and not it.is_live]
+        classes = {it.membership for it in standings if it.hostname == hostname}
         # A broker that is only down may have been left out of the inventory to get a run through.
-        down = sorted({*members.with_replicas} - {*members.addresses, *cluster.broker_hosts_by_id})
-        if down and target.is_in_run:
-            raise RevokeError(
+        if down and target.is_in_run and classes & {Membership.UNDECLARED, Membership.FOREIGN}:
+            raise _StillMemberError(
                 f"it may be broker {down[0]}, which is down and still has replicas: put it back "
                 f"into the inventory, and see `strongbox help scaling`. {UNCHANGED}"
             )
@@ -410,6 +483,6 @@ def _require_departed(
             "KRaft voters",
         )
         if others := sorted({it.id for it in quorum.voters} - declared):
-            raise RevokeError(
+            raise _StillMemberError(
                 f"the inventory lacks the KRaft voter {others[0]}, which may be {hostname}: {fix}"
             )

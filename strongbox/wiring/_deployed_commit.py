@@ -101,7 +101,7 @@ class Clone:
         if last.commit == self.head.commit:
             if last.edited_in in ("", self._id) or not last.edits_bind:
                 return ""
-            return "was last changed with settings that another clone has not committed"
+            return "was last changed with settings that another clone had not committed at the time"
         try:
             if last.tree == self.head.tree or any(it.stands_for(last) for it in self._history):
                 return ""

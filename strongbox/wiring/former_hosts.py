@@ -89,6 +89,7 @@ def record_revocation(cluster: Cluster, hostname: str, subjects: Collection[str]
             host.exposed = _list_trusted_zookeeper_cas(cluster)
         host.replaced -= settled
         host.holds -= settled - own
+        host.pending -= settled - own
         certified_hosts.save_certified_host(anchor, name, host)
 
 
@@ -115,7 +116,11 @@ def describe_zookeeper_exposure(cluster: Cluster) -> list[str]:
 
 
 def describe_unrevoked_hosts(
-    cluster: Cluster, suspects: Collection[str] = (), *, deploy: str = ""
+    cluster: Cluster,
+    suspects: Collection[str] = (),
+    *,
+    deploy: str = "",
+    spared: Collection[str] = (),
 ) -> list[str]:
     """Return a line, with its fix, for each former host whose certificates still work.
 
@@ -124,13 +129,15 @@ def describe_unrevoked_hosts(
     :param suspects: further names that may be those of removed hosts.
     :param deploy: the fix for the hosts that ``deploys/site.py`` revokes by itself, in place of
         each one's command.
+    :param spared: hosts that may still serve, so that no revocation is advised.
     """
     anchor, departures = locate_cluster_anchor(cluster), find_departures(cluster)
-    lines = [f"{it} are not revoked: {deploy or it.command}" for it in departures]
+    due = [it for it in departures if it.hostname not in spared]
+    lines = [f"{it} are not revoked: {deploy or it.command}" for it in due]
     names = {it.name for it in (anchor / header_backup_list.FOLDER).glob("[!.]*") if it.is_dir()}
     names -= {it.volumes_host for it in cluster.nodes.values()}  # it need not be a host's name
     names = names.union(suspects) - {it.common.hostname for it in cluster.nodes.values()}
-    names -= {it.hostname for it in departures}
+    names -= {*spared, *(it.hostname for it in departures)}
     revoked = revoked_hosts.load_revoked_hosts(anchor) if names else {}
     for name in () if cluster.joins else sorted(names):  # a takeover has undeclared servers
         # An entry from --superseded has kept a certificate.

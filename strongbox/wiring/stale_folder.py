@@ -53,6 +53,8 @@ from strongbox.wiring._deployed_commit import (
     make_commit_probe,
     record_commit,
 )
+from strongbox.wiring._membership import Membership, select
+from strongbox.wiring._membership_evidence import classify_by_revocations
 from strongbox.wiring.host_context import HostContext, get_host_context
 
 T = TypeVar("T")
@@ -96,9 +98,24 @@ def require_current_folder(cluster: Cluster, prefetch_all: bool = False) -> None
     results = _compare_all_hosts(cluster, get_run_options().absent, prefetch_all)
     volumes = get_host_context(cluster, host.name).volumes
     harmless = _select_harmless()
-    once_per_run("stale folder", lambda: _refuse_or_warn(volumes, results, harmless))
+    once_per_run(
+        "stale folder", lambda: _refuse_or_warn(volumes, _name_removals(cluster, results), harmless)
+    )
     if not harmless:
         once_per_run("commit recorder", lambda: _record_commit(results))
+
+
+def _name_removals(cluster: Cluster, results: list[_Comparison]) -> list[_Comparison]:
+    """Report a newer commit as the removal of a host, if the hosts' revocations show one."""
+    if not any(_Newer.COMMIT in it.ahead for it in results):
+        return results
+    if not (revoked := select(classify_by_revocations(cluster), Membership.REVOKED)):
+        return results
+    line = f"another clone has removed and revoked {abbreviate([it.name for it in revoked])}"
+    return [
+        replace(it, ahead=it.ahead | {_Newer.COMMIT: line}) if _Newer.COMMIT in it.ahead else it
+        for it in results
+    ]
 
 
 def _select_harmless() -> set[_Newer]:
@@ -221,7 +238,7 @@ def _may_be_ahead(result: _Comparison) -> bool:
 
 def _list_evidence(results: list[_Comparison], ignored: Collection[_Newer] = ()) -> list[str]:
     of_hosts = ([line for kind, line in it.ahead.items() if kind not in ignored] for it in results)
-    lines = [found[0] for found in of_hosts if found]
+    lines = [*dict.fromkeys(found[0] for found in of_hosts if found)]
     more = len(lines) - _SHOWN_HOSTS
     return lines[:_SHOWN_HOSTS] + (
         [f"and {count_with_noun(more, 'more host')}"] if more > 0 else []

@@ -399,8 +399,40 @@ def test_first_installation_advises_no_revocation(cluster, site):
 def test_run_spares_a_removed_worker_that_is_still_connected(cluster, site):
     site()
     uses = [_use(it, "10.0.9.2") for it in _remove_workers(cluster, "w2")]
-    assert "10.0.9.2 is connected" in site(kafka2={"uses": uses})
+    for mode in ("--dry", "-y"):
+        output = site(mode, kafka2={"uses": uses})
+        assert "10.0.9.2 is connected" in output and "(destructive)" not in output
     assert not cluster.list_entries()
+
+
+def test_run_spares_a_stopped_worker_that_only_a_newer_folder_has(cluster, site):
+    site()
+    (own,) = (
+        it for key, it in cluster.leaves.items() if key[0] == "@fake/w2" and "-shop" in key[1]
+    )
+    _remove_workers(cluster, "w2")
+    newer = cluster.issue_like("w1", "-shop", _HOUR)
+    uses = [replace(_use(*it), connections=0) for it in ((own, "10.0.9.2"), (newer, "10.0.9.3"))]
+    assert "more workers than have left" in site(kafka2={"uses": uses})
+    assert not cluster.list_entries()
+    site(kafka2={"uses": uses[:1]})
+    assert cluster.is_revoked(own)
+
+
+def test_host_whose_first_run_stops_at_its_keystores_is_revoked_after_its_removal(
+    cluster, site, tmp_path
+):
+    stolen = [cluster.leaves.pop(it) for it in [*cluster.leaves] if it[0] == "@fake/w2"]
+    _list_as_holder(
+        cluster.anchor, "kafka1.fake.test", f"CN=kafka1.fake.test,OU=brokers,O={CLUSTER}"
+    )
+    (tmp_path / "steps.py").write_text(_STEPS.partition("steps.list_host")[0])
+    site()
+    (tmp_path / "steps.py").write_text(_STEPS)
+    assert "replaced" not in site("--dry")  # repeating the run revokes nothing
+    _remove_workers(cluster, "w2")
+    site()
+    assert all(map(cluster.is_revoked, stolen))
 
 
 def test_run_spares_a_host_that_an_outdated_clone_never_knew(cluster, site):
@@ -419,7 +451,8 @@ def test_run_spares_a_host_that_an_outdated_clone_never_knew(cluster, site):
 )
 def test_run_spares_a_host_that_has_left_only_the_inventory(cluster, site, state, reason):
     _list_as_holder(cluster.anchor, _GONE, f"CN={_GONE},OU=brokers,O={CLUSTER}")
-    assert reason in site(all=state)
+    for output in (site("--dry", all=state), site(all=state)):
+        assert reason in output and "(destructive)" not in output
     assert not cluster.list_entries()
     assert _describe_unrevoked(cluster).endswith(f"--host {_GONE}")
 
@@ -427,7 +460,8 @@ def test_run_spares_a_host_that_has_left_only_the_inventory(cluster, site, state
 def test_replacement_is_remembered_until_a_run_has_revoked_the_predecessor(cluster, site):
     stolen = {key: cluster.leaves.pop(key) for key in [*cluster.leaves] if key[0] == "@fake/kafka1"}
     assert "if kafka1.fake.test replaces a host" in site()  # no host was listed yet
-    assert "has no readable keystore" in site()
+    output = site()
+    assert "has no readable keystore" in output and "(destructive)" not in output
     assert _describe_unrevoked(cluster).endswith(_RENEWED)
     for key in stolen:
         cluster.issue(*key)
@@ -435,6 +469,22 @@ def test_replacement_is_remembered_until_a_run_has_revoked_the_predecessor(clust
     assert all(map(cluster.is_revoked, stolen.values()))
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert not _describe_unrevoked(cluster)
+
+
+def test_run_that_is_limited_to_a_replaced_host_revokes_its_predecessor(cluster, site):
+    """As in the recovery from lost custody, which has no run on all hosts."""
+    site()
+    for name in ("@fake/kafka1", "@fake/kafka2"):
+        stolen = {key: cluster.leaves.pop(key) for key in [*cluster.leaves] if key[0] == name}
+        assert "has replaced (destructive)" in site("--dry", "--limit", name)
+        site("-y", "--limit", name)  # a recorded host gets no keystores in the same run
+        for key in stolen:
+            cluster.issue(*key)
+        assert "has replaced (destructive)" not in site("-y", "--limit", "@fake/kafka3")
+        assert "has replaced (destructive)" in site("-y", "--limit", name)
+        assert all(map(cluster.is_revoked, stolen.values()))
+    assert not any(map(cluster.is_revoked, cluster.leaves.values()))
+    assert "nothing would change" in site("--dry")
 
 
 def test_run_revokes_only_the_service_or_connector_that_has_left_a_host(cluster, site):

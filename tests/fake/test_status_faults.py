@@ -8,20 +8,17 @@ import json
 import shlex
 import subprocess
 import time
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 import pytest
 
 from strongbox.cli import status_notes
-from strongbox.engine.facts import END
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import build_cluster
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.controller.facts import ObservedController
 from strongbox.roles.custody.recovery_drill_log import record_drill_date
 from strongbox.roles.hardening.files import NEEDRESTART
-from strongbox.roles.kafka.facts import ObservedBroker
-from strongbox.roles.kafka.host.partition_state import ReportedCluster, ReportedTopic
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certificate_profiles as profiles
@@ -35,11 +32,11 @@ from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.volumes.header_digest_check import Pin, PinEntry
 from strongbox.roles.volumes.host.block_device import MountPoint, ObservedVolumes
 from strongbox.roles.volumes.names import luks_uuid
-from strongbox.roles.zookeeper.facts import ObservedZookeeper
 from strongbox.wiring import get_host_context
 from strongbox.wiring.missed_work import list_expected_files
 from tests.fake.conftest import PROJECT, ended, forked_run
-from tests.fake.recorded_certificates import FAKE_KEYS, NOW, Recorded
+from tests.fake.recorded_certificates import FAKE_KEYS, NOW
+from tests.fake.status_support import HealthyHosts
 from tests.scenarios import status_faults_support as table
 from tests.scenarios.status_faults_support import FAULTS
 from tests.support.cluster.git_clones import commit_all, git
@@ -49,80 +46,14 @@ from tests.unit.tls_support import CLUSTER
 from tests.unit.volumes_support import DEVICE, EBS, EMPTY
 
 _HOUR = datetime.timedelta(hours=1)
-_STORES = "0" * 64
 _RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 _ENTRY = revoked_certificates.RevocationEntry(f"CN=kafka9.fake.test,OU=brokers,O={CLUSTER}", "b2")
 _SIZE = {"device": DEVICE, "min_gib": 9.0, "max_gib": 11.0}
 
 
-@dataclass
-class _Clock:
-    """A reply that is computed when the inventory is loaded, however late that is."""
-
-    ahead_s: int
-
-    def __repr__(self):
-        reply = answer({"seconds": "NOW"})[0].replace('"NOW"', "%f")
-        return f"{reply!r} % (__import__('time').time() + {self.ahead_s})"
-
-
-class _Hosts(Recorded):
-    """A healthy cluster. `differences` replaces parts of a host's reply to `status`."""
-
-    def __post_init__(self):
-        super().__post_init__()
-        self.differences = {name.removeprefix("@fake/"): {} for name in self.hosts}
-        self.replicas = [1, 2, 3]
-        self.record_configuration()
-
-    def record_configuration(self):
-        """Have the services run with what is declared now."""
-        cluster = build_cluster(self._declared(), FAKE_KEYS)
-        self.services = {name: self._run(get_host_context(cluster, name)) for name in self.hosts}
-
-    def _run(self, here):
-        started = {**here.service.life.started_with(here.service_role_input), "stores": _STORES}
-        state = {"running": True, "enabled": True, "has_data": True, "stores": _STORES}
-        if here.broker:
-            limit = here.broker.record_limit
-            return ObservedBroker(**state, started_with=started, record_limit=limit)
-        leader = "leader\nzk_synced_followers\t2\nzk_quorum_size\t3\nzk_peer_state\tleading"
-        mode = leader if here.name == "@fake/zk1" else "follower\nzk_peer_state\tfollowing"
-        reply = f"Mode: {mode} - broadcast\n"
-        return ObservedZookeeper(**state, started_with=started, answer=reply)
-
-    def record(self):
-        super().record()
-        topic = ReportedTopic("orders", None, 2, [(0, 1, self.replicas, self.replicas)])
-        for host, service in self.services.items():
-            name = host.removeprefix("@fake/")
-            own, data = self.differences[name], self.inventory.data(name)
-            stores = json.loads(self._stores(host)[0])["answer"] | own.get("stores", {})
-            unit = f"/etc/systemd/system/{self.hosts[host].owner}.service"
-            parts = (
-                {unit: PathState(own.get("unit", PathKind.FILE))},
-                own.get("volumes", ObservedVolumes({})),
-                stores,
-                replace(service, **own.get("service", {})),
-                {"/": 40},
-            )
-            clock = _Clock(own.get("ahead_s", 0))
-            data["fake_responses"] = {
-                ".measure_disk_usage": [*(answer(part)[0] for part in parts), clock, END],
-                **data["fake_responses"],
-                "keystore_probe.probe_stores": answer(stores),
-                ".probe_paths": answer(own.get("files", {})),
-                ".probe_volumes": answer(parts[1]),
-                ".probe_broker": answer(parts[3]),
-                ".probe_zookeeper": answer(parts[3]),
-                ".probe_properties_file": answer(own.get("record", {})),
-                ".read_partition_state": answer(ReportedCluster(1, [topic], {})),
-            }
-
-
 @pytest.fixture
 def hosts(inventory, tmp_path):
-    return _Hosts(inventory, tmp_path / "ca")
+    return HealthyHosts(inventory, tmp_path / "ca")
 
 
 @pytest.fixture

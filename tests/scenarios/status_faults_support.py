@@ -21,6 +21,7 @@ from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatu
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.expiry_report import SITE, CertificateLocation, CertificateStatus
+from strongbox.wiring._membership import Membership, Standing
 from tests.scenarios import status_causes_support as causes
 from tests.support.execution.speed import until
 
@@ -100,6 +101,7 @@ _UNLOCK, _SITE = ("strongbox run unlock",), ("strongbox run site",)
 _ROTATE, _SET_CLOCK = ("strongbox run rotate-certs",), ("sudo timedatectl",)
 _STARTS = "tests/lab/test_start_failures.py::test_"
 _GROWTH = "tests/lab/test_volumes_growth.py::test_"
+_CLASSES = "tests/fake/test_membership.py::test_each_command_treats_each_class_of_host"
 _RECORDED = "tests/fake/test_status_faults.py::test_"
 
 # On a real cluster, the rows run in this order.
@@ -214,6 +216,25 @@ FAULTS = {
     "pending restart": Fault(
         "service.outdated", "note", "runs with other settings", _SITE,
         observe({"kafka1": _PENDING}),
+    ),
+    # A removal that is unfinished, or that this folder lacks.
+    "drained broker": Fault(
+        "host.drained", "warning", "is being removed", (),
+        observe({"kafka3": _STOPPED}, standings=[Standing(Membership.DRAINED, "", "kafka3")]),
+        also_in=_CLASSES,
+    ),
+    "broker that the inventory lacks": Fault(
+        "host.undeclared", "critical", "broker 4 is down and holds replicas", (),
+        observe(standings=[Standing(Membership.UNKNOWN, "", broker_id=4, has_replicas=True)]),
+        also_in=_CLASSES,
+    ),
+    "host that another clone has revoked": Fault(
+        "host.revoked", "warning", "was removed and revoked", ("git pull",),
+        observe(standings=[Standing(Membership.REVOKED, "", "kafka3")]), also_in=_CLASSES,
+    ),
+    "second inventory with the same name": Fault(
+        "folder.foreign", "warning", "no host of this inventory", ("strongbox revoke",),
+        observe(standings=[Standing(Membership.FOREIGN, "other1")]), also_in=_CLASSES,
     ),
     # These need disks.
     "locked volume": Fault(

@@ -92,6 +92,7 @@ class RevocationPlan:
     :param anchored: the entries from the trust anchor, which the folder's list must not get.
     :param removed: the subjects of the hosts and connectors that, according to a host, were removed
         and revoked, which the trust anchor does not know.
+    :param unanchored: the line of ``stale`` that reports such entries.
     """
 
     scope: RevocationScope
@@ -105,6 +106,7 @@ class RevocationPlan:
     ignored: list[str] = field(default_factory=list)
     anchored: set[RevocationEntry] = field(default_factory=set)
     removed: set[str] = field(default_factory=set)
+    unanchored: str = ""
 
     def plan_host(
         self, name: str, seen: HostRevocations
@@ -249,11 +251,14 @@ def _report_unanchored_entries(plan: RevocationPlan, seen: Mapping[str, HostRevo
             subjects |= {it.subject for it in unknown}
             plan.removed |= {it.subject for it in unknown if it.kept == (revoked_hosts.NO_SERIAL,)}
     if names:
-        plan.stale.append(
-            f"{min(subjects)} is revoked on {abbreviate(names)}, but not in this folder, so other "
+        removed_hosts = revoked_hosts.select_whole_hosts(plan.scope.cluster, plan.removed)
+        what = f"the removed host {min(removed_hosts)}" if removed_hosts else min(subjects)
+        plan.unanchored = (
+            f"{what} is revoked on {abbreviate(names)}, but not in this folder, so other "
             "hosts do not get that: run `git pull`, or repeat the `strongbox revoke` command. If "
             f"nobody revoked it, find out who added it, and remove it from {FILE} there"
         )
+        plan.stale.append(plan.unanchored)
 
 
 def _add_host_entries(plan: RevocationPlan, name: str, seen: HostRevocations) -> None:

@@ -85,6 +85,44 @@ def test_fault_has_the_documented_exit_code_also_beside_a_note(name, monkeypatch
     assert result.stdout.split("\n\n")[0].splitlines()[-2].startswith("note: changes in ca/lab")
 
 
+@pytest.mark.parametrize(
+    ("changes", "code"),
+    [({}, 0), ({"uncommitted": {"": ["ca/lab"]}}, 2), ({"notes": ["a note without an id"]}, 2)],
+)
+def test_notes_exit_with_2_on_request(changes, code, monkeypatch):
+    query = SimpleNamespace(collect_status=lambda *_: observe(**changes))
+    monkeypatch.setitem(sys.modules, "strongbox.cli.status_query", query)
+    assert CliRunner().invoke(main, ["status", _FORM.inventory]).exit_code == 0
+    assert (
+        CliRunner().invoke(main, ["status", _FORM.inventory, "--fail-on-notes"]).exit_code == code
+    )
+
+
+def test_advice_for_a_hung_broker_names_the_wait_and_how_to_end_it():
+    (finding,) = _print(FAULTS["frozen broker"].observed)
+    unit = (PROJECT / "strongbox/roles/kafka/templates/kafka.service.j2").read_text()
+    minutes = int(re.search(r"TimeoutStopSec=(\d+)", unit)[1]) // 60
+    assert f"up to {minutes} minutes" in finding["fix"]
+    assert "sudo systemctl kill --signal=KILL kafka" in table.list_commands(finding["fix"])
+
+
+def test_no_other_advice_undoes_a_removal():
+    pending = {"pending_change": "kafka runs with other settings"}
+    erased = {"service": "not installed", "volume_problems": ["is empty"]}
+    observed = observe({"kafka1": pending, "kafka3": erased})
+    standings = FAULTS["drained broker"].observed.standings
+    drained, outdated = _print(replace(observed, standings=standings))
+    assert drained["id"] == "host.drained"
+    assert outdated["fix"].startswith("finish the removal of kafka3 first")
+
+
+def test_unreachable_broker_without_replicas_may_be_leaving():
+    observed = FAULTS["host that is off"].observed
+    assert "removing it" not in _print(observed)[0]["fix"]
+    elsewhere = [replace(it, replicas=(1, 2)) for it in observed.partitions]
+    assert "if you are removing it" in _print(replace(observed, partitions=elsewhere))[0]["fix"]
+
+
 def test_healthy_cluster_of_the_table_has_no_finding():
     assert list_findings(HEALTHY) == []
 

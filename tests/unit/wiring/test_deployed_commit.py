@@ -111,7 +111,7 @@ def test_shallow_clone_is_outdated_only_if_its_commit_is_older(ann, tmp_path):
 def test_uncommitted_settings_outdate_only_other_clones_until_they_are_committed(ann, bob):
     (ann / "all.py").write_text("2")
     record = deploy(ann)
-    assert not lacks(ann, record) and "has not committed" in lacks(bob, record)
+    assert not lacks(ann, record) and "had not committed" in lacks(bob, record)
     commit(ann, "all.py", "2")
     pull(bob, ann)
     assert not lacks(bob, record)

@@ -3,7 +3,8 @@
 A host's lines outlive its place in the inventory, and so show what is left to revoke:
 
     holds SUBJECT       it was given a certificate of this subject
-    replaced SUBJECT    so was a host or disk that it has replaced
+    pending SUBJECT     a run was about to give it its first one
+    replaced SUBJECT    a host or disk that it has replaced was given one
     exposed CA_ID       it has left with a certificate for ZooKeeper, which checks no revocations
 
 The lines have no serials, so a renewal changes nothing here.
@@ -29,10 +30,11 @@ class CertifiedHost:
     holds: set[str] = field(default_factory=set)
     replaced: set[str] = field(default_factory=set)
     exposed: set[str] = field(default_factory=set)
+    pending: set[str] = field(default_factory=set)
 
     def list_unrevoked(self, declared: Collection[str]) -> set[str]:
         """Return the subjects to revoke, given those that the host is declared to have."""
-        return self.replaced | self.holds.difference(declared)
+        return self.replaced | (self.holds | self.pending).difference(declared)
 
 
 def load_certified_host(anchor: Path, hostname: str) -> CertifiedHost:

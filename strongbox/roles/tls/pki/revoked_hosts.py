@@ -6,7 +6,7 @@ supplies them: if hosts' copies counted, one compromised broker could revoke all
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from strongbox.roles.tls.host.revocation_file import RevocationEntry, parse_revocation_entry
@@ -22,6 +22,14 @@ NO_SERIAL = "0"
 def list_own_subjects(cluster: str, hostname: str) -> list[str]:
     """Return the subjects that a host of this name may have had, whichever services it ran."""
     return [f"CN={hostname},OU={unit},O={cluster}" for unit in UNITS]
+
+
+def select_whole_hosts(cluster: str, subjects: Collection[str]) -> set[str]:
+    """Return the hosts of which all own subjects are among *subjects*."""
+    names = {it.partition(",")[0].removeprefix("CN=") for it in subjects}
+    return {
+        name for name in names if all(it in subjects for it in list_own_subjects(cluster, name))
+    }
 
 
 def load_revoked_hosts(anchor: Path) -> dict[str, list[RevocationEntry | None]]:

@@ -109,14 +109,32 @@ class RotationPlan:
         return self.writes[step].__contains__
 
 
-def leave_out_unrenewable_hosts(fleet: RotationHosts, removed: Collection[str]) -> RotationHosts:
+def leave_out_unrenewable_hosts(
+    fleet: RotationHosts,
+    removed: Collection[str],
+    barred: Mapping[str, str] | None = None,
+    drained: Collection[str] = (),
+) -> RotationHosts:
     """Return the hosts of a routine renewal, without those that would stop it for all. The run
     then fails at its end. Call on every host.
 
     :param removed: as in `RevocationPlan`.
+    :param barred: the hosts that must get no certificate, each with the reason.
+    :param drained: the hosts that are being removed. Leaving them out is no failure.
     """
     _try_host(_require_renewable, fleet, host.name)  # hosts do this in parallel
-    return once_per_run("renewable hosts", partial(_select_renewable, fleet, removed))
+    return once_per_run(
+        "renewable hosts",
+        lambda: _select_renewable(_leave_out_drained(fleet, drained), removed, barred or {}),
+    )
+
+
+def _leave_out_drained(fleet: RotationHosts, drained: Collection[str]) -> RotationHosts:
+    if not drained or _is_rotating_any_ca(fleet):  # a new CA needs every host
+        return fleet
+    hosts = {name: it for name, it in fleet.hosts.items() if name not in drained}
+    absent = {**fleet.absent, **{name: fleet.hosts[name] for name in drained}}
+    return replace(fleet, hosts=hosts, absent=absent)
 
 
 def _try_host(
@@ -129,17 +147,19 @@ def _try_host(
     return ""
 
 
-def _select_renewable(fleet: RotationHosts, removed: Collection[str]) -> RotationHosts:
+def _select_renewable(
+    fleet: RotationHosts, removed: Collection[str], barred: Mapping[str, str]
+) -> RotationHosts:
     problems = {it: text for it in fleet.hosts if (text := _try_host(_read_stores, fleet, it))}
     # If half the clocks differ, this machine's may be wrong. A new CA needs every host.
     stops_all = 2 * len(problems) >= len(fleet.hosts) or _is_rotating_any_ca(fleet)
-    stores, revoked = dict[StoreRef, str](), {}
-    if is_folder_outdated():
+    stores = dict[StoreRef, str]()
+    if removed or is_folder_outdated():
         for name in fleet.hosts.keys() - problems:
             with suppress(OperatorError, PyinfraError):  # the whole host is left out below
                 stores |= _describe_unrenewable_stores(fleet, name, removed)
         fleet = replace(fleet, untouched=frozenset(stores))
-        revoked = _describe_removed_hosts(fleet, removed)
+    revoked = {**_describe_removed_hosts(fleet, removed), **barred}
     problems |= revoked
     for name in sorted(fleet.hosts.keys() - problems):
         if text := _try_host(_require_renewable, fleet, name):
@@ -148,27 +168,28 @@ def _select_renewable(fleet: RotationHosts, removed: Collection[str]) -> Rotatio
             problems[name] = text
     hosts = {name: it for name, it in fleet.hosts.items() if name not in problems}
     if stops_all or not hosts:
-        if revoked:
+        if revoked.keys() & fleet.hosts.keys():
             raise CertificateError("\n".join(problems.values()))
         return fleet  # planning refuses it for any other problem
     of_stores = (text for (name, _), text in stores.items() if name in hosts)
     for text in sorted([*problems.values(), *of_stores]):
         fail_at_end(f"not renewed: {text}")
-    absent = {**fleet.absent, **{name: fleet.hosts[name] for name in problems}}
+    absent = {**fleet.absent, **{name: it for name, it in fleet.hosts.items() if name in problems}}
     return replace(fleet, hosts=hosts, absent=absent)
 
 
 def _describe_unrenewable_stores(
     fleet: RotationHosts, name: str, removed: Collection[str]
 ) -> dict[StoreRef, str]:
-    """Return the stores of connectors and client listeners that an outdated folder must leave
-    alone, if the host's other stores can be reloaded regardless.
+    """Return the stores of connectors and client listeners that were revoked, or that an outdated
+    folder must leave alone, if the host's other stores can be reloaded regardless.
     """
     found = {}
     for base, decision in get_cached_keystore_plan(fleet.hosts[name]).decisions.items():
         spec = fleet.hosts[name].stores[base].spec
-        is_revoked = spec.subject.rfc4514_string() in removed
-        change = "it was revoked" if is_revoked else describe_change_beyond_renewal(decision)
+        change = describe_change_beyond_renewal(decision) if is_folder_outdated() else ""
+        if spec.subject.rfc4514_string() in removed:
+            change = "it was revoked"
         if change and spec.authority is CaName.CLIENTS:
             found[name, base] = f"{name}: {base}: {change}: {_PULL}"
     return found if found and fleet.service(name).has_current_keystores else {}

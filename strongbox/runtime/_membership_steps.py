@@ -1,0 +1,142 @@
+"""What each deploy does about hosts that are not plain members: see `wiring._membership`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+
+from pyinfra import inventory, logger
+from pyinfra.api.exceptions import OperationError
+
+from strongbox.engine.next_steps import add_next_step, fail_at_end
+from strongbox.engine.operations import is_host_in_limit, once_per_run, warn_of_destructive_change
+from strongbox.inventory.cluster import Cluster
+from strongbox.wiring import get_host_context
+from strongbox.wiring._membership import (
+    Membership,
+    Standing,
+    explain_declared_host,
+    explain_foreign_hosts,
+    explain_undeclared_broker,
+    select,
+    select_undeclared_brokers,
+)
+from strongbox.wiring._membership_evidence import (
+    classify_by_revocations,
+    classify_in_run,
+    read_removed_subjects,
+)
+from strongbox.wiring.stale_folder import CONFIRM
+
+
+def check_members_for_site(cluster: Cluster) -> None:
+    """Refuse a revoked host and another cluster's trust anchor, and report the other exceptions.
+
+    Call on every host.
+    """
+    if foreign := select(classify_by_revocations(cluster), Membership.FOREIGN):
+        _refuse([": ".join(explain_foreign_hosts(foreign))])
+    _refuse_revoked_hosts(cluster, Membership.REVOKED)
+    _refuse_revoked_subjects(cluster)
+    standings = classify_in_run(cluster)
+    once_per_run("membership report", partial(_report_for_site, cluster, standings))
+
+
+def _report_for_site(cluster: Cluster, standings: list[Standing]) -> None:
+    # No refusal: this run may add the broker that is to take over those replicas.
+    for broker in select_undeclared_brokers(standings):
+        line = ": ".join(explain_undeclared_broker(broker, len(cluster.brokers)))
+        logger.warning(line)
+        fail_at_end(line)
+    for item in _select_in_run(cluster, standings, Membership.DRAINED):
+        logger.warning(
+            f"{item.name} is being removed, and this run brings its broker back: to finish the "
+            "removal instead, first remove it from the inventory"
+        )
+    for item in _select_in_run(cluster, standings, Membership.REDECLARED):
+        warn_of_destructive_change(
+            f"{item.hostname} was removed and revoked, and this run admits a host of that name "
+            "again"
+        )
+
+
+def check_members_for_unlock(cluster: Cluster) -> None:
+    """Refuse to give a revoked host its disk keys."""
+    _refuse_revoked_hosts(cluster, Membership.REVOKED)
+    # The volumes of a host that returns must be open before deploys/site.py can admit it.
+    if inventory.get_override_data().get(CONFIRM) != cluster.name:  # type: ignore[no-untyped-call]
+        _refuse_revoked_hosts(cluster, Membership.REDECLARED)
+
+
+def find_drained_brokers(cluster: Cluster) -> set[str]:
+    """Return the hosts whose broker must stay stopped, and advise on them. Call on every host."""
+    standings = classify_in_run(cluster, finds_undeclared_brokers=False)
+    return _advise_on_drained_brokers(cluster, standings)
+
+
+def check_members_for_rotation(cluster: Cluster) -> None:
+    """Refuse to certify a revoked host, in a rotation that is not routine."""
+    _refuse_revoked_hosts(cluster, Membership.REVOKED, Membership.REDECLARED)
+    _refuse_revoked_subjects(cluster)
+
+
+def check_members_for_renewal(cluster: Cluster) -> tuple[dict[str, str], set[str]]:
+    """Return the revoked hosts, each with the reason, and the drained ones. Call on every host.
+
+    The run fails at its end if the cluster has a broker that it cannot renew.
+    """
+    standings = classify_in_run(cluster)
+    for broker in select_undeclared_brokers(standings):
+        line = "not renewed: " + ": ".join(explain_undeclared_broker(broker, len(cluster.brokers)))
+        once_per_run(line, partial(fail_at_end, line))
+    revoked = select(standings, Membership.REVOKED, Membership.REDECLARED)
+    drained = _advise_on_drained_brokers(cluster, standings)
+    return {it.name: _describe(it) for it in revoked}, drained
+
+
+def _advise_on_drained_brokers(cluster: Cluster, standings: list[Standing]) -> set[str]:
+    drained = _select_in_run(cluster, standings, Membership.DRAINED)
+    for item in drained:
+        add_next_step(_describe(item))
+    return {it.name for it in drained}
+
+
+def _describe(host: Standing) -> str:
+    return ": ".join([host.name, *explain_declared_host(host)])
+
+
+def _is_in_run(cluster: Cluster, name: str) -> bool:
+    return name not in cluster.excluded_down_hosts and is_host_in_limit(name)
+
+
+def _select_in_run(
+    cluster: Cluster, standings: Iterable[Standing], *classes: Membership
+) -> list[Standing]:
+    return [it for it in select(standings, *classes) if _is_in_run(cluster, it.name)]
+
+
+def _refuse_revoked_hosts(cluster: Cluster, *classes: Membership) -> None:
+    if revoked := _select_in_run(cluster, classify_by_revocations(cluster), *classes):
+        skipped = ",".join(sorted({*cluster.excluded_down_hosts, *(it.name for it in revoked)}))
+        _refuse([*map(_describe, revoked), f"To go on without it, add --data skip_hosts={skipped}"])
+
+
+def _refuse_revoked_subjects(cluster: Cluster) -> None:
+    """Refuse a connector or service that was revoked, as that covers no later certificate."""
+
+    def describe() -> list[str]:
+        removed = read_removed_subjects(cluster)
+        return [
+            f"{name}: {subject} was revoked, but this folder still declares it: run `git pull`"
+            for name in sorted(cluster.nodes)
+            if removed and _is_in_run(cluster, name)
+            for store in get_host_context(cluster, name).certificates.stores.values()
+            if (subject := store.spec.subject.rfc4514_string()) in removed
+        ]
+
+    if lines := once_per_run("revoked subjects", describe):
+        _refuse(lines)
+
+
+def _refuse(lines: list[str]) -> None:
+    raise OperationError("\n    ".join([*lines, "Nothing was changed on any host"]))

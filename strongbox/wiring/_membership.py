@@ -1,0 +1,209 @@
+"""Decides whether each host is a member of the cluster. Pure.
+
+``site``, ``unlock``, certificate renewal and ``status`` all act on `classify_hosts`:
+
+| Class      | site           | unlock         | Routine renewal | status                    |
+|------------|----------------|----------------|-----------------|---------------------------|
+| MEMBER     | deploys        | unlocks        | renews          |                           |
+| DRAINED    | brings it back | does not start | leaves it out   | next step of the removal  |
+| UNDECLARED | warns, fails   |                | fails           | leads with it             |
+| REMOVED    | revokes        |                |                 | advises site              |
+| REVOKED    | refuses        | refuses        | fails for it    | advises git pull          |
+| REDECLARED | admits it      | refuses        | fails for it    | leads with it             |
+| UNKNOWN    | warns, fails   |                | fails           | leads with it             |
+| FOREIGN    | refuses        |                |                 | leads with it             |
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from strongbox.operator_io.text import abbreviate
+from strongbox.roles.kafka.host.partition_state import BrokerMembers
+
+_SITE = "pyinfra INVENTORY deploys/site.py"
+
+
+class Membership(Enum):
+    MEMBER = auto()
+    #: Being removed: in the inventory, but its broker is disabled and has no replicas.
+    DRAINED = auto()
+    #: Has left the inventory, but its broker still runs or has replicas.
+    UNDECLARED = auto()
+    #: Has left the inventory and the cluster. Its certificates are still valid.
+    REMOVED = auto()
+    #: In this inventory, but hosts enforce a revocation of it that this folder lacks.
+    REVOKED = auto()
+    #: In the inventory, although this folder has revoked it, and no run has admitted it since.
+    REDECLARED = auto()
+    #: A broker of the cluster that is neither in the inventory nor in the trust anchor.
+    UNKNOWN = auto()
+    #: In a trust anchor that lists no host of this inventory, so it may be another cluster's.
+    FOREIGN = auto()
+
+
+@dataclass(frozen=True)
+class InventoryHost:
+    """:param former_hostname: that of the host whose volumes it has taken over, if any."""
+
+    name: str
+    hostname: str
+    broker_id: int | None = None
+    former_hostname: str = ""
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """What is known about the hosts. They are identified by their ``common_hostname``.
+
+    :param certified: the hosts whose certificates the trust anchor lists as valid, each with
+        whether it was a broker.
+    :param revoked_in_anchor: the hosts that this folder has ever revoked as removed.
+    :param revoked_on_hosts: the hosts that were revoked as removed according to other hosts only.
+    :param brokers: Kafka's metadata; None if it is unknown.
+    :param disabled: the hosts whose broker has served, and is now stopped and disabled.
+    """
+
+    inventory: Sequence[InventoryHost]
+    certified: Mapping[str, bool] = field(default_factory=dict)
+    revoked_in_anchor: Collection[str] = ()
+    revoked_on_hosts: Collection[str] = ()
+    brokers: BrokerMembers | None = None
+    disabled: Collection[str] = ()
+
+
+@dataclass(frozen=True)
+class Standing:
+    """The class of one host.
+
+    :param hostname: empty for an undeclared broker that is down, of which Kafka has only the ID.
+    :param name: its name in the inventory, if it has one.
+    :param broker_id: set for a broker that Kafka has, and the inventory lacks.
+    """
+
+    membership: Membership
+    hostname: str
+    name: str = ""
+    broker_id: int | None = None
+    is_live: bool = False
+    has_replicas: bool = False
+
+
+def classify_hosts(evidence: Evidence) -> list[Standing]:
+    """Return the class of each host that the inventory, Kafka or the trust anchor has."""
+    declared = {it.hostname for it in evidence.inventory}
+    absent = {name: it for name, it in evidence.certified.items() if name not in declared}
+    undeclared = _classify_undeclared_brokers(evidence, absent)
+    standings = [
+        Standing(_classify_declared(evidence, it), it.hostname, it.name)
+        for it in evidence.inventory
+    ]
+    known = declared | {it.former_hostname for it in evidence.inventory}
+    is_foreign = known.isdisjoint(evidence.certified)
+    has_down_broker = any(not it.is_live for it in undeclared)
+    for hostname in sorted(absent.keys() - {it.hostname for it in undeclared}):
+        membership = Membership.REMOVED
+        if is_foreign:
+            membership = Membership.FOREIGN
+        elif absent[hostname] and has_down_broker:  # it may be that broker
+            membership = Membership.UNDECLARED
+        standings.append(Standing(membership, hostname))
+    return standings + undeclared
+
+
+def _classify_declared(evidence: Evidence, host: InventoryHost) -> Membership:
+    if host.hostname in evidence.revoked_on_hosts:
+        return Membership.REVOKED
+    # Earlier releases listed no host, so an empty list does not show that none was admitted.
+    is_admitted = host.hostname in evidence.certified or not evidence.certified
+    if host.hostname in evidence.revoked_in_anchor and not is_admitted:
+        return Membership.REDECLARED
+    has_replicas = evidence.brokers and host.broker_id in evidence.brokers.with_replicas
+    if host.hostname in evidence.disabled and not has_replicas:
+        return Membership.DRAINED
+    return Membership.MEMBER
+
+
+def _classify_undeclared_brokers(evidence: Evidence, absent: Mapping[str, bool]) -> list[Standing]:
+    """:param absent: as `Evidence.certified`, for the hosts that the inventory lacks."""
+    if not (brokers := evidence.brokers):
+        return []
+    declared_ids = {it.broker_id for it in evidence.inventory}
+    standings = []
+    for broker_id in sorted({*brokers.addresses, *brokers.with_replicas}):
+        hostname = brokers.addresses.get(broker_id, "").rpartition(":")[0]
+        if broker_id in declared_ids and hostname not in absent:
+            continue
+        is_certified = hostname in absent if hostname else any(absent.values())
+        standings.append(
+            Standing(
+                Membership.UNDECLARED if is_certified else Membership.UNKNOWN,
+                hostname,
+                broker_id=broker_id,
+                is_live=broker_id in brokers.addresses,
+                has_replicas=broker_id in brokers.with_replicas,
+            )
+        )
+    return standings
+
+
+def select(standings: Iterable[Standing], *classes: Membership) -> list[Standing]:
+    return [it for it in standings if it.membership in classes]
+
+
+def select_undeclared_brokers(standings: Iterable[Standing]) -> list[Standing]:
+    """Return one entry for each broker that Kafka has, and the inventory lacks."""
+    return [it for it in standings if it.broker_id is not None]
+
+
+def explain_undeclared_broker(broker: Standing, declared_brokers: int) -> tuple[str, str]:
+    """Return the problem and its fix."""
+    where = f" at {broker.hostname}" if broker.hostname else ""
+    state = "holds replicas" if broker.has_replicas else "is running"
+    if not broker.is_live:
+        state = f"is down and {state}"
+    problem = f"broker {broker.broker_id}{where} {state}, but is not in the inventory"
+    fix = "put it back into the inventory"
+    if broker.membership is Membership.UNKNOWN:
+        fix = "run `git pull` or, if this folder is the newest, add it to the inventory"
+    if declared_brokers == 1:
+        return problem, f"{fix}; shrinking a cluster to one broker is not supported"
+    return (
+        problem,
+        f"{fix}; to remove it, then follow 'Remove a broker' in `strongbox help scaling`",
+    )
+
+
+def explain_foreign_hosts(hosts: Sequence[Standing]) -> tuple[str, str]:
+    """Return the problem and its fix."""
+    names = abbreviate([it.hostname for it in hosts])
+    return (
+        f"the trust anchor lists {names} and no host of this inventory, so another cluster may "
+        "have the same name",
+        "give this cluster its own common_cluster or, if those hosts are gone for good, run for "
+        "each: strongbox revoke -i INVENTORY --host HOST --force",
+    )
+
+
+def explain_declared_host(host: Standing) -> tuple[str, str]:
+    """Return the problem and its fix, for a host of the inventory that is not a member."""
+    if host.membership is Membership.DRAINED:
+        return (
+            "is being removed: its broker is disabled, and is not known to hold replicas",
+            "save its audit log and erase its disks ('Remove a broker' in `strongbox help "
+            f"scaling`), remove it from the inventory, and only then run {_SITE}, which would "
+            "otherwise bring it back",
+        )
+    if host.membership is Membership.REVOKED:
+        return (
+            "was removed and revoked, but this folder still declares it",
+            "run `git pull`, or get the newest copy; if nobody revoked it, see 'A revoked host' "
+            "in `strongbox help revocation`",
+        )
+    return (
+        "was removed and revoked, but the inventory declares it",
+        "remove it from the inventory; to admit it again, see 'A revoked host' in `strongbox help "
+        "revocation`",
+    )

@@ -1,0 +1,194 @@
+"""Collects the evidence for `_membership.classify_hosts`, from the folder and in a deploy."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from pyinfra import host
+from pyinfra.api.exceptions import PyinfraError
+
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
+from strongbox.engine.file_plan import PathKind
+from strongbox.engine.host_calls import HostCallError
+from strongbox.engine.operations import get_path_states, once_per_run
+from strongbox.engine.run_options import get_run_options
+from strongbox.inventory.cluster import Cluster
+from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.kafka.facts import make_broker_probe
+from strongbox.roles.kafka.host.partition_state import BrokerMembers, read_broker_members
+from strongbox.roles.kafka.layout import BrokerHost
+from strongbox.roles.kafka.shell_commands import build_broker_access
+from strongbox.roles.tls.facts import make_keystores_probe
+from strongbox.roles.tls.host.revocation_file import HostRevocations
+from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
+from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
+from strongbox.roles.tls.revocation_plan import plan_revocations
+from strongbox.roles.volumes.operations import has_volume_to_set_up
+from strongbox.services.host.service_state import ServiceState
+from strongbox.wiring._membership import Evidence, InventoryHost, Standing, classify_hosts
+from strongbox.wiring.client_certificates import build_revocation_scope
+from strongbox.wiring.former_hosts import locate_cluster_anchor
+from strongbox.wiring.host_context import get_host_context
+
+_T = TypeVar("_T")
+_UNIT_FILE = "/etc/systemd/system/kafka.service"
+_METADATA_LIMIT_S = 30
+
+
+@dataclass(frozen=True)
+class BrokerUnit:
+    """A broker's systemd unit, and what tells a former broker from a new one."""
+
+    state: ServiceState
+    is_installed: bool
+    has_unmounted_volume: bool
+
+
+def build_evidence(
+    cluster: Cluster,
+    removed_subjects: Collection[str] = (),
+    brokers: BrokerMembers | None = None,
+    disabled: Collection[str] = (),
+) -> Evidence:
+    """Add the inventory and the trust anchor to what was observed.
+
+    :param removed_subjects: see `RevocationPlan.removed`.
+    :param disabled: from `select_disabled_brokers`.
+    """
+    ids = {name: broker_id for broker_id, name in cluster.broker_hosts_by_id.items()}
+    inventory = [
+        InventoryHost(name, node.common.hostname, ids.get(name), node.volumes_host)
+        for name, node in sorted(cluster.nodes.items())
+    ]
+    entries = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster)).values()
+    anchored = {
+        entry.subject
+        for of_host in entries
+        for entry in of_host
+        if entry and entry.kept == (revoked_hosts.NO_SERIAL,)
+    }
+    return Evidence(
+        inventory,
+        _list_certified_hosts(cluster),
+        revoked_hosts.select_whole_hosts(cluster.name, anchored),
+        revoked_hosts.select_whole_hosts(cluster.name, removed_subjects),
+        brokers,
+        [cluster.nodes[name].common.hostname for name in disabled],
+    )
+
+
+def _list_certified_hosts(cluster: Cluster) -> dict[str, bool]:
+    """Leave out the subjects that workers share, which may outlive a host's revocation."""
+    anchor, certified = locate_cluster_anchor(cluster), {}
+    for hostname in trust_anchor.list_subjects(anchor, certified_hosts.KIND):
+        try:
+            subjects = certified_hosts.load_certified_host(anchor, hostname).list_unrevoked(())
+        except OperatorError:  # it must not stop an unlock; site and verify report it
+            certified[hostname] = False
+            continue
+        if any(",OU=clients," not in it for it in subjects):
+            certified[hostname] = any(",OU=brokers," in it for it in subjects)
+    return certified
+
+
+def select_disabled_brokers(cluster: Cluster, units: Mapping[str, BrokerUnit]) -> list[str]:
+    """Return the hosts whose broker is as ``move_off`` leaves it, while another one is enabled."""
+    if cluster.joins or not any(it.state.enabled for it in units.values()):
+        return []
+    return [
+        name
+        for name, unit in units.items()
+        if _is_switched_off(unit.state) and unit.is_installed
+        # A first installation also has a disabled unit, on mounted and empty volumes.
+        if unit.state.has_data or unit.has_unmounted_volume
+        if len(cluster.nodes[name].units) == 1  # move_off refuses a shared host
+    ]
+
+
+def _is_switched_off(state: ServiceState) -> bool:
+    return not (state.enabled or state.running or state.under_way)
+
+
+def read_removed_subjects(cluster: Cluster) -> set[str]:
+    """Return `RevocationPlan.removed` as the hosts of a deploy had it at the start."""
+
+    def read() -> set[str]:
+        scope = replace(build_revocation_scope(cluster), crls={})
+        seen: dict[str, HostRevocations] = {}
+        for name in sorted({*scope.hosts} - get_run_options().absent):
+            probe = make_keystores_probe(get_host_context(cluster, name).certificates)
+            if report := _query(probe, name):
+                seen[name] = report.revocations
+        return plan_revocations(scope, seen, get_renewal_reference_time()).removed
+
+    return once_per_run("removed subjects", read)
+
+
+def classify_by_revocations(cluster: Cluster) -> list[Standing]:
+    """Classify the hosts of a deploy without reading any service, which is enough to refuse it."""
+    return once_per_run(
+        "membership by revocations",
+        lambda: classify_hosts(build_evidence(cluster, read_removed_subjects(cluster))),
+    )
+
+
+def classify_in_run(cluster: Cluster, *, finds_undeclared_brokers: bool = True) -> list[Standing]:
+    """Classify the hosts as they were when the deploy began. Call on every host.
+
+    :param finds_undeclared_brokers: if False, Kafka is asked only about a disabled broker.
+    """
+    brokers = get_host_context(cluster, host.name).brokers
+    if host.name in brokers:  # hosts do this in parallel; then one of them combines the results
+        _query(make_broker_probe(brokers[host.name]), host.name)
+
+    def classify() -> list[Standing]:
+        replies = {name: _query(make_broker_probe(it), name) for name, it in brokers.items()}
+        states = {name: it for name, it in replies.items() if it}
+        units = {name: _inspect_unit(cluster, name, states) for name in states}
+        disabled = select_disabled_brokers(cluster, units)
+        members = None
+        # A takeover has undeclared brokers.
+        if (disabled or finds_undeclared_brokers) and not cluster.joins:
+            members = _read_members(brokers, states)
+        removed = read_removed_subjects(cluster)
+        return classify_hosts(build_evidence(cluster, removed, members, disabled))
+
+    return once_per_run(f"membership, {finds_undeclared_brokers}", classify)
+
+
+def _inspect_unit(cluster: Cluster, name: str, states: Mapping[str, ServiceState]) -> BrokerUnit:
+    """Query the host again only if its broker may have been drained."""
+    state, here = states[name], get_host_context(cluster, name)
+    if _is_switched_off(state) and any(it.enabled for it in states.values()):
+        with suppress(HostCallError, OperatorError, PyinfraError):
+            unit_file = get_path_states([_UNIT_FILE], name=name).get(_UNIT_FILE)
+            if unit_file and unit_file.kind is not PathKind.ABSENT:
+                is_erased = has_volume_to_set_up(name, here.volumes_of_all_hosts)
+                return BrokerUnit(state, True, is_erased or here.had_locked_volume(name))
+    return BrokerUnit(state, is_installed=False, has_unmounted_volume=False)
+
+
+def _read_members(
+    brokers: Mapping[str, BrokerHost], states: Mapping[str, ServiceState]
+) -> BrokerMembers | None:
+    serving = [name for name, it in states.items() if it.running and it.askable and not it.silent]
+    for name in serving[:2]:
+        probe: HostQuery[BrokerMembers | None] = make_probe_query(
+            read_broker_members,
+            build_broker_access(brokers[name]),
+            blank=None,
+            limit_s=_METADATA_LIMIT_S,
+        )
+        if members := _query(probe, name):
+            return members
+    return None
+
+
+def _query(probe: HostQuery[_T], name: str) -> _T | None:
+    """Return None if the host cannot answer. The step that needs the reply reports that."""
+    with suppress(HostCallError, PyinfraError):
+        return get_cached_or_query(probe, name)
+    return None

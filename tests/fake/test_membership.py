@@ -1,0 +1,249 @@
+"""How `site`, `unlock`, a routine renewal and `status` treat each class of host, without Git."""
+
+import json
+import re
+
+import pytest
+
+from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
+from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
+from tests.fake.conftest import ended
+from tests.fake.recorded_certificates import NOW
+from tests.fake.status_support import HealthyHosts
+from tests.support.pki.signing_ca import DAY
+from tests.unit.tls_support import CLUSTER
+
+_CLIENT = "/srv/strongbox/kafka/tls/client"
+_THIRD, _FOURTH = "kafka3.fake.test", "kafka4.fake.test"
+_STARTS, _RENEWS = "start Kafka", "keys and certificates of @fake/kafka"
+_REVOKES = f"revoke the certificates of the removed host {_FOURTH}"
+# The steps of site.py that concern membership, as recorded hosts cannot install anything.
+_SITE = """
+from pyinfra import host
+from strongbox.runtime._membership_steps import check_members_for_site
+from strongbox.runtime.deploy_startup import begin_deploy
+from strongbox.runtime.former_host_revocation import revoke_former_certificates
+from strongbox.wiring import get_host_context
+
+check_members_for_site(cluster := begin_deploy())
+revoke_former_certificates(get_host_context(cluster, host.name))
+"""
+
+
+class _Cluster(HealthyHosts):
+    """Three brokers whose client certificates are due. The third is stopped."""
+
+    def __post_init__(self):
+        super().__post_init__()
+        self.anchor = trust_anchor.locate_anchor(self.authorities.folder, None)
+        trust_anchor.write_anchor(
+            self.anchor, trust_anchor.list_required_entries(self.authorities, NOW)
+        )
+        for number in (1, 2, 3):
+            self.certify(f"kafka{number}.fake.test")
+            self.issue(f"@fake/kafka{number}", _CLIENT, 90 * DAY, 80 * DAY)
+        self.live = {1: "kafka1.fake.test", 2: "kafka2.fake.test"}
+        self.differences["kafka3"]["service"] = {"running": False}
+        for own in self.differences.values():
+            own["files"] = {"/etc/systemd/system/kafka.service": PathState(PathKind.FILE)}
+
+    def certify(self, hostname, is_listed=True):
+        subjects = {f"CN={hostname},OU=brokers,O={CLUSTER}"} if is_listed else set()
+        listed = certified_hosts.CertifiedHost(subjects)
+        certified_hosts.save_certified_host(self.anchor, hostname, listed)
+
+
+def _make_entries(hostname):
+    before = int((NOW - DAY).timestamp())
+    subjects = revoked_hosts.list_own_subjects(CLUSTER, hostname)
+    return [RevocationEntry(it, "", before, (revoked_hosts.NO_SERIAL,)) for it in subjects]
+
+
+def _member(cluster):
+    pass
+
+
+def _disabled_member(cluster):
+    cluster.differences["kafka3"]["service"]["enabled"] = False
+
+
+def _drained(cluster):
+    _disabled_member(cluster)
+    cluster.replicas = [1, 2]
+
+
+def _removed(cluster):
+    cluster.certify(_FOURTH)
+
+
+def _unknown(cluster):
+    cluster.live[4], cluster.replicas = _FOURTH, [1, 2, 4]
+
+
+def _undeclared(cluster):
+    _removed(cluster)
+    _unknown(cluster)
+
+
+def _undeclared_and_down(cluster):
+    _removed(cluster)
+    cluster.replicas = [1, 2, 4]
+
+
+def _revoked(cluster):
+    cluster.revocations = tuple(map(str, _make_entries(_THIRD)))
+
+
+def _redeclared(cluster):
+    revoked_hosts.add_revoked_host(cluster.anchor, _THIRD, _make_entries(_THIRD))
+    _revoked(cluster)
+    cluster.certify(_THIRD, is_listed=False)
+
+
+def _foreign(cluster):
+    _removed(cluster)
+    for number in (1, 2, 3):
+        cluster.certify(f"kafka{number}.fake.test", is_listed=False)
+
+
+_LIVE = f"broker 4 at {_FOURTH} holds replicas, but is not in the inventory"
+_DOWN = "broker 4 is down and holds replicas, but is not in the inventory"
+_GONE = "kafka3: was removed and revoked"
+_PLAIN = {
+    "site": (0, ""), "unlock": (0, _STARTS), "renewal": (0, f"{_RENEWS}3"),
+    "status": ("service.stopped", "strongbox run unlock"),
+}  # fmt: skip
+#: For a deploy, its exit code and a part of its output. For status, its first finding and a part
+#: of that fix. What a row leaves out is as for a member.
+_TABLE = {
+    _member: {},
+    _disabled_member: {},
+    _drained: {
+        "site": (0, "this run brings its broker back"), "unlock": (0, ""), "renewal": (0, ""),
+        "status": ("host.drained", "remove it from the inventory"),
+    },
+    _undeclared: {
+        "site": (1, _LIVE), "renewal": (1, f"not renewed: {_LIVE}"),
+        "status": ("host.undeclared", "put it back"),
+    },
+    _undeclared_and_down: {
+        "site": (1, _DOWN), "renewal": (1, f"not renewed: {_DOWN}"),
+        "status": ("host.undeclared", "put it back"),
+    },
+    _unknown: {
+        "site": (1, _LIVE), "renewal": (1, f"not renewed: {_LIVE}"),
+        "status": ("host.undeclared", "git pull"),
+    },
+    _removed: {"site": (0, _REVOKES)},
+    _revoked: {
+        "site": (1, _GONE), "unlock": (1, _GONE), "renewal": (1, f"not renewed: @fake/{_GONE}"),
+        "status": ("host.revoked", "git pull"),
+    },
+    _redeclared: {
+        "site": (0, "admits a host of that name again"), "unlock": (1, _GONE),
+        "renewal": (1, f"not renewed: @fake/{_GONE}"),
+        "status": ("host.revoked", "remove it from the inventory"),
+    },
+    _foreign: {
+        "site": (1, "no host of this inventory"),
+        "status": ("folder.foreign", "its own common_cluster"),
+    },
+}  # fmt: skip
+
+
+@pytest.fixture
+def cluster(inventory, tmp_path):
+    return _Cluster(inventory, tmp_path / "ca")
+
+
+@pytest.fixture
+def run(cluster, pyinfra, tmp_path):
+    def run(command, *options):
+        cluster.record()
+        if command == "status":
+            return pyinfra(cluster.inventory, "--json", before=("-m", "strongbox", "status"))
+        (tmp_path / "steps.py").write_text(_SITE)
+        deploys = {"site": tmp_path / "steps.py", "renewal": "deploys/rotate_certs.py"}
+        deploy = deploys.get(command, f"deploys/{command.removeprefix('whole ')}.py")
+        return pyinfra(cluster.inventory, str(deploy), "--dry", *options)
+
+    return run
+
+
+@pytest.mark.parametrize("command", _PLAIN)
+@pytest.mark.parametrize("prepare", _TABLE, ids=lambda it: it.__name__[1:])
+def test_each_command_treats_each_class_of_host(cluster, run, prepare, command):
+    prepare(cluster)
+    expected, text = (_PLAIN | _TABLE[prepare])[command]
+    result = run(command)
+    if command == "status":
+        status = json.loads(result.stdout)
+        assert (result.returncode, status["findings"][0]["id"]) == (2, expected)
+        assert text in status["findings"][0]["fix"]
+        assert ("are not revoked" in str(status["notes"])) == (prepare is _removed)
+    else:
+        output = ended(result, expected, text)
+    is_served = prepare not in (_drained, _revoked, _redeclared)
+    if command == "status":
+        assert any(it["id"] == "service.stopped" for it in status["findings"]) == is_served
+    elif command == "site":
+        assert (_REVOKES in output) == (prepare is _removed)
+    elif command == "unlock":
+        assert (_STARTS in output) == is_served
+    else:
+        renewed = {*re.findall(rf"{_RENEWS}(\d)", output)}
+        assert renewed == ({"1", "2", "3"} if is_served else {"1", "2"})
+
+
+@pytest.mark.parametrize(
+    ("prepare", "words", "reason"),
+    [
+        (_revoked, ["whole site"], _GONE),
+        (_foreign, ["whole site"], "no host of this inventory"),
+        (_revoked, ["renewal", "--data", "rotate=leaf"], _GONE),
+        (_redeclared, ["renewal", "--data", "rotate=ca"], _GONE),
+        (_revoked, ["unlock", "--data", f"custody_stale_confirm={CLUSTER}"], _GONE),
+        (_revoked, ["unlock", "--data", f"volumes_snapshot_confirm={CLUSTER}"], _GONE),
+    ],
+)
+def test_other_runs_are_refused_too(cluster, run, prepare, words, reason):
+    prepare(cluster)
+    ended(run(*words), 1, reason, "Nothing was changed")
+
+
+def test_revoked_subject_gets_no_new_certificate_from_site(cluster, run):
+    subject = cluster.hosts["@fake/kafka3"].stores[_CLIENT].spec.subject.rfc4514_string()
+    cluster.revocations = tuple(str(it) for it in _make_entries(_THIRD) if it.subject == subject)
+    ended(run("site"), 1, f"{subject} was revoked", "Nothing was changed")
+
+
+def test_printed_option_unlocks_the_other_hosts(cluster, run):
+    _revoked(cluster)
+    option = re.search(r"skip_hosts=\S+", ended(run("unlock"), 1))[0]
+    ended(run("unlock", "--data", option), 0)
+
+
+def test_host_that_returns_is_unlocked_with_the_confirmation(cluster, run):
+    _redeclared(cluster)
+    ended(run("unlock", "--data", f"custody_stale_confirm={CLUSTER}"), 0, _STARTS)
+
+
+def test_name_that_an_earlier_release_has_reused_is_a_member(cluster, run):
+    _redeclared(cluster)
+    for number in (1, 2):
+        cluster.certify(f"kafka{number}.fake.test", is_listed=False)
+    ended(run("unlock"), 0, _STARTS)
+
+
+def test_only_host_may_move_its_volumes_to_another_name(cluster, run):
+    _foreign(cluster)
+    cluster.inventory.data("kafka1")["volumes_host"] = _FOURTH
+    ended(run("site"), 0, _REVOKES)
+
+
+def test_new_broker_is_not_taken_for_a_drained_one(cluster, run):
+    _drained(cluster)
+    cluster.differences["kafka3"]["service"]["has_data"] = False
+    assert json.loads(run("status").stdout)["findings"][0]["id"] == "service.absent"
+    assert "being removed" not in ended(run("site"), 0)
