@@ -82,5 +82,6 @@ class HealthyHosts(Recorded):
                 ".probe_zookeeper": answer(parts[3]),
                 ".probe_properties_file": answer(own.get("record", {})),
                 ".read_partition_state": answer(ReportedCluster(1, [topic], racks)),
+                ".find_pending_updates": answer({"packages": ["vim"]}),
                 ".read_broker_members": answer(BrokerMembers(addresses, self.replicas)),
             }

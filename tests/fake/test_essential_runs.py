@@ -130,6 +130,7 @@ def test_older_clone_gives_a_revoked_host_no_keys(site):
     site.reply(STOPPED)
     site.has_record(NEWER)
     ended(site.run("unlock"), 1, "kafka1: was removed and revoked")
+    ended(site.run("site"), 1, "another clone has removed and revoked @fake/kafka1")
     output = ended(site.run("rotate_certs"), 1, "not renewed: @fake/kafka1: was removed and")
     assert WORK["rotate_certs"] not in output
 

@@ -8,13 +8,16 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
-from tests.fake.conftest import ended
+from strongbox.wiring import _deployed_commit
+from tests.fake.conftest import PROJECT, ended
 from tests.fake.recorded_certificates import NOW
 from tests.fake.status_support import HealthyHosts
+from tests.support.cluster.git_clones import commit_all, git
 from tests.support.pki.signing_ca import DAY
 from tests.unit.tls_support import CLUSTER
 
 _CLIENT = "/srv/strongbox/kafka/tls/client"
+_STATUS = ("-m", "strongbox", "status")
 _THIRD, _FOURTH = "kafka3.fake.test", "kafka4.fake.test"
 _STARTS, _RENEWS = "start Kafka", "keys and certificates of @fake/kafka"
 _REVOKES = f"revoke the certificates of the removed host {_FOURTH}"
@@ -162,7 +165,7 @@ def run(cluster, pyinfra, tmp_path):
     def run(command, *options):
         cluster.record()
         if command == "status":
-            return pyinfra(cluster.inventory, "--json", before=("-m", "strongbox", "status"))
+            return pyinfra(cluster.inventory, "--json", before=_STATUS)
         (tmp_path / "steps.py").write_text(_SITE)
         deploys = {"site": tmp_path / "steps.py", "renewal": "deploys/rotate_certs.py"}
         deploy = deploys.get(command, f"deploys/{command.removeprefix('whole ')}.py")
@@ -216,6 +219,30 @@ def test_revoked_subject_gets_no_new_certificate_from_site(cluster, run):
     subject = cluster.hosts["@fake/kafka3"].stores[_CLIENT].spec.subject.rfc4514_string()
     cluster.revocations = tuple(str(it) for it in _make_entries(_THIRD) if it.subject == subject)
     ended(run("site"), 1, f"{subject} was revoked", "Nothing was changed")
+
+
+def test_status_of_an_outdated_clone_names_the_removal_once(cluster, pyinfra, tmp_path):
+    (tmp_path / "config.py").symlink_to(PROJECT / "config.py")
+    cluster.inventory.write(tmp_path)
+    git(tmp_path, "init")
+    commit_all(tmp_path)
+    record = vars(_deployed_commit._inspect_folder(tmp_path).head) | {"edited_in": "d" * 16}
+    cluster.differences["kafka1"]["record"] = record
+
+    def read_status():
+        cluster.record()
+        return ended(pyinfra(cluster.inventory, before=_STATUS, cwd=tmp_path), 2)
+
+    assert "another clone had not committed" in read_status()
+    _revoked(cluster)
+    output = read_status()
+    assert _GONE in output and "another clone had not" not in output and "is revoked" not in output
+
+
+def test_patching_leaves_a_drained_broker_stopped(cluster, run):
+    _drained(cluster)
+    output = ended(run("patch_hosts"), 0, "Packages on @fake/kafka1")
+    assert "Packages on @fake/kafka3" not in output and _STARTS not in output
 
 
 def test_printed_option_unlocks_the_other_hosts(cluster, run):
