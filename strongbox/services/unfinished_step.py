@@ -107,14 +107,14 @@ class ProcedureStep:
 
 @operation()
 def _update_record(command: str, note: list[str], next_step: str = "") -> Commands:
-    """Run the command, if any. It is left out of the plan, as it changes nothing for good.
+    """Run the command, if any.
 
     + note: the lines that are printed if the run fails from now on
     + next_step: what the run ends with, once the command has succeeded
     """
     if state.is_executing:
         state.strongbox_failure_note = note  # type: ignore[attr-defined]
-        if command:
-            yield StringCommand(command)
-        if next_step:
-            add_next_step(next_step)
+    if command:
+        yield StringCommand(command)
+    if state.is_executing and next_step:
+        add_next_step(next_step)
