@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from strongbox_messages import Reader, Writer, signing_key
+from strongbox_messages import Decryptor, Encryptor, signing_key
 from strongbox_messages.custody import age
 
 SIZES = (100, 1024)  # bytes
@@ -34,7 +34,7 @@ def ours() -> Bench:
             "strongbox.writer.key.file": str(key),
             "strongbox.writers.orders": f"payments:{signing_key.create(key)}",
         }
-        writer, reader = Writer(properties), Reader(properties)
+        writer, reader = Encryptor(properties), Decryptor(properties)
     return (
         "strongbox_messages",
         lambda value: writer.encrypt(value, "orders"),

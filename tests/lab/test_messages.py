@@ -101,7 +101,7 @@ def test_applications_exchange_encrypted_records_that_brokers_cannot_read(
         return result.stdout.splitlines()
 
     head, needed = keys()
-    assert head == f"{topic}:" and needed.startswith("  age:lab ") and ": 1 records" in needed
+    assert head == f"{topic}:" and needed.startswith("  age:lab ") and ": 1 record," in needed
     cluster.kafka("configs", "--alter", "--topic", topic, "--add-config", "cleanup.policy=compact")
     assert keys()[2:] == [
         "  compacted topic: old records can stay, and need their keys, indefinitely"

@@ -254,7 +254,7 @@ def test_key_is_not_disabled_while_topics_are_hidden_or_unreadable(
     later = Scan()
     later.add(b"\xf8SB\x02" + bytes(99), 0, 0)
     monkeypatch.setattr(topic_scan, "scan", lambda *_: later)
-    assert "unreadable:\n  version: 1 records" in disable(name), "a later version of the format"
+    assert "unreadable:\n  version: 1 record," in disable(name), "a later version of the format"
 
     def fail(topic: str, _: object) -> Scan:
         if topic == "deleted":

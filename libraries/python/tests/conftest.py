@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from pyrage import x25519
 
-from strongbox_messages import Reader, Writer, inlet, outlet, signing_key
+from strongbox_messages import Decryptor, Encryptor, _topic_decryptor, _topic_encryptor, signing_key
+from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody import build
-from strongbox_messages.custody.protocol import DataKey, NotServed
-from strongbox_messages.head import Head
+from strongbox_messages.custody.protocol import DataKey, KeyProviderError
 
 # Keep AWS's libraries from finding real credentials or contacting the metadata service.
 os.environ.update(
@@ -78,8 +78,8 @@ class Clock:
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     made = Clock()
-    monkeypatch.setattr(inlet, "monotonic", made)
-    monkeypatch.setattr(outlet, "monotonic", made)
+    monkeypatch.setattr(_topic_decryptor, "monotonic", made)
+    monkeypatch.setattr(_topic_encryptor, "monotonic", made)
     return made
 
 
@@ -87,7 +87,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 class Service:
     """A fake key service whose responses the test chooses. It records what it wrapped."""
 
-    says: Callable[[], NotServed | None] = lambda: None
+    says: Callable[[], KeyProviderError | None] = lambda: None
     version: str = "1"
     wrapped: dict[bytes, bytes] = field(default_factory=dict)
     made: int = 0
@@ -101,7 +101,7 @@ class Service:
         self.wrapped[name] = key
         return DataKey(key, self.version, name)
 
-    def unwrap(self, head: Head) -> bytes:
+    def unwrap(self, head: SessionHeader) -> bytes:
         self.opened += 1
         if answer := self.says():
             raise answer
@@ -111,18 +111,18 @@ class Service:
 @pytest.fixture
 def service(monkeypatch: pytest.MonkeyPatch) -> Service:
     made = Service()
-    monkeypatch.setattr(build, "_custodian", lambda *_: made)
+    monkeypatch.setattr(build, "_provider", lambda *_: made)
     return made
 
 
 @pytest.fixture
-def writer(properties: Properties) -> Writer:
-    return Writer(properties)
+def writer(properties: Properties) -> Encryptor:
+    return Encryptor(properties)
 
 
 @pytest.fixture
-def reader(properties: Properties) -> Iterator[Reader]:
-    made = Reader(properties)
+def reader(properties: Properties) -> Iterator[Decryptor]:
+    made = Decryptor(properties)
     yield made
     made.close()
 
@@ -135,12 +135,12 @@ def beside(monkeypatch: pytest.MonkeyPatch) -> None:
         def __init__(self, target: Callable[..., None], args: tuple[object, ...], **_: object):
             self.start = lambda: target(*args)
 
-    monkeypatch.setattr(outlet, "Thread", Beside)
+    monkeypatch.setattr(_topic_encryptor, "Thread", Beside)
 
 
-def waiting_on(reader: Reader, clock: Clock) -> Reader:
+def waiting_on(reader: Decryptor, clock: Clock) -> Decryptor:
     """Make the reader's waits advance the fake clock."""
-    for item in reader._inlets.values():
+    for item in reader._topics.values():
         item._closing = clock  # type: ignore[assignment]
     return reader
 

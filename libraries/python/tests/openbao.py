@@ -37,6 +37,7 @@ class OpenBao:
 
     address: str
     ca: Path
+    unseal_key: str = ""
 
     def call(
         self, path: str, method: str = "POST", caller: str = ROOT, **body: Any
@@ -104,7 +105,8 @@ def running(folder: Path, listen: tuple[str, int] = ("127.0.0.1", 0)) -> Iterato
                 raise AssertionError(f"OpenBao has not started:\n{said}")
             # Unread log output would block the server.
             threading.Thread(target=process.stdout.read, daemon=True).start()
-            found = OpenBao(f"https://127.0.0.1:{port}", next(folder.glob("*ca*.pem")))
+            unseal_key = said.partition("Unseal Key: ")[2].partition("\n")[0]
+            found = OpenBao(f"https://127.0.0.1:{port}", next(folder.glob("*ca*.pem")), unseal_key)
             found.call("sys/mounts/transit", type="transit")
             found.call("sys/auth/approle", type="approle")
             yield found

@@ -14,10 +14,16 @@ from conftest import Properties, in_child
 from moto.server import ThreadedMotoServer
 from servers import serving
 
-from strongbox_messages import Reader, Writer
+from strongbox_messages import Decryptor, Encryptor
+from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody.aws_kms import AwsKms
-from strongbox_messages.custody.protocol import Away, Closed, Denied, Disabled, NotServed
-from strongbox_messages.head import Head
+from strongbox_messages.custody.protocol import (
+    DamagedError,
+    DeniedError,
+    DisabledError,
+    KeyProviderError,
+    UnavailableError,
+)
 
 ARN = "arn:aws:kms:eu-central-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab"
 
@@ -65,8 +71,8 @@ def scripted(one_server: Scripted, monkeypatch: pytest.MonkeyPatch) -> Scripted:
     return one_server
 
 
-def _head(arn: str, wrapped: bytes) -> Head:
-    return Head(b"", "production", "orders", "", "aws-kms", arn, "", wrapped)
+def _head(arn: str, wrapped: bytes) -> SessionHeader:
+    return SessionHeader(b"", "production", "orders", "", "aws-kms", arn, "", wrapped)
 
 
 def test_message_round_trips_with_a_kms_key(
@@ -76,8 +82,8 @@ def test_message_round_trips_with_a_kms_key(
         "strongbox.keys.orders": f"aws-kms:{arn}",
         "strongbox.aws.endpoint": endpoint,
     }
-    value = Writer(properties).encrypt(b"hello", "orders")
-    assert Reader(properties).decrypt(value, "orders") == b"hello"
+    value = Encryptor(properties).encrypt(b"hello", "orders")
+    assert Decryptor(properties).decrypt(value, "orders") == b"hello"
 
 
 def test_wrapped_key_is_bound_to_domain_and_topic(endpoint: str, arn: str) -> None:
@@ -90,15 +96,15 @@ def test_wrapped_key_is_bound_to_domain_and_topic(endpoint: str, arn: str) -> No
         replace(head, domain="staging"),
         replace(head, wrapped=b"damaged"),
     ):
-        with pytest.raises(Closed, match="wrapped for another key, domain or topic"):
+        with pytest.raises(DamagedError, match="wrapped for another key, domain or topic"):
             kms.unwrap(other)
 
 
 def test_wrapped_key_over_the_kms_size_limit_counts_as_damaged(scripted: Scripted) -> None:
     scripted.answer = 400, {"__type": "ValidationException"}
-    with pytest.raises(Denied):
+    with pytest.raises(DeniedError):
         scripted.kms.unwrap(_head(ARN, bytes(6144)))
-    with pytest.raises(Closed, match="wrapped for another key"):
+    with pytest.raises(DamagedError, match="wrapped for another key"):
         scripted.kms.unwrap(_head(ARN, bytes(6145)))
 
 
@@ -116,32 +122,37 @@ def test_debug_logs_contain_no_data_key(
 @pytest.mark.parametrize(
     ("status", "code", "message", "kind"),
     [
-        (400, "AccessDeniedException", "User: x is not authorized", Denied),
-        (400, "DependencyTimeoutException", "", Away),
-        (400, "DisabledException", f"{ARN} is disabled.", Disabled),
-        (400, "DisabledException", f"{ARN} is pending deletion.", Disabled),
-        (400, "ExpiredTokenException", "The security token is expired", Away),
-        (400, "IncorrectKeyException", "", Closed),
-        (400, "InvalidCiphertextException", "", Closed),
-        (400, "InvalidKeyUsageException", "", Denied),
-        (400, "KMSInvalidStateException", f"{ARN} is pending deletion.", Disabled),
-        (400, "KMSInvalidStateException", f"{ARN} is pending replica deletion.", Disabled),
-        (400, "KMSInvalidStateException", "The external key is disabled.", Disabled),
-        (400, "KMSInvalidStateException", f"{ARN} is unavailable.", Away),
-        (400, "KMSInvalidStateException", "The external key store proxy timed out.", Away),
-        (400, "NotFoundException", f"Key '{ARN}' does not exist", Denied),
-        (400, "RequestAbortedException", "", Away),
-        (400, "ThrottlingException", "Rate exceeded", Away),
-        (400, "UnrecognizedClientException", "The security token is invalid", Away),
-        (403, "OptInRequired", "", Away),
-        (408, "RequestTimeoutException", "", Away),
-        (500, "KMSInternalException", "", Away),
-        (500, "KeyUnavailableException", "", Away),
-        (503, "ServiceUnavailable", "", Away),
+        (400, "AccessDeniedException", "User: x is not authorized", DeniedError),
+        (400, "DependencyTimeoutException", "", UnavailableError),
+        (400, "DisabledException", f"{ARN} is disabled.", DisabledError),
+        (400, "DisabledException", f"{ARN} is pending deletion.", DisabledError),
+        (400, "ExpiredTokenException", "The security token is expired", UnavailableError),
+        (400, "IncorrectKeyException", "", DamagedError),
+        (400, "InvalidCiphertextException", "", DamagedError),
+        (400, "InvalidKeyUsageException", "", DeniedError),
+        (400, "KMSInvalidStateException", f"{ARN} is pending deletion.", DisabledError),
+        (400, "KMSInvalidStateException", f"{ARN} is pending replica deletion.", DisabledError),
+        (400, "KMSInvalidStateException", "The external key is disabled.", DisabledError),
+        (400, "KMSInvalidStateException", f"{ARN} is unavailable.", UnavailableError),
+        (
+            400,
+            "KMSInvalidStateException",
+            "The external key store proxy timed out.",
+            UnavailableError,
+        ),
+        (400, "NotFoundException", f"Key '{ARN}' does not exist", DeniedError),
+        (400, "RequestAbortedException", "", UnavailableError),
+        (400, "ThrottlingException", "Rate exceeded", UnavailableError),
+        (400, "UnrecognizedClientException", "The security token is invalid", UnavailableError),
+        (403, "OptInRequired", "", UnavailableError),
+        (408, "RequestTimeoutException", "", UnavailableError),
+        (500, "KMSInternalException", "", UnavailableError),
+        (500, "KeyUnavailableException", "", UnavailableError),
+        (503, "ServiceUnavailable", "", UnavailableError),
     ],
 )
 def test_kms_error_codes_map_to_the_librarys_exceptions(
-    status: int, code: str, message: str, kind: type[NotServed], scripted: Scripted
+    status: int, code: str, message: str, kind: type[KeyProviderError], scripted: Scripted
 ) -> None:
     scripted.answer = status, {"__type": code, "message": message}
     with pytest.raises(kind) as refused:
@@ -167,7 +178,7 @@ def test_server_certificate_is_verified_even_if_the_ca_bundle_variable_is_empty(
 def test_unreachable_kms_is_an_outage(scripted: Scripted) -> None:
     with serving(lambda *_: (200, {})) as gone:
         pass
-    with pytest.raises(Away, match=r"no answer \(EndpointConnectionError\)"):
+    with pytest.raises(UnavailableError, match=r"no answer \(EndpointConnectionError\)"):
         AwsKms(gone).unwrap(_head(ARN, b"wrapped"))
 
 
@@ -179,7 +190,7 @@ def test_failing_credential_process_is_an_outage(
     config = tmp_path / "config"
     config.write_text(f"[default]\ncredential_process = {program}\n")
     monkeypatch.setenv("AWS_CONFIG_FILE", str(config))
-    with pytest.raises(Away, match="no usable AWS credentials") as away:
+    with pytest.raises(UnavailableError, match="no usable AWS credentials") as away:
         AwsKms("http://127.0.0.1:9").unwrap(_head(ARN, b"wrapped"))
     assert "canary" not in str(away.value)
 
@@ -190,7 +201,7 @@ def test_missing_web_identity_token_is_an_outage(
     _without_credentials(monkeypatch)
     monkeypatch.setenv("AWS_ROLE_ARN", "arn:aws:iam::111122223333:role/billing")
     monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(tmp_path / "missing"))
-    with pytest.raises(Away, match="no usable AWS credentials"):
+    with pytest.raises(UnavailableError, match="no usable AWS credentials"):
         AwsKms("http://127.0.0.1:9").unwrap(_head(ARN, b"wrapped"))
 
 
@@ -203,7 +214,7 @@ def test_failed_assume_role_is_an_outage(tmp_path: Path, monkeypatch: pytest.Mon
     refusal = b"<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>"
     with serving(lambda *_: (403, refusal), read=bytes) as sts:
         monkeypatch.setenv("AWS_ENDPOINT_URL_STS", sts)
-        with pytest.raises(Away, match=r"credentials \(AssumeRoleWithWebIdentity\)"):
+        with pytest.raises(UnavailableError, match=r"credentials \(AssumeRoleWithWebIdentity\)"):
             AwsKms("http://127.0.0.1:9").new_key(ARN, "production", "orders")
 
 
@@ -215,9 +226,9 @@ def _without_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_kms_response_for_another_key_than_configured_is_refused(scripted: Scripted) -> None:
     other = {"KeyId": ARN[:-1] + "c", "Plaintext": "AAAA", "CiphertextBlob": "AAAA"}
     scripted.answer = 200, other
-    with pytest.raises(Denied, match="names another key"):
+    with pytest.raises(DeniedError, match="names another key"):
         scripted.kms.unwrap(_head(ARN, b"wrapped"))
-    with pytest.raises(Denied, match="names another key"):
+    with pytest.raises(DeniedError, match="names another key"):
         scripted.kms.new_key(ARN, "production", "orders")
     context = {"strongbox:domain": "production", "strongbox:topic": "orders"}
     asked = [(body["KeyId"], body["EncryptionContext"]) for body in scripted.asked]
@@ -229,7 +240,7 @@ def test_key_version_is_the_kms_key_material_id(scripted: Scripted) -> None:
     scripted.answer = 200, {**made, "KeyMaterialId": "a1" * 32}
     assert scripted.kms.new_key(ARN, "production", "orders").version == "a1" * 32
     scripted.answer = 200, {**made, "Plaintext": "AAAA"}
-    with pytest.raises(Away):
+    with pytest.raises(UnavailableError):
         scripted.kms.new_key(ARN, "production", "orders")
 
 
@@ -239,9 +250,9 @@ def test_malformed_kms_responses_are_outages(
     status: int, content: object, scripted: Scripted
 ) -> None:
     scripted.answer = status, content
-    with pytest.raises(Away):
+    with pytest.raises(UnavailableError):
         scripted.kms.new_key(ARN, "production", "orders")
-    with pytest.raises(Away):
+    with pytest.raises(UnavailableError):
         scripted.kms.unwrap(_head(ARN, b"wrapped"))
 
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import threading
 from typing import Any
 
 import pytest
@@ -12,9 +14,20 @@ from confluent_kafka.serialization import (
     StringDeserializer,
     StringSerializer,
 )
-from conftest import Properties
+from conftest import Properties, Service
 
-from strongbox_messages import Reader, Refused, Stopped, Writer
+from strongbox_messages import (
+    AsyncDecryptingDeserializer,
+    AsyncEncryptingSerializer,
+    DecryptingDeserializer,
+    DecryptionError,
+    Decryptor,
+    EncryptingSerializer,
+    Encryptor,
+    StoppedError,
+    _topic_decryptor,
+)
+from strongbox_messages.custody.protocol import UnavailableError
 
 
 def _context(topic: str = "orders", headers: Any = None) -> SerializationContext:
@@ -22,7 +35,7 @@ def _context(topic: str = "orders", headers: Any = None) -> SerializationContext
 
 
 def test_confluent_kafka_serializer_and_deserializer_round_trip(
-    writer: Writer, reader: Reader
+    writer: Encryptor, reader: Decryptor
 ) -> None:
     serialize = writer.serializer(StringSerializer())
     deserialize = reader.deserializer(StringDeserializer())
@@ -30,14 +43,14 @@ def test_confluent_kafka_serializer_and_deserializer_round_trip(
     assert value and deserialize(value, _context()) == "grün"
     assert serialize(None, _context()) is None and deserialize(None, _context()) is None
     assert reader.deserializer()(writer.serializer()(b"x", _context()), _context()) == b"x"
-    with pytest.raises(Refused, match="topic"):
+    with pytest.raises(DecryptionError, match="topic"):
         deserialize(value[:-1], _context())
-    with pytest.raises(Stopped, match=r"strongbox.writers.invoices is missing"):
+    with pytest.raises(StoppedError, match=r"strongbox.writers.invoices is missing"):
         deserialize(value, _context("invoices"))
 
 
 def test_inner_deserializer_sees_only_listed_headers(
-    writer: Writer, properties: Properties
+    writer: Encryptor, properties: Properties
 ) -> None:
     seen: list[Any] = []
 
@@ -45,7 +58,7 @@ def test_inner_deserializer_sees_only_listed_headers(
         seen.append(context.headers)
         return value
 
-    reader = Reader({**properties, "strongbox.headers": "trace, tenant"})
+    reader = Decryptor({**properties, "strongbox.headers": "trace, tenant"})
     value = writer.encrypt(b"x", "orders")
     headers = [("schema", b"evil"), ("tenant", b"a"), ("tenant", b"b")]
     context = _context(headers=headers)
@@ -57,7 +70,7 @@ def test_inner_deserializer_sees_only_listed_headers(
 
 
 def test_topic_bound_serializer_for_aiokafka_encrypts_values(
-    writer: Writer, reader: Reader
+    writer: Encryptor, reader: Decryptor
 ) -> None:
     serialize = writer.for_topic("orders", lambda message: json.dumps(message).encode())
     assert reader.decrypt(serialize({"amount": 12}), "orders") == b'{"amount": 12}'
@@ -65,9 +78,99 @@ def test_topic_bound_serializer_for_aiokafka_encrypts_values(
 
 
 def test_tombstone_bypasses_the_inner_serializer_and_deserializer(
-    writer: Writer, reader: Reader
+    writer: Encryptor, reader: Decryptor
 ) -> None:
     assert writer.for_topic("orders", lambda message: json.dumps(message).encode())(None) is None
     serialize = writer.serializer(lambda message, _: json.dumps(message).encode())
     assert serialize(None, _context()) is None
     assert reader.deserializer(lambda value, _: json.loads(value))(None, _context()) is None
+
+
+@pytest.mark.parametrize("kind", [bytearray, memoryview])
+def test_bytes_like_values_are_encrypted_and_decrypted(kind: Any, properties: Properties) -> None:
+    """PySpark passes a binary column as a bytearray, and database drivers as a memoryview."""
+    properties["strongbox.clear.until.orders"] = "9999-12-31"
+    writer, reader = Encryptor(properties), Decryptor(properties)
+    value = writer.encrypt(kind(b"order"), "orders")
+    for given in (value, value, b"order"):  # a new session, a cached one, and plaintext
+        message = reader.decrypt(kind(given), "orders")
+        assert (type(message), message) == (bytes, b"order")
+    assert asyncio.run(reader.decrypt_async(kind(value), "orders")) == b"order"
+    value = EncryptingSerializer(writer, lambda text, _: kind(text.encode()))("order", _context())
+    assert DecryptingDeserializer(reader, StringDeserializer())(kind(value), _context()) == "order"
+
+
+async def _encode(text: str, _: Any) -> bytes:
+    return text.encode()
+
+
+async def _decode(data: bytes, _: Any) -> str:
+    return data.decode()
+
+
+@pytest.mark.parametrize("message", ["order", None])
+def test_asynchronous_serializers_are_awaited_also_for_a_tombstone(
+    writer: Encryptor, reader: Decryptor, message: str | None
+) -> None:
+    pairs = [
+        (writer.serializer(_encode), reader.deserializer(_decode)),
+        (
+            AsyncEncryptingSerializer(writer, StringSerializer()),
+            AsyncDecryptingDeserializer(reader, StringDeserializer()),
+        ),
+    ]
+    for serialize, deserialize in pairs:
+        value = asyncio.run(serialize(message, _context()))
+        assert (value is None) == (message is None)
+        assert asyncio.run(deserialize(value, _context())) == message
+
+
+def test_plain_function_may_return_an_awaitable(writer: Encryptor, reader: Decryptor) -> None:
+    def as_task(function: Any) -> Any:
+        return lambda *arguments: asyncio.ensure_future(function(*arguments))
+
+    async def round_trip() -> Any:
+        value = await writer.serializer(as_task(_encode))("order", _context())
+        return await reader.deserializer(as_task(_decode))(value, _context())
+
+    assert asyncio.run(round_trip()) == "order"
+
+
+@pytest.mark.parametrize("end", ["recovery", "close", "cancel"])
+def test_event_loop_keeps_running_while_the_key_service_is_unavailable(
+    end: str, service: Service, properties: Properties, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_topic_decryptor, "uniform", lambda *_: 0.01 if end == "recovery" else 1e6)
+    writer, reader = Encryptor(properties), Decryptor(properties)
+    callers = set()
+    service.says = lambda: callers.add(threading.current_thread())
+
+    async def consume() -> Any:
+        value = await AsyncEncryptingSerializer(writer)(b"order", _context())
+        assert callers and threading.current_thread() not in callers
+        service.says = lambda: UnavailableError("no answer")
+        task = asyncio.create_task(AsyncDecryptingDeserializer(reader)(value, _context()))
+        while not service.opened:
+            await asyncio.sleep(0.001)
+        assert not task.done()
+        if end == "recovery":
+            service.says = lambda: None
+            assert await task == b"order"
+        else:
+            reader.close() if end == "close" else task.cancel()
+            with pytest.raises(StoppedError if end == "close" else asyncio.CancelledError):
+                await task
+
+    asyncio.run(consume())
+
+
+def test_clients_cluster_id_resolver_reaches_the_inner_serializer(writer: Encryptor) -> None:
+    seen: list[Any] = []
+
+    class Registry(StringSerializer):  # type: ignore[misc]
+        set_cluster_id_resolver = set_async_cluster_id_resolver = seen.append
+
+    for inner in (None, Registry()):
+        EncryptingSerializer(writer, inner).set_cluster_id_resolver("sync")
+        AsyncEncryptingSerializer(writer, inner).set_async_cluster_id_resolver("async")
+    assert seen == ["sync", "async"]

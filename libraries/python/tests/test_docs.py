@@ -22,9 +22,17 @@ from confluent_kafka import (
 from confluent_kafka.error import ConsumeError
 from strongbox.roles.messages.settings import MessagesSettings
 
-from strongbox_messages import Reader, Writer, __main__, inlet, load, settings, signing_key
+from strongbox_messages import (
+    Decryptor,
+    Encryptor,
+    __main__,
+    _topic_decryptor,
+    load,
+    settings,
+    signing_key,
+)
 from strongbox_messages.custody.age import Age
-from strongbox_messages.custody.protocol import Away, Closed
+from strongbox_messages.custody.protocol import DamagedError, UnavailableError
 
 PROJECT = Path(__file__).parents[3]
 PAGES = ("docs/messages.md", "docs/messages-python.md", "libraries/python/README.md")
@@ -69,13 +77,13 @@ def _run(using: str, seen: Callable[[Any], None], broker: str = "") -> None:
 
 def test_example_without_a_cluster_encrypts_and_decrypts(answers: dict[str, str]) -> None:
     printed: list[Any] = []
-    _run("reader.decrypt(value, ", printed.append)
+    _run("decryptor.decrypt(value, ", printed.append)
     assert printed[1] == b'{"amount": 12}' not in printed[0]
 
 
 def test_readme_example_runs(answers: dict[str, str]) -> None:
     printed: list[Any] = []
-    _run("Reader(settings).decrypt(", printed.append)
+    _run('properties").decrypt(', printed.append)
     assert printed == [b"hello"]
 
 
@@ -117,12 +125,12 @@ def test_confluent_kafka_example_runs_and_dead_letters_a_refused_record(
 
     monkeypatch.setattr(DeserializingConsumer, "poll", poll_after_a_wait)
     broker = _broker(producer)
-    _run("SerializingProducer(", print, broker)
+    _run('key="o1", value=\'{', print, broker)
     known = load("messages.properties")
     public = signing_key.create(Path("new.pem"))
     new = {**known, "strongbox.writer": "new", "strongbox.writer.key.file": "new.pem"}
-    stranger, damaged = Writer(new).encrypt(b"stranger", "orders"), b"damaged"
-    for value in (None, damaged, stranger, Writer(known).encrypt(b"last", "orders")):
+    stranger, damaged = Encryptor(new).encrypt(b"stranger", "orders"), b"damaged"
+    for value in (None, damaged, stranger, Encryptor(known).encrypt(b"last", "orders")):
         producer.produce("orders", value, "o1")  # the same key, so one partition
     assert producer.flush(30) == 0
     printed: list[Any] = []
@@ -144,7 +152,7 @@ def test_confluent_kafka_example_runs_and_dead_letters_a_refused_record(
     assert values == [damaged, stranger]
     writers = f"{known['strongbox.writers.orders']}, new:{public}"
     later = {"strongbox.writers.orders": writers, "strongbox.renamed.orders.refused": "orders"}
-    assert Reader({**known, **later}).decrypt(stranger, "orders.refused") == b"stranger"
+    assert Decryptor({**known, **later}).decrypt(stranger, "orders.refused") == b"stranger"
 
 
 def test_aiokafka_example_commits_only_decrypted_records(
@@ -157,7 +165,9 @@ def test_aiokafka_example_commits_only_decrypted_records(
 
     def seen(message: Any) -> None:
         printed.append(message)
-        producer.produce("orders", Writer(load("messages.properties")).encrypt(b"last", "orders"))
+        producer.produce(
+            "orders", Encryptor(load("messages.properties")).encrypt(b"last", "orders")
+        )
         assert producer.flush(30) == 0
         loop, task = asyncio.get_running_loop(), asyncio.current_task()
         assert task
@@ -165,10 +175,12 @@ def test_aiokafka_example_commits_only_decrypted_records(
         def unwrap(*arguments: object) -> bytes:
             asked.append(arguments)
             loop.call_soon_threadsafe(task.cancel)
-            raise Away("no answer") if len(asked) == 1 else Closed("it asked again")
+            raise (
+                UnavailableError("no answer") if len(asked) == 1 else DamagedError("it asked again")
+            )
 
         monkeypatch.setattr(Age, "unwrap", unwrap)
-        monkeypatch.setattr(inlet, "uniform", lambda *_: 60)  # seconds until the retry
+        monkeypatch.setattr(_topic_decryptor, "uniform", lambda *_: 60)  # seconds until the retry
 
     with pytest.raises(asyncio.CancelledError):
         _run("AIOKafkaConsumer(", seen, broker)

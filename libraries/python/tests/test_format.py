@@ -11,23 +11,23 @@ from conftest import Properties, Service
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from strongbox_messages import Reader, Refused, Writer
-from strongbox_messages.head import Head, parse, split
+from strongbox_messages import DecryptionError, Decryptor, Encryptor
+from strongbox_messages._session_header import SessionHeader, parse, split
 
 
-def test_messages_of_any_size_round_trip(writer: Writer, reader: Reader) -> None:
+def test_messages_of_any_size_round_trip(writer: Encryptor, reader: Decryptor) -> None:
     for message in (b"", b"x", b"\xf8SB\x01", b"a" * 100_000):
         value = writer.encrypt(message, "orders")
         assert value is not None and (len(message) < 5 or message not in value)
         assert reader.decrypt(value, "orders") == message
 
 
-def test_tombstone_is_not_encrypted(writer: Writer, reader: Reader) -> None:
+def test_tombstone_is_not_encrypted(writer: Encryptor, reader: Decryptor) -> None:
     assert writer.encrypt(None, "orders") is None
     assert reader.decrypt(None, "orders") is None
 
 
-def test_record_truncated_at_any_byte_is_refused(writer: Writer, reader: Reader) -> None:
+def test_record_truncated_at_any_byte_is_refused(writer: Encryptor, reader: Decryptor) -> None:
     value = writer.encrypt(b"hello", "orders")
     head = len(split(value))
 
@@ -41,7 +41,7 @@ def test_record_truncated_at_any_byte_is_refused(writer: Writer, reader: Reader)
 
 
 def test_record_with_any_byte_changed_is_refused(service: Service, properties: Properties) -> None:
-    writer, reader = Writer(properties), Reader(properties)
+    writer, reader = Encryptor(properties), Decryptor(properties)
     value = writer.encrypt(b"hello", "orders")
     head = len(split(value))
     bits = Random(1)
@@ -59,7 +59,7 @@ def test_arbitrary_bytes_parse_or_are_refused(data: bytes) -> None:
     for value in (data, b"\xf8SB\x01" + data, b"\xf8SB\x01\x00\xa0\x00" + data):
         try:
             parsed = parse(split(value))
-        except Refused:
+        except DecryptionError:
             continue
         assert parsed.head.pack() == parsed.bound
 
@@ -70,7 +70,7 @@ _name = st.text("abcXYZ019._-", min_size=1, max_size=64)
 @settings(max_examples=50, deadline=None, derandomize=True)
 @given(
     st.builds(
-        Head,
+        SessionHeader,
         salt=st.binary(min_size=16, max_size=16),
         domain=_name,
         topic=_name,
@@ -81,18 +81,18 @@ _name = st.text("abcXYZ019._-", min_size=1, max_size=64)
         wrapped=st.binary(min_size=1, max_size=300),
     )
 )
-def test_record_header_survives_a_pack_and_parse_round_trip(head: Head) -> None:
+def test_record_header_survives_a_pack_and_parse_round_trip(head: SessionHeader) -> None:
     assert parse(head.pack() + bytes(32 + 64)).head == head
 
 
 def _reason(call: Callable[[], object]) -> str:
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(DecryptionError) as refused:
         call()
     return refused.value.reason
 
 
 def test_oversized_or_empty_header_fields_are_refused() -> None:
-    good = Head(bytes(16), "production", "orders", "payments", "age", "a", "", b"x")
+    good = SessionHeader(bytes(16), "production", "orders", "payments", "age", "a", "", b"x")
     for bad in ({"domain": ""}, {"topic": "a b"}, {"wrapped": b""}, {"wrapped": bytes(16385)}):
         with pytest.raises(
             ValueError, match=r"is too long for the record format|has at most 16384 bytes"

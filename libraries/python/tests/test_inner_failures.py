@@ -14,7 +14,7 @@ from confluent_kafka import DeserializingConsumer, Producer, TopicPartition
 from confluent_kafka.error import ValueDeserializationError
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from strongbox_messages import Reader, Writer
+from strongbox_messages import Decryptor, Encryptor
 
 CANARY = "Erika Example"
 CONTEXT = SerializationContext("orders", MessageField.VALUE)
@@ -69,7 +69,7 @@ def _assert_no_plaintext(error: BaseException) -> None:
 
 @pytest.mark.parametrize(("parse", "kind"), FAILURES)
 def test_inner_deserializer_failure_is_raised_without_plaintext(
-    writer: Writer, reader: Reader, parse: Callable[[bytes], Any], kind: type[Exception]
+    writer: Encryptor, reader: Decryptor, parse: Callable[[bytes], Any], kind: type[Exception]
 ) -> None:
     value = writer.encrypt(CANARY.encode(), "orders")
     with pytest.raises(kind) as raised:
@@ -86,7 +86,7 @@ def test_inner_deserializer_failure_is_raised_without_plaintext(
 
 @pytest.mark.parametrize(("render", "kind"), FAILURES)
 def test_inner_serializer_failure_is_raised_without_plaintext(
-    writer: Writer, render: Callable[[bytes], Any], kind: type[Exception]
+    writer: Encryptor, render: Callable[[bytes], Any], kind: type[Exception]
 ) -> None:
     with pytest.raises(kind) as raised:
         writer.serializer(lambda message, _: render(message))(CANARY.encode(), CONTEXT)
@@ -95,8 +95,17 @@ def test_inner_serializer_failure_is_raised_without_plaintext(
         writer.for_topic("orders", render)(CANARY.encode())
     _assert_no_plaintext(raised.value)
 
+    async def render_later(message: bytes, _: Any) -> Any:
+        return render(message)
 
-def test_error_names_the_exception_classes_and_source_lines(writer: Writer, reader: Reader) -> None:
+    with pytest.raises(kind) as raised:
+        asyncio.run(writer.serializer(render_later)(CANARY.encode(), CONTEXT))
+    _assert_no_plaintext(raised.value)
+
+
+def test_error_names_the_exception_classes_and_source_lines(
+    writer: Encryptor, reader: Decryptor
+) -> None:
     deserialize = reader.deserializer(lambda message, _: _with_context(message))
     expected = r"InvalidOrderError at \S+test_inner_failures.py:\d+, caused by ValueError at"
     with pytest.raises(InvalidOrderError, match=expected):
@@ -105,14 +114,14 @@ def test_error_names_the_exception_classes_and_source_lines(writer: Writer, read
 
 @pytest.mark.parametrize("message", [b"null", b"null\n", b""])
 def test_message_that_deserializes_to_none_is_not_treated_as_a_failure(
-    writer: Writer, reader: Reader, message: bytes
+    writer: Encryptor, reader: Decryptor, message: bytes
 ) -> None:
     deserialize = reader.deserializer(lambda data, _: json.loads(data) if data else None)
     assert deserialize(writer.encrypt(message, "orders"), CONTEXT) is None
 
 
 def test_consumers_deserialization_error_carries_only_the_ciphertext(
-    writer: Writer, reader: Reader
+    writer: Encryptor, reader: Decryptor
 ) -> None:
     producer = Producer({"test.mock.num.brokers": 1, "log_level": 0})
     (broker,) = producer.list_topics("orders", 30).brokers.values()

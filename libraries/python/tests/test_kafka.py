@@ -17,14 +17,22 @@ from confluent_kafka.error import ValueDeserializationError
 from confluent_kafka.serialization import StringDeserializer, StringSerializer
 from conftest import Properties, Service
 
-from strongbox_messages import Reader, Refused, SettingsError, Stopped, Writer, __main__, topic_scan
-from strongbox_messages.custody.protocol import Away
+from strongbox_messages import (
+    DecryptionError,
+    Decryptor,
+    Encryptor,
+    SettingsError,
+    StoppedError,
+    __main__,
+    topic_scan,
+)
+from strongbox_messages.custody.protocol import UnavailableError
 
 
 def test_messages_round_trip_and_the_keys_command_lists_their_keys(
     properties: Properties, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    writer, reader = Writer(properties), Reader(properties)
+    writer, reader = Encryptor(properties), Decryptor(properties)
     producer = SerializingProducer(
         {
             "test.mock.num.brokers": 1,
@@ -52,7 +60,7 @@ def test_messages_round_trip_and_the_keys_command_lists_their_keys(
     assert [consumer.poll(30).value() for _ in range(3)] == ["first", None, "second"]
     with pytest.raises(ValueDeserializationError) as refused:
         consumer.poll(30)
-    assert isinstance(refused.value.exception, Refused)
+    assert isinstance(refused.value.exception, DecryptionError)
     assert refused.value.kafka_message.offset() == 3
     consumer.close()
 
@@ -60,9 +68,9 @@ def test_messages_round_trip_and_the_keys_command_lists_their_keys(
     client.write_text(f"bootstrap.servers = {bootstrap}\n")
     assert __main__.main(["keys", "orders", "--client", str(client)]) == 0
     lines = capsys.readouterr().out.splitlines()
-    version = writer._outlets["orders"]._session.key.version  # type: ignore[union-attr]
+    version = writer._topics["orders"]._session.key.version  # type: ignore[union-attr]
     assert lines == [
-        "null: 1 records, 1970-01-02 00:00 to 1970-01-02 00:00, partitions 0",
+        "null: 1 record, 1970-01-02 00:00 to 1970-01-02 00:00, partitions 0",
         f"age:orders-2026 {version}: 3 records, 1970-01-01 01:00 to 1970-01-02 00:00, partitions 0",
     ]
 
@@ -70,7 +78,7 @@ def test_messages_round_trip_and_the_keys_command_lists_their_keys(
 def test_offset_is_not_committed_for_a_record_that_waits_for_its_key(
     service: Service, properties: Properties
 ) -> None:
-    writer, reader = Writer(properties), Reader(properties)
+    writer, reader = Encryptor(properties), Decryptor(properties)
     producer = Producer({"test.mock.num.brokers": 1, "log_level": 0})
     (broker,) = producer.list_topics("orders", 30).brokers.values()
     producer.produce("orders", writer.encrypt(b"hello", "orders"), partition=0)
@@ -84,9 +92,9 @@ def test_offset_is_not_committed_for_a_record_that_waits_for_its_key(
     told = {"enable.auto.offset.store": False, "value.deserializer": reader.deserializer()}
     consumer = DeserializingConsumer({**client, **told})
     consumer.assign([TopicPartition("orders", 0, 0)])
-    service.says = lambda: Away("no answer")
+    service.says = lambda: UnavailableError("no answer")
     reader.close()
-    with pytest.raises(Stopped):
+    with pytest.raises(StoppedError):
         consumer.poll(30)
     consumer.close()
     asking = Consumer(client)

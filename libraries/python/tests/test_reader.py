@@ -8,12 +8,25 @@ from datetime import datetime, timedelta, timezone
 import pytest
 from conftest import HANGS_S, Clock, Properties, Service, in_child, waiting_on
 
-from strongbox_messages import Reader, Refused, SettingsError, Stopped, Writer, inlet
-from strongbox_messages.custody.protocol import Away, Closed, Denied, Disabled, NotServed
+from strongbox_messages import (
+    DecryptionError,
+    Decryptor,
+    Encryptor,
+    SettingsError,
+    StoppedError,
+    _topic_decryptor,
+)
+from strongbox_messages.custody.protocol import (
+    DamagedError,
+    DeniedError,
+    DisabledError,
+    KeyProviderError,
+    UnavailableError,
+)
 
 
 def _records(properties: Properties, sessions: int) -> list[bytes]:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     values = []
     for _ in range(sessions):
         writer.reset()
@@ -21,14 +34,14 @@ def _records(properties: Properties, sessions: int) -> list[bytes]:
     return values
 
 
-@pytest.mark.parametrize("answer", [Away, Denied])
+@pytest.mark.parametrize("answer", [UnavailableError, DeniedError])
 def test_reader_waits_out_a_key_service_outage_of_hours(
-    answer: type[NotServed], service: Service, clock: Clock, properties: Properties
+    answer: type[KeyProviderError], service: Service, clock: Clock, properties: Properties
 ) -> None:
     (value,) = _records(properties, 1)
     back = clock.now + 10 * 3600
     service.says = lambda: answer("away") if clock.now < back else None
-    assert waiting_on(Reader(properties), clock).decrypt(value, "orders") == b"hello"
+    assert waiting_on(Decryptor(properties), clock).decrypt(value, "orders") == b"hello"
     assert back <= clock.now < back + 30
     assert service.opened < 10 * 3600 / 15 + 10  # retries are rate-limited
 
@@ -38,12 +51,12 @@ def test_denied_reader_waits_and_logs_how_to_skip_the_records(
 ) -> None:
     (value,) = _records(properties, 1)
     back = clock.now + 10
-    service.says = lambda: Denied("no such key") if clock.now < back else None
-    waiting_on(Reader(properties), clock).decrypt(value, "orders")
+    service.says = lambda: DeniedError("no such key") if clock.now < back else None
+    waiting_on(Decryptor(properties), clock).decrypt(value, "orders")
     assert caplog.messages[0] == (
         "topic orders: decryption is waiting for the key service: no such key. If that cannot be "
         "fixed, skip records and restart: for all records of this key, remove it from "
-        f"strongbox.keys.TOPIC; for this writer session only, add {value[7:23].hex()} to "
+        f"strongbox.keys.orders; for this writer session only, add {value[7:23].hex()} to "
         "strongbox.skip.sessions"
     )
 
@@ -52,8 +65,10 @@ def test_session_in_skip_sessions_is_refused_while_other_sessions_of_its_key_are
     service: Service, properties: Properties
 ) -> None:
     skipped, other = _records(properties, 2)
-    reader = Reader({**properties, "strongbox.skip.sessions": f"{'0' * 32}, {skipped[7:23].hex()}"})
-    with pytest.raises(Refused, match=r"refused \(skipped\): session [0-9a-f]{32} is in"):
+    reader = Decryptor(
+        {**properties, "strongbox.skip.sessions": f"{'0' * 32}, {skipped[7:23].hex()}"}
+    )
+    with pytest.raises(DecryptionError, match=r"refused \(skipped\): session [0-9a-f]{32} is in"):
         reader.decrypt(skipped, "orders")
     assert service.opened == 0
     assert reader.decrypt(other, "orders") == b"hello"
@@ -64,18 +79,18 @@ def test_record_is_read_if_its_key_is_re_enabled_within_the_grace_period(
 ) -> None:
     (value,) = _records(properties, 1)
     seen = clock.now + 140
-    service.says = lambda: Disabled("not now") if clock.now < seen else None
-    assert waiting_on(Reader(properties), clock).decrypt(value, "orders") == b"hello"
+    service.says = lambda: DisabledError("not now") if clock.now < seen else None
+    assert waiting_on(Decryptor(properties), clock).decrypt(value, "orders") == b"hello"
 
 
 def test_record_with_a_disabled_key_is_refused_after_three_minutes_and_later_ones_without_delay(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
     values = _records(properties, 2)
-    service.says = lambda: Disabled("disabled")
-    reader, start = waiting_on(Reader(properties), clock), clock.now
+    service.says = lambda: DisabledError("disabled")
+    reader, start = waiting_on(Decryptor(properties), clock), clock.now
     for value in values:
-        with pytest.raises(Refused, match=r"refused \(unwrap\): disabled"):
+        with pytest.raises(DecryptionError, match=r"refused \(unwrap\): disabled"):
             reader.decrypt(value, "orders")
         assert 180 <= clock.now - start < 220  # before its consumer has to leave the group
 
@@ -86,27 +101,27 @@ def test_outage_does_not_count_towards_the_grace_period_of_a_disabled_key(
     (value,) = _records(properties, 1)
     back, seen = clock.now + 1000, clock.now + 1200
 
-    def says() -> NotServed | None:
+    def says() -> KeyProviderError | None:
         if clock.now < back:
-            return Away("away")
-        return Disabled("disabled") if clock.now < seen else None
+            return UnavailableError("away")
+        return DisabledError("disabled") if clock.now < seen else None
 
     service.says = says
-    assert waiting_on(Reader(properties), clock).decrypt(value, "orders") == b"hello"
+    assert waiting_on(Decryptor(properties), clock).decrypt(value, "orders") == b"hello"
 
 
 def test_data_key_that_cannot_be_unwrapped_is_refused_and_the_refusal_is_cached(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
     (value,) = _records(properties, 1)
-    reader = waiting_on(Reader(properties), clock)
-    service.says = lambda: Closed("not made by it")
+    reader = waiting_on(Decryptor(properties), clock)
+    service.says = lambda: DamagedError("not made by it")
     for _ in range(1000):
-        with pytest.raises(Refused, match="not made by it"):
+        with pytest.raises(DecryptionError, match="not made by it"):
             reader.decrypt(value, "orders")
     assert service.opened == 1
     service.says = lambda: None
-    clock.now += inlet.KEEP_REFUSED
+    clock.now += _topic_decryptor.REFUSAL_TTL
     assert reader.decrypt(value, "orders") == b"hello"
 
 
@@ -114,11 +129,11 @@ def test_replay_of_30_days_of_50_producers_needs_at_most_1500_unwraps(
     service: Service, clock: Clock, beside: None, properties: Properties
 ) -> None:
     """Each writer sends one message an hour."""
-    writers, values = [Writer(properties) for _ in range(50)], []
+    writers, values = [Encryptor(properties) for _ in range(50)], []
     for _ in range(30 * 24):
         values += [writer.encrypt(b"hello", "orders") for writer in writers]
         clock.now += 3600
-    reader = Reader(properties)
+    reader = Decryptor(properties)
     assert all(reader.decrypt(value, "orders") == b"hello" for value in values)
     assert 1000 < service.opened <= 1500
 
@@ -126,20 +141,20 @@ def test_replay_of_30_days_of_50_producers_needs_at_most_1500_unwraps(
 def test_key_caches_are_bounded_in_size_and_time(
     service: Service, clock: Clock, properties: Properties, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(inlet, "OPENED", 3)
-    monkeypatch.setattr(inlet, "REFUSED", 3)
+    monkeypatch.setattr(_topic_decryptor, "MAX_SESSIONS", 3)
+    monkeypatch.setattr(_topic_decryptor, "MAX_REFUSALS", 3)
     values = _records(properties, 10)
-    reader = Reader(properties)
+    reader = Decryptor(properties)
     for value in values:
         reader.decrypt(value, "orders")
-        with pytest.raises(Refused):
+        with pytest.raises(DecryptionError):
             reader.decrypt(value[:7] + b"\x00" * 16 + value[23:], "orders")
-    orders = reader._inlets["orders"]
-    assert (len(orders._opened), len(orders._refused)) == (3, 3)
-    service.says = lambda: Closed("not made by it")
+    orders = reader._topics["orders"]
+    assert (len(orders._sessions), len(orders._refusals)) == (3, 3)
+    service.says = lambda: DamagedError("not made by it")
     assert reader.decrypt(values[-1], "orders") == b"hello"
-    clock.now += inlet.KEEP
-    with pytest.raises(Refused):
+    clock.now += _topic_decryptor.SESSION_TTL
+    with pytest.raises(DecryptionError):
         reader.decrypt(values[-1], "orders")
 
 
@@ -147,12 +162,12 @@ def test_close_interrupts_a_waiting_reader_with_stopped(
     service: Service, properties: Properties
 ) -> None:
     (value,) = _records(properties, 1)
-    reader = Reader(properties)
+    reader = Decryptor(properties)
     asked = threading.Event()
 
-    def says() -> NotServed:
+    def says() -> KeyProviderError:
         asked.set()
-        return Away("away")
+        return UnavailableError("away")
 
     service.says = says
     caught: list[BaseException] = []
@@ -162,7 +177,7 @@ def test_close_interrupts_a_waiting_reader_with_stopped(
             reader.decrypt(value, "orders")
         except Exception as error:
             caught.append(error)
-        except Stopped as error:
+        except StoppedError as error:
             caught.append(error)
 
     thread = threading.Thread(target=consume)
@@ -170,14 +185,14 @@ def test_close_interrupts_a_waiting_reader_with_stopped(
     assert asked.wait(HANGS_S)
     reader.close()
     thread.join(HANGS_S)
-    assert [type(error) for error in caught] == [Stopped]
+    assert [type(error) for error in caught] == [StoppedError]
 
 
 def test_concurrent_threads_share_one_unwrap_request(
     service: Service, properties: Properties
 ) -> None:
     (value,) = _records(properties, 1)
-    reader, together, read = Reader(properties), threading.Barrier(8), []
+    reader, together, read = Decryptor(properties), threading.Barrier(8), []
 
     def consume() -> None:
         together.wait(HANGS_S)
@@ -193,20 +208,20 @@ def test_concurrent_threads_share_one_unwrap_request(
 
 def test_plaintext_is_accepted_only_until_the_configured_date(properties: Properties) -> None:
     today = datetime.now(timezone.utc).date()
-    with pytest.raises(Refused, match="not encrypted"):
-        Reader(properties).decrypt(b'{"a": 1}', "orders")
-    reader = Reader({**properties, "strongbox.clear.until.orders": str(today + timedelta(1))})
+    with pytest.raises(DecryptionError, match="not encrypted"):
+        Decryptor(properties).decrypt(b'{"a": 1}', "orders")
+    reader = Decryptor({**properties, "strongbox.clear.until.orders": str(today + timedelta(1))})
     assert reader.decrypt(b'{"a": 1}', "orders") == b'{"a": 1}'
-    assert reader.clear_taken == {"orders": 1}
-    over = Reader({**properties, "strongbox.clear.until.orders": str(today - timedelta(1))})
-    with pytest.raises(Refused, match="not encrypted"):
+    assert reader.plaintext_counts == {"orders": 1}
+    over = Decryptor({**properties, "strongbox.clear.until.orders": str(today - timedelta(1))})
+    with pytest.raises(DecryptionError, match="not encrypted"):
         over.decrypt(b'{"a": 1}', "orders")
 
 
 def test_damaged_record_is_refused_even_while_plaintext_is_accepted(properties: Properties) -> None:
     (value,) = _records(properties, 1)
-    reader = Reader({**properties, "strongbox.clear.until.orders": "9999-12-31"})
-    with pytest.raises(Refused, match="malformed"):
+    reader = Decryptor({**properties, "strongbox.clear.until.orders": "9999-12-31"})
+    with pytest.raises(DecryptionError, match="malformed"):
         reader.decrypt(value[:100], "orders")
 
 
@@ -214,7 +229,7 @@ def test_mirrored_topic_is_decrypted_only_if_its_renaming_is_declared(
     service: Service, properties: Properties
 ) -> None:
     (value,) = _records(properties, 1)
-    reader = Reader({**properties, "strongbox.renamed.source.orders": "orders"})
+    reader = Decryptor({**properties, "strongbox.renamed.source.orders": "orders"})
     assert reader.decrypt(value, "source.orders") == b"hello"
     with pytest.raises(SettingsError, match=r"strongbox.writers.other.orders is missing"):
         reader.decrypt(value, "other.orders")
@@ -222,17 +237,17 @@ def test_mirrored_topic_is_decrypted_only_if_its_renaming_is_declared(
 
 def test_reader_keeps_working_after_fork(service: Service, properties: Properties) -> None:
     known, new = _records(properties, 2)
-    reader = Reader(properties)
+    reader = Decryptor(properties)
     reader.decrypt(known, "orders")
-    with reader._inlets["orders"]._lock:  # as if another thread held it
+    with reader._topics["orders"]._lock:  # as if another thread held it
         assert in_child(lambda: reader.decrypt(known, "orders")) == b"hello"
         assert in_child(lambda: reader.decrypt(new, "orders")) == b"hello"
 
 
 def test_undeclared_topic_raises_a_settings_error(properties: Properties) -> None:
     with pytest.raises(SettingsError, match=r"strongbox.writers.invoices is missing"):
-        Reader(properties).decrypt(b"", "invoices")
+        Decryptor(properties).decrypt(b"", "invoices")
     properties["strongbox.keys.invoices"] = "age:orders-2026"
     properties["strongbox.renamed.source.invoices"] = "invoices"
     with pytest.raises(SettingsError, match=r"strongbox.writers.invoices is missing"):
-        Reader(properties)
+        Decryptor(properties)

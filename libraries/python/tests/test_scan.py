@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 from conftest import Properties, Service
 
-from strongbox_messages import Writer, __main__
+from strongbox_messages import Encryptor, __main__
 from strongbox_messages.scan import Needed, Records, Scan
 
 
 def test_scan_counts_records_per_key_without_decrypting(
     service: Service, properties: Properties
 ) -> None:
-    writer, scan = Writer(properties), Scan()
+    writer, scan = Encryptor(properties), Scan()
     value = writer.encrypt(b"hello", "orders")
     for timestamp, partition in ((20, 0), (10, 2), (30, 0)):
         scan.add(value, timestamp, partition)
@@ -22,7 +22,7 @@ def test_scan_counts_records_per_key_without_decrypting(
     scan.add(b"{}", 50, 1)
     scan.add(b"\xf8SB\x01", 60, 1)
     service.version = "2"
-    other = Writer(properties).encrypt(b"", "orders")
+    other = Encryptor(properties).encrypt(b"", "orders")
     assert value and other
     scan.add(b"\0\xf8SB\x01" + value + other + value, 70, 3)  # as Kafka Streams has them
     assert scan.needed == {

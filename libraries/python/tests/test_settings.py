@@ -11,8 +11,8 @@ import pytest
 from conftest import Properties, Service
 from servers import Transit, certificate, serving
 
-from strongbox_messages import Reader, SettingsError, Writer, custody, load, secret_file
-from strongbox_messages.head import parse, split
+from strongbox_messages import Decryptor, Encryptor, SettingsError, custody, load, secret_file
+from strongbox_messages._session_header import parse, split
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ from strongbox_messages.head import parse, split
 def test_invalid_setting_is_refused_by_reader_and_writer(
     change: Properties, says: str, properties: Properties
 ) -> None:
-    for make in (Reader, Writer):
+    for make in (Decryptor, Encryptor):
         with pytest.raises(SettingsError, match=says):
             make({**properties, **change})
 
@@ -88,21 +88,21 @@ def test_reader_names_a_missing_required_setting(
 ) -> None:
     del properties[missing]
     with pytest.raises(SettingsError, match=says):
-        Reader(properties)
+        Decryptor(properties)
 
 
 @pytest.mark.parametrize("missing", ["strongbox.writer", "strongbox.writer.key.file"])
 def test_writer_names_a_missing_required_setting(missing: str, properties: Properties) -> None:
     del properties[missing]
     with pytest.raises(SettingsError, match=f"^{missing} is missing"):
-        Writer(properties)
+        Encryptor(properties)
 
 
 def test_writer_without_recipients_for_a_topic_cannot_encrypt_for_it(
     properties: Properties,
 ) -> None:
     properties["strongbox.keys.invoices"] = "age:invoices"
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     assert writer.encrypt(b"hello", "orders")
     with pytest.raises(SettingsError, match=r"strongbox.age.recipients.invoices is missing"):
         writer.encrypt(b"hello", "invoices")
@@ -110,10 +110,10 @@ def test_writer_without_recipients_for_a_topic_cannot_encrypt_for_it(
 
 @pytest.mark.parametrize(
     ("setting", "kind"),
-    [("strongbox.writer.key.file", Writer), ("strongbox.age.identity.file", Reader)],
+    [("strongbox.writer.key.file", Encryptor), ("strongbox.age.identity.file", Decryptor)],
 )
 def test_world_readable_invalid_or_missing_secret_file_is_refused(
-    setting: str, kind: type[Writer] | type[Reader], properties: Properties, tmp_path: Path
+    setting: str, kind: type[Encryptor] | type[Decryptor], properties: Properties, tmp_path: Path
 ) -> None:
     file = Path(properties[setting])
     file.chmod(0o644)
@@ -139,7 +139,7 @@ def test_longest_matching_topic_prefix_setting_applies(
         "strongbox.writers.shop-*": properties["strongbox.writers.orders"],
         "strongbox.join.secret.file": "joins",  # what only Kafka Streams needs
     }
-    writer, reader = Writer(properties), Reader(properties)
+    writer, reader = Encryptor(properties), Decryptor(properties)
     for topic, key in (("shop-ab", "own"), ("shop-abc", "long"), ("shop-b", "short")):
         value = writer.encrypt(b"hello", topic)
         assert parse(split(value)).head.key_id == f"transit/{key}"
@@ -155,13 +155,13 @@ def test_secret_file_mode_is_not_checked_on_a_system_without_modes(
 ) -> None:
     (tmp_path / "payments.pem").chmod(0o666)
     monkeypatch.setattr(secret_file, "_HAS_MODES", False)
-    assert Writer(properties).encrypt(b"hello", "orders")
+    assert Encryptor(properties).encrypt(b"hello", "orders")
 
 
 def test_tilde_in_a_path_is_not_expanded(properties: Properties) -> None:
     properties["strongbox.writer.key.file"] = "~/payments.pem"
     with pytest.raises(SettingsError, match=r"signing key ~/payments.pem: No such file"):
-        Writer(properties)
+        Encryptor(properties)
 
 
 def test_properties_file_is_loaded_and_a_malformed_one_is_refused(tmp_path: Path) -> None:
@@ -219,7 +219,7 @@ def test_files_with_a_byte_order_mark_or_in_utf_16_are_read(
         for each in (file, token, ca, tmp_path / "reader.age", tmp_path / "payments.pem"):
             each.write_bytes(saved(each.read_text()))
         assert load(file) == properties
-        writer, reader = Writer(load(file)), Reader(load(file))
+        writer, reader = Encryptor(load(file)), Decryptor(load(file))
         for topic in ("orders", "bills"):
             assert reader.decrypt(writer.encrypt(b"hello", topic), topic) == b"hello"
 
@@ -244,8 +244,8 @@ def test_file_in_an_unknown_encoding_is_refused(
         load(file)
     if b"\0" in content:
         for kind, name in (
-            (Writer, "strongbox.writer.key.file"),
-            (Reader, "strongbox.age.identity.file"),
+            (Encryptor, "strongbox.writer.key.file"),
+            (Decryptor, "strongbox.age.identity.file"),
         ):
             with pytest.raises(SettingsError, match=f"{file} {says}"):
                 kind({**properties, name: str(file)})
@@ -263,6 +263,6 @@ def test_missing_optional_library_is_reported_with_its_pip_command(
     for module in ("age", "aws_kms"):
         monkeypatch.delitem(sys.modules, f"strongbox_messages.custody.{module}", raising=False)
         monkeypatch.delattr(custody, module, raising=False)
-    for make in (Reader, Writer):
+    for make in (Decryptor, Encryptor):
         with pytest.raises(SettingsError, match=f"needs {library}.*: pip install {library}"):
             make(properties)

@@ -17,12 +17,18 @@ from conftest import Clock, Properties
 from openbao import ROOT, OpenBao, needs_openbao, running
 from servers import Transit, certificate, serving
 
-from strongbox_messages import NoKey, Reader, SettingsError, Writer
+from strongbox_messages import Decryptor, Encryptor, KeyUnavailableError, SettingsError
+from strongbox_messages._session_header import SessionHeader, parse, split
 from strongbox_messages.custody import vault as module
 from strongbox_messages.custody.approle import AppRole
-from strongbox_messages.custody.protocol import Away, Closed, Denied, Disabled, NotServed
+from strongbox_messages.custody.protocol import (
+    DamagedError,
+    DeniedError,
+    DisabledError,
+    KeyProviderError,
+    UnavailableError,
+)
 from strongbox_messages.custody.vault import Vault
-from strongbox_messages.head import Head, parse, split
 
 KEY = "transit/orders"
 HOUR = 3600.0
@@ -54,9 +60,11 @@ class Place:
     def vault(self) -> Vault:
         return Vault(self.openbao.address, self.token_file, self.openbao.ca)
 
-    def wrapped(self) -> tuple[bytes, Head]:
+    def wrapped(self) -> tuple[bytes, SessionHeader]:
         made = self.vault().new_key(self.key, "production", "orders")
-        head = Head(b"", "production", "orders", "", "vault", self.key, made.version, made.wrapped)
+        head = SessionHeader(
+            b"", "production", "orders", "", "vault", self.key, made.version, made.wrapped
+        )
         return made.key, head
 
     def settings(self) -> Properties:
@@ -93,11 +101,11 @@ def test_messages_from_before_and_after_a_key_rotation_are_decrypted(
     place: Place, properties: Properties
 ) -> None:
     properties |= place.settings()
-    old = Writer(properties).encrypt(b"old", "orders")
+    old = Encryptor(properties).encrypt(b"old", "orders")
     _rotate(place)
-    new = Writer(properties).encrypt(b"new", "orders")
+    new = Encryptor(properties).encrypt(b"new", "orders")
     assert [parse(split(value)).head.key_version for value in (old, new)] == ["1", "2"]
-    reader = Reader(properties)
+    reader = Decryptor(properties)
     assert [reader.decrypt(value, "orders") for value in (old, new)] == [b"old", b"new"]
 
 
@@ -114,7 +122,7 @@ def test_wrapped_key_is_bound_to_domain_topic_and_version(place: Place) -> None:
         replace(head, wrapped=b"x"),
         *(replace(head, key_version=text) for text in ("", "x", "-1", "+1", '1"', "1\\", "9" * 19)),
     ):
-        with pytest.raises(Closed, match="wrapped for another key, domain or topic"):
+        with pytest.raises(DamagedError, match="wrapped for another key, domain or topic"):
             vault.unwrap(other)
 
 
@@ -122,17 +130,17 @@ def test_unknown_key_or_version_is_denied_and_a_retired_version_is_disabled(plac
     _, head = place.wrapped()
     vault = place.vault()
     for other in (replace(head, key_version="2"), replace(head, key_id="transit/invoices")):
-        with pytest.raises(Denied, match=r"does not know .* correct strongbox.keys.TOPIC, "):
+        with pytest.raises(DeniedError, match=r"does not know .* correct strongbox.keys.TOPIC, "):
             vault.unwrap(other)
     # Without permission to create the key, Vault gives no further reason.
-    with pytest.raises(Denied, match="there is no such key, or the token's policy"):
+    with pytest.raises(DeniedError, match="there is no such key, or the token's policy"):
         vault.new_key("transit/invoices", "production", "orders")
     place.openbao.call("transit/keys/signing", type="ed25519")
-    with pytest.raises(Denied, match="must be of type aes256-gcm96"):
+    with pytest.raises(DeniedError, match="must be of type aes256-gcm96"):
         vault.new_key("transit/signing", "production", "orders")
     _rotate(place)
     place.openbao.call(place.key.replace("/", "/keys/") + "/config", min_decryption_version=2)
-    with pytest.raises(Disabled, match="min_decryption_version"):
+    with pytest.raises(DisabledError, match="min_decryption_version"):
         vault.unwrap(head)
 
 
@@ -145,12 +153,12 @@ def test_soft_deleted_key_counts_as_disabled(place: Place) -> None:
         lambda: vault.unwrap(head),
         lambda: vault.new_key(place.key, "production", "orders"),
     ):
-        with pytest.raises(Disabled, match="soft-deleted: restore it"):
+        with pytest.raises(DisabledError, match="soft-deleted: restore it"):
             ask()
 
 
 def _refusal(vault: Vault, key: str) -> str:
-    with pytest.raises(NotServed) as refused:
+    with pytest.raises(KeyProviderError) as refused:
         vault.new_key(key, "production", "orders")
     return f"{type(refused.value).__name__}: {refused.value}"
 
@@ -169,16 +177,18 @@ def test_permission_denied_is_classified_by_the_state_of_the_token(
     place.openbao.call("auth/token/revoke", token=revoked)
     for token in (revoked, "s.wrong", place.token(policies=["none"], no_default_policy=True)):
         place.token_file.write_text(token)
-        assert re.match("Denied: .* is wrong or was revoked, or its", _refusal(other, place.key))
+        assert re.match(
+            "DeniedError: .* is wrong or was revoked, or its", _refusal(other, place.key)
+        )
     place.token(policies=["default"])
-    assert re.match("Denied: .* policy lacks this path", _refusal(other, place.key))
+    assert re.match("DeniedError: .* policy lacks this path", _refusal(other, place.key))
     place.token_file.write_text(expiring)
     said = ""
     while "has expired: renew strongbox.vault.token.file" not in said:
-        with suppress(Denied):  # Vault reports whole seconds
+        with suppress(DeniedError):  # Vault reports whole seconds
             try:
                 expires.new_key(place.key, "production", "orders")
-            except Away as away:
+            except UnavailableError as away:
                 said = str(away)
         sleep(0.05)
     place.token()
@@ -214,7 +224,7 @@ def test_token_refused_just_before_its_reported_expiry_counts_as_expired(
     assert vault.new_key(place.key, "production", "orders")
     place.openbao.call("auth/token/revoke", token=token)  # simulates that later time
     monkeypatch.setattr(module, "monotonic", lambda: left - 0.5)
-    assert re.match("Away: .* has expired", _refusal(vault, place.key))
+    assert re.match("UnavailableError: .* has expired", _refusal(vault, place.key))
 
 
 def test_writer_with_a_data_key_keeps_writing_after_its_token_expires(
@@ -224,7 +234,7 @@ def test_writer_with_a_data_key_keeps_writing_after_its_token_expires(
     beside: None,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    token, writer = place.token(ttl="1h"), Writer(properties | place.settings())
+    token, writer = place.token(ttl="1h"), Encryptor(properties | place.settings())
     writer.encrypt(b"", "orders")
     place.openbao.call("auth/token/revoke", token=token)  # simulates an hour later
     expired = module.monotonic() + HOUR
@@ -233,7 +243,7 @@ def test_writer_with_a_data_key_keeps_writing_after_its_token_expires(
         clock.now += 47 / 7 * HOUR
         assert writer.encrypt(b"", "orders")
     clock.now += HOUR
-    with pytest.raises(NoKey, match=r"has expired: renew strongbox.vault.token.file"):
+    with pytest.raises(KeyUnavailableError, match=r"has expired: renew strongbox.vault.token.file"):
         writer.encrypt(b"", "orders")
 
 
@@ -246,7 +256,9 @@ def test_sealed_or_unreachable_vault_is_an_outage(token_file: Path, tmp_path: Pa
         for one in (vault, new):
             assert _refusal(one, KEY).endswith("Vault is sealed: unseal it")
     for one in (vault, new):
-        assert re.match(r"Away: .* no answer \(ConnectionRefusedError\)", _refusal(one, KEY))
+        assert re.match(
+            r"UnavailableError: .* no answer \(ConnectionRefusedError\)", _refusal(one, KEY)
+        )
 
 
 @needs_openbao
@@ -256,7 +268,7 @@ def test_vault_namespace_is_sent_with_requests(openbao: OpenBao, token_file: Pat
     openbao.call("team/sys/mounts/theirs", type="transit")
     assert Vault(openbao.address, token_file, openbao.ca, "team").new_key("theirs/a", "x", "y")
     other = Vault(openbao.address, token_file, openbao.ca)
-    assert re.match("Denied: .* no such mount", _refusal(other, "theirs/a"))
+    assert re.match("DeniedError: .* no such mount", _refusal(other, "theirs/a"))
 
 
 def _role(place: Place, namespace: str = "") -> str:
@@ -283,10 +295,10 @@ def test_approle_login_works_with_any_spelling_of_the_mount(
         "strongbox.vault.approle": mount,
     }
     with pytest.raises(SettingsError, match="set both to log in with AppRole, or only"):
-        Writer(properties)
+        Encryptor(properties)
     del properties["strongbox.vault.token.file"]
-    value = Writer(properties).encrypt(b"12 EUR", "orders")
-    assert Reader(properties).decrypt(value, "orders") == b"12 EUR"
+    value = Encryptor(properties).encrypt(b"12 EUR", "orders")
+    assert Decryptor(properties).decrypt(value, "orders") == b"12 EUR"
 
 
 def test_approle_logs_in_again_when_its_token_expires(place: Place) -> None:
@@ -298,13 +310,16 @@ def test_approle_logs_in_again_when_its_token_expires(place: Place) -> None:
     assert vault.new_key(place.key, "production", "orders")
     place.openbao.call(f"auth/approle/role/{role}", "DELETE")
     place.openbao.call("sys/leases/revoke-prefix/auth/approle/login", sync=True)
-    assert re.match("Denied: .* refuses the AppRole login", _refusal(vault, place.key))
+    assert re.match("DeniedError: .* refuses the AppRole login", _refusal(vault, place.key))
 
 
 def test_wrong_secret_id_does_not_lock_the_role_out(place: Place) -> None:
     vault = _by_role(place, _role(place))
     right = place.token_file.read_text()
-    for wrong, says in (("wrong", "Denied: .* new secret ID"), ("a\nb", "Away: .* one line")):
+    for wrong, says in (
+        ("wrong", "DeniedError: .* new secret ID"),
+        ("a\nb", "UnavailableError: .* one line"),
+    ):
         place.token_file.write_text(wrong)
         for _ in range(8):
             assert re.match(says, _refusal(vault, place.key))
@@ -334,37 +349,45 @@ def _there(address: str, token_file: Path, ca_file: Path | None = None) -> bool:
 @pytest.mark.parametrize(
     ("status", "content", "says"),
     [
-        (200, b"<html>Log in</html>", "Away: .* the response is not from Vault"),
-        (200, b"", "Away: .* the response is not from Vault"),
-        (200, {"data": None}, "Away: .* the response is not from Vault"),
-        (200, {"data": {}}, "Away: .* the response is not from Vault"),
-        (200, {"data": {"plaintext": None}}, "Away: .* the response is not from Vault"),
+        (200, b"<html>Log in</html>", "UnavailableError: .* the response is not from Vault"),
+        (200, b"", "UnavailableError: .* the response is not from Vault"),
+        (200, {"data": None}, "UnavailableError: .* the response is not from Vault"),
+        (200, {"data": {}}, "UnavailableError: .* the response is not from Vault"),
+        (200, {"data": {"plaintext": None}}, "UnavailableError: .* the response is not from Vault"),
         (
             200,
             {"data": {"ciphertext": "vault:1:x", "plaintext": "?"}},
-            "Away: .* the response is not from Vault",
+            "UnavailableError: .* the response is not from Vault",
         ),
-        (200, [], "Away: .* the response is not from Vault"),
+        (200, [], "UnavailableError: .* the response is not from Vault"),
         (
             307,
             {"to": "http://127.0.0.1:9"},
-            "Away: .* a redirect .* to the active node",
+            "UnavailableError: .* a redirect .* to the active node",
         ),
-        (400, b"<html>Bad Request</html>", "Away: .* the response is not from Vault"),
-        (403, b"<html>Forbidden</html>", "Away: .* the response is not from Vault"),
-        (404, b"<html>Not Found</html>", "Away: .* the response is not from Vault"),
+        (400, b"<html>Bad Request</html>", "UnavailableError: .* the response is not from Vault"),
+        (403, b"<html>Forbidden</html>", "UnavailableError: .* the response is not from Vault"),
+        (404, b"<html>Not Found</html>", "UnavailableError: .* the response is not from Vault"),
         (
             429,
             {"errors": ["request path rate limit exceeded"]},
-            r"Away: .* temporarily unavailable \(HTTP 429\)",
+            r"UnavailableError: .* temporarily unavailable \(HTTP 429\)",
         ),
-        (500, {"errors": ["internal error"]}, r"Away: .* temporarily unavailable \(HTTP 500\)"),
+        (
+            500,
+            {"errors": ["internal error"]},
+            r"UnavailableError: .* temporarily unavailable \(HTTP 500\)",
+        ),
         (
             500,
             {"errors": ["local node not active but active cluster node not found"]},
-            "Away: .* is a standby, and there is no active node",
+            "UnavailableError: .* is a standby, and there is no active node",
         ),
-        (502, b"<html>Bad Gateway</html>", r"Away: .* temporarily unavailable \(HTTP 502\)"),
+        (
+            502,
+            b"<html>Bad Gateway</html>",
+            r"UnavailableError: .* temporarily unavailable \(HTTP 502\)",
+        ),
     ],
 )
 def test_malformed_vault_responses_are_outages_and_not_bad_records(
@@ -373,8 +396,10 @@ def test_malformed_vault_responses_are_outages_and_not_bad_records(
     with serving(lambda *_: (status, content)) as address:
         vault = Vault(address, token_file)
         assert re.match(says, _refusal(vault, KEY))
-        with pytest.raises(Away):
-            vault.unwrap(Head(b"", "production", "orders", "", "vault", KEY, "1", b"wrapped"))
+        with pytest.raises(UnavailableError):
+            vault.unwrap(
+                SessionHeader(b"", "production", "orders", "", "vault", KEY, "1", b"wrapped")
+            )
 
 
 @pytest.mark.parametrize("status", [302, 307])
@@ -383,7 +408,7 @@ def test_token_is_not_sent_to_a_redirect_target(status: int, token_file: Path) -
     with (
         serving(transit) as other,
         serving(lambda path, *_: (status, {"to": other + path})) as address,
-        pytest.raises(Away, match=f"HTTP {status}"),
+        pytest.raises(UnavailableError, match=f"HTTP {status}"),
     ):
         _there(address, token_file)
     assert not transit.tokens
@@ -415,12 +440,12 @@ def test_vault_tls_certificate_is_verified(
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(file)
         with serving(Transit(), tls) as url:
-            with pytest.raises(Away, match=r"SSLCertVerificationError.*vault.ca.file"):
+            with pytest.raises(UnavailableError, match=r"SSLCertVerificationError.*vault.ca.file"):
                 _there(url, token_file)
             if address in url:
                 assert _there(url, token_file, file)
             else:
-                with pytest.raises(Away, match="SSLCertVerificationError"):
+                with pytest.raises(UnavailableError, match="SSLCertVerificationError"):
                     _there(url, token_file, file)
 
 
@@ -447,6 +472,6 @@ def test_unusable_token_file_is_an_outage(token_file: Path) -> None:
     ):
         token_file.write_bytes(content)
         token_file.chmod(mode)
-        assert f"Away: Vault token {token_file} {why}" in _refusal(vault, KEY)
+        assert f"UnavailableError: Vault token {token_file} {why}" in _refusal(vault, KEY)
     token_file.unlink()
     assert "No such file" in _refusal(vault, KEY)

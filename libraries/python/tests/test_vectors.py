@@ -13,11 +13,11 @@ from conftest import Properties, Service
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from strongbox_messages import Reader, Refused, SettingsError, Writer, session
+from strongbox_messages import DecryptionError, Decryptor, Encryptor, SettingsError, session
+from strongbox_messages._session_header import SessionHeader, parse, split
 from strongbox_messages.custody import build
 from strongbox_messages.custody.age import Age
-from strongbox_messages.custody.protocol import Closed, Custodian, DataKey, Denied
-from strongbox_messages.head import Head, parse, split
+from strongbox_messages.custody.protocol import DamagedError, DataKey, DeniedError, KeyProvider
 
 FOLDER = Path(__file__).parents[2] / "vectors"
 VECTORS: dict[str, Any] = json.loads((FOLDER / "messages.json").read_text())
@@ -29,39 +29,39 @@ class Table:
     def new_key(self, key_id: str, domain: str, topic: str) -> DataKey:
         raise NotImplementedError
 
-    def unwrap(self, head: Head) -> bytes:
+    def unwrap(self, head: SessionHeader) -> bytes:
         try:
             return bytes.fromhex(VECTORS["custody"][head.wrapped.hex()])
         except KeyError:
-            raise Closed("not in the table") from None
+            raise DamagedError("not in the table") from None
 
 
 @pytest.fixture
-def taker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Reader:
+def taker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Decryptor:
     identity = tmp_path / "identity"
     identity.write_text(VECTORS["age"]["identity"])
     identity.chmod(0o600)
 
-    def custodian(scheme: str, *_: object) -> Custodian:
+    def provider(scheme: str, *_: object) -> KeyProvider:
         return Age({}, identity) if scheme == "age" else Table()
 
-    monkeypatch.setattr(build, "_custodian", custodian)
-    return Reader({**VECTORS["reader"], "strongbox.age.identity.file": str(identity)})
+    monkeypatch.setattr(build, "_provider", provider)
+    return Decryptor({**VECTORS["reader"], "strongbox.age.identity.file": str(identity)})
 
 
 @pytest.mark.parametrize("vector", VECTORS["taken"], ids=lambda vector: vector["name"])
-def test_valid_vectors_decrypt_to_their_messages(taker: Reader, vector: dict[str, str]) -> None:
+def test_valid_vectors_decrypt_to_their_messages(taker: Decryptor, vector: dict[str, str]) -> None:
     message = taker.decrypt(bytes.fromhex(vector["value"]), vector["topic"])
     assert message is not None and message.hex() == vector["message"]
 
 
 @pytest.mark.parametrize("vector", VECTORS["refused"], ids=lambda vector: vector["name"])
 def test_invalid_vectors_are_refused_with_a_cold_and_a_warm_cache(
-    taker: Reader, vector: dict[str, str]
+    taker: Decryptor, vector: dict[str, str]
 ) -> None:
     value = bytes.fromhex(vector["value"])
     for _ in range(2):
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(DecryptionError) as refused:
             taker.decrypt(value, vector["topic"], 3, 42)
         assert refused.value.reason == vector["reason"]
         assert str(refused.value).startswith(f"topic {vector['topic']}, partition 3, offset 42: ")
@@ -96,12 +96,14 @@ def test_age_file_vectors_give_the_expected_result(vector: dict[str, str], tmp_p
     identity = tmp_path / "identity"
     identity.write_text(VECTORS["age"]["identity"])
     identity.chmod(0o600)
-    head = Head(b"", "production", "orders", "", "age", "set", "", bytes.fromhex(vector["file"]))
+    head = SessionHeader(
+        b"", "production", "orders", "", "age", "set", "", bytes.fromhex(vector["file"])
+    )
     try:
         result = "opens" if Age({}, identity).unwrap(head) == bytes(range(32)) else "another key"
-    except Denied:
+    except DeniedError:
         result = "denied"
-    except Closed:
+    except DamagedError:
         result = "damaged"
     assert result == vector["result"]
 
@@ -119,18 +121,21 @@ def test_settings_vectors_select_the_expected_key_and_headers(
         "strongbox.writer": "payments",
         "strongbox.writer.key.file": str(key_file),
     }
-    writer, reader = Writer(payments | vector["settings"]), Reader(payments | vector["settings"])
+    writer, reader = (
+        Encryptor(payments | vector["settings"]),
+        Decryptor(payments | vector["settings"]),
+    )
     if vector["key"] is None:
         with pytest.raises(SettingsError, match="was not sent, as it cannot be encrypted"):
             writer.encrypt(b"hello", topic)
-        writer = Writer(payments | {f"strongbox.keys.{topic}": "vault:transit/shop"})
+        writer = Encryptor(payments | {f"strongbox.keys.{topic}": "vault:transit/shop"})
     value = writer.encrypt(b"hello", topic)
     assert vector["key"] in (None, f"vault:{parse(split(value)).head.key_id}")
 
     def outcome(value: bytes) -> str:
         try:
             return "taken" if reader.decrypt(value, topic) == b"hello" else "changed"
-        except Refused as refused:
+        except DecryptionError as refused:
             return refused.reason
         except SettingsError:
             return "stops"

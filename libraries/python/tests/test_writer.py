@@ -7,25 +7,36 @@ import threading
 import pytest
 from conftest import HANGS_S, Clock, Properties, Service, in_child
 
-from strongbox_messages import NoKey, Reader, SettingsError, Writer, outlet
-from strongbox_messages.custody.protocol import Away, Denied, Disabled, NotServed
-from strongbox_messages.head import parse, split
+from strongbox_messages import (
+    Decryptor,
+    Encryptor,
+    KeyUnavailableError,
+    SettingsError,
+    _topic_encryptor,
+)
+from strongbox_messages._session_header import parse, split
+from strongbox_messages.custody.protocol import (
+    DeniedError,
+    DisabledError,
+    KeyProviderError,
+    UnavailableError,
+)
 
 HOUR = 3600.0
 
 
-def _salt(writer: Writer) -> bytes:
+def _salt(writer: Encryptor) -> bytes:
     return parse(split(writer.encrypt(b"", "orders"))).head.salt
 
 
-def _writes_for(writer: Writer, clock: Clock, seconds: float) -> float:
+def _writes_for(writer: Encryptor, clock: Clock, seconds: float) -> float:
     """Write a message a minute, and return how long that succeeds, up to a limit."""
     start = clock.now
     try:
         while clock.now < start + seconds:
             writer.encrypt(b"", "orders")
             clock.now += 60
-    except NoKey:
+    except KeyUnavailableError:
         pass
     return clock.now - start
 
@@ -33,7 +44,7 @@ def _writes_for(writer: Writer, clock: Clock, seconds: float) -> float:
 def test_data_keys_are_renewed_ahead_of_time(
     service: Service, clock: Clock, beside: None, properties: Properties
 ) -> None:
-    writer, salts = Writer(properties), []
+    writer, salts = Encryptor(properties), []
     for _ in range(30 * 24 * 10):
         salts.append(_salt(writer))
         clock.now += 360
@@ -45,11 +56,13 @@ def test_data_keys_are_renewed_ahead_of_time(
 def test_writer_keeps_its_data_key_for_48_hours_of_outage(
     service: Service, clock: Clock, beside: None, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     writer.encrypt(b"", "orders")
-    service.says = lambda: Away("no answer")
+    service.says = lambda: UnavailableError("no answer")
     assert 48 * HOUR <= _writes_for(writer, clock, 100 * HOUR) <= 48 * HOUR + 60
-    with pytest.raises(NoKey, match=r"topic orders: the record was not sent.*: no answer"):
+    with pytest.raises(
+        KeyUnavailableError, match=r"topic orders: the record was not sent.*: no answer"
+    ):
         writer.encrypt(b"", "orders")
     clock.now += 60
     service.says = lambda: None
@@ -57,10 +70,10 @@ def test_writer_keeps_its_data_key_for_48_hours_of_outage(
 
 
 @pytest.mark.parametrize(
-    ("answer", "shortest", "longest"), [(Disabled, 0, 360), (Denied, 300, 720)]
+    ("answer", "shortest", "longest"), [(DisabledError, 0, 360), (DeniedError, 300, 720)]
 )
 def test_writer_stops_within_minutes_once_its_key_is_disabled_or_denied(
-    answer: type[NotServed],
+    answer: type[KeyProviderError],
     shortest: float,
     longest: float,
     service: Service,
@@ -68,7 +81,7 @@ def test_writer_stops_within_minutes_once_its_key_is_disabled_or_denied(
     beside: None,
     properties: Properties,
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     writer.encrypt(b"", "orders")
     service.says = lambda: answer("not yours")
     assert shortest <= _writes_for(writer, clock, HOUR) <= longest
@@ -77,9 +90,9 @@ def test_writer_stops_within_minutes_once_its_key_is_disabled_or_denied(
 def test_brief_denials_do_not_interrupt_the_writer(
     service: Service, clock: Clock, beside: None, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     salt, start = _salt(writer), clock.now
-    service.says = lambda: Denied("not yours") if (clock.now - start) % 1000 < 240 else None
+    service.says = lambda: DeniedError("not yours") if (clock.now - start) % 1000 < 240 else None
     assert _writes_for(writer, clock, 10 * HOUR) == 10 * HOUR
     assert _salt(writer) == salt
 
@@ -87,10 +100,10 @@ def test_brief_denials_do_not_interrupt_the_writer(
 def test_writer_switches_to_a_rotated_key_within_minutes(
     service: Service, clock: Clock, beside: None, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     salt = _salt(writer)
     service.version = "2"
-    _writes_for(writer, clock, outlet.ASK + 60)
+    _writes_for(writer, clock, _topic_encryptor.REQUEST_INTERVAL + 60)
     head = parse(split(writer.encrypt(b"", "orders"))).head
     assert head.key_version == "2" and head.salt != salt
     _writes_for(writer, clock, HOUR)
@@ -100,7 +113,7 @@ def test_writer_switches_to_a_rotated_key_within_minutes(
 def test_idle_writer_uses_the_rotated_key_for_its_next_record(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     writer.encrypt(b"", "orders")
     for version in ("2", "3"):
         service.version = version
@@ -112,7 +125,7 @@ def test_idle_writer_uses_the_rotated_key_for_its_next_record(
 def test_writer_idle_for_over_a_day_starts_a_new_session(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     salt = _salt(writer)
     clock.now += 31 * HOUR
     assert _salt(writer) != salt
@@ -121,10 +134,10 @@ def test_writer_idle_for_over_a_day_starts_a_new_session(
 def test_idle_writer_keeps_its_session_if_the_key_service_is_down(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     salt = _salt(writer)
     clock.now += 31 * HOUR
-    service.says = lambda: Away("no answer")
+    service.says = lambda: UnavailableError("no answer")
     assert _salt(writer) == salt
 
 
@@ -135,13 +148,13 @@ def test_session_never_exceeds_its_record_limit(
     properties: Properties,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(outlet, "RECORDS", 100)
-    writer = Writer(properties)
+    monkeypatch.setattr(_topic_encryptor, "MAX_RECORDS", 100)
+    writer = Encryptor(properties)
     salts = [_salt(writer) for _ in range(1000)]
     assert max(salts.count(salt) for salt in salts) <= 100
-    service.says = lambda: Away("no answer")
+    service.says = lambda: UnavailableError("no answer")
     sent = 0
-    with pytest.raises(NoKey):
+    with pytest.raises(KeyUnavailableError):
         while sent < 1000:
             writer.encrypt(b"", "orders")
             sent += 1
@@ -155,10 +168,10 @@ def test_session_is_renewed_after_half_of_its_record_limit(
     properties: Properties,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(outlet, "RECORDS", 100)
-    writer = Writer(properties)
+    monkeypatch.setattr(_topic_encryptor, "MAX_RECORDS", 100)
+    writer = Encryptor(properties)
     first = [_salt(writer) for _ in range(60)]
-    clock.now += outlet.ASK
+    clock.now += _topic_encryptor.REQUEST_INTERVAL
     assert len(set(first)) == 1
     _salt(writer)
     assert _salt(writer) not in first
@@ -167,10 +180,10 @@ def test_session_is_renewed_after_half_of_its_record_limit(
 def test_writer_without_a_key_raises_and_does_not_retry_for_each_message(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
-    writer = Writer(properties)
-    service.says = lambda: Denied("not yours")
+    writer = Encryptor(properties)
+    service.says = lambda: DeniedError("not yours")
     for _ in range(100):
-        with pytest.raises(NoKey, match="not yours"):
+        with pytest.raises(KeyUnavailableError, match="not yours"):
             writer.encrypt(b"", "orders")
     assert service.made == 1
 
@@ -178,7 +191,7 @@ def test_writer_without_a_key_raises_and_does_not_retry_for_each_message(
 def test_slow_key_service_does_not_block_encryption_with_the_current_data_key(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     writer.encrypt(b"", "orders")
     answer, asked = threading.Event(), threading.Event()
 
@@ -187,10 +200,10 @@ def test_slow_key_service_does_not_block_encryption_with_the_current_data_key(
         assert answer.wait(HANGS_S)
 
     service.says, service.version = says, "2"
-    clock.now += outlet.ASK
+    clock.now += _topic_encryptor.REQUEST_INTERVAL
     salt = _salt(writer)
     assert asked.wait(HANGS_S) and _salt(writer) == salt
-    (beside,) = [thread for thread in threading.enumerate() if thread.name.endswith("(_ask)")]
+    (beside,) = [thread for thread in threading.enumerate() if "_request_data_key" in thread.name]
     answer.set()
     beside.join(HANGS_S)
     assert not beside.is_alive() and _salt(writer) != salt and service.made == 2
@@ -199,9 +212,9 @@ def test_slow_key_service_does_not_block_encryption_with_the_current_data_key(
 def test_writer_does_not_block_again_on_a_key_service_known_to_be_down(
     service: Service, clock: Clock, properties: Properties
 ) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     salt, answer = _salt(writer), threading.Event()
-    service.says = lambda: Away("no answer")
+    service.says = lambda: UnavailableError("no answer")
     clock.now += HOUR
     assert _salt(writer) == salt
 
@@ -211,7 +224,7 @@ def test_writer_does_not_block_again_on_a_key_service_known_to_be_down(
     service.says, service.version = says, "2"
     clock.now += HOUR
     assert _salt(writer) == salt
-    (beside,) = [thread for thread in threading.enumerate() if thread.name.endswith("(_ask)")]
+    (beside,) = [thread for thread in threading.enumerate() if "_request_data_key" in thread.name]
     answer.set()
     beside.join(HANGS_S)
     assert _salt(writer) != salt
@@ -220,19 +233,19 @@ def test_writer_does_not_block_again_on_a_key_service_known_to_be_down(
 def test_reset_starts_a_new_session_without_the_key_service(
     service: Service, properties: Properties
 ) -> None:
-    writer, reader = Writer(properties), Reader(properties)
+    writer, reader = Encryptor(properties), Decryptor(properties)
     salt = _salt(writer)
-    service.says = lambda: Away("no answer")
+    service.says = lambda: UnavailableError("no answer")
     writer.reset()
     assert _salt(writer) != salt
     service.says = lambda: None
     assert reader.decrypt(writer.encrypt(b"hello", "orders"), "orders") == b"hello"
 
 
-def test_forked_processes_share_no_session(properties: Properties, reader: Reader) -> None:
-    writer = Writer(properties)
+def test_forked_processes_share_no_session(properties: Properties, reader: Decryptor) -> None:
+    writer = Encryptor(properties)
     parent = writer.encrypt(b"parent", "orders")
-    orders = writer._outlets["orders"]
+    orders = writer._topics["orders"]
     with orders._lock:  # as if another thread held it
         values = [in_child(lambda: writer.encrypt(b"child", "orders")) for _ in range(2)]
     heads = {split(value) for value in (parent, *values)}
@@ -242,7 +255,7 @@ def test_forked_processes_share_no_session(properties: Properties, reader: Reade
 
 
 def test_topic_without_a_key_is_never_sent(properties: Properties) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     with pytest.raises(SettingsError, match=r"strongbox.keys.invoices is missing"):
         writer.encrypt(b"hello", "invoices")
     with pytest.raises(SettingsError, match=r"strongbox.keys.invoices is missing"):
@@ -250,9 +263,9 @@ def test_topic_without_a_key_is_never_sent(properties: Properties) -> None:
 
 
 def test_session_repr_contains_no_data_key(service: Service, properties: Properties) -> None:
-    writer = Writer(properties)
+    writer = Encryptor(properties)
     writer.encrypt(b"", "orders")
-    session = writer._outlets["orders"]._session
+    session = writer._topics["orders"]._session
     (key,) = service.wrapped.values()
     assert session and repr(key) not in repr(session) and key.hex() not in repr(session)
 
@@ -260,8 +273,8 @@ def test_session_repr_contains_no_data_key(service: Service, properties: Propert
 def test_concurrent_threads_never_exceed_a_sessions_record_limit(
     service: Service, properties: Properties, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(outlet, "RECORDS", 50)
-    writer, salts, together = Writer(properties), [], threading.Barrier(8)
+    monkeypatch.setattr(_topic_encryptor, "MAX_RECORDS", 50)
+    writer, salts, together = Encryptor(properties), [], threading.Barrier(8)
 
     def produce() -> None:
         together.wait(HANGS_S)

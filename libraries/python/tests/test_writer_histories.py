@@ -8,14 +8,28 @@ import pytest
 from conftest import Clock, Service
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from strongbox_messages import NoKey
-from strongbox_messages.custody.protocol import Away, Denied, Disabled, NotServed
-from strongbox_messages.head import split
-from strongbox_messages.outlet import Outlet
+from strongbox_messages import KeyUnavailableError
+from strongbox_messages._session_header import split
+from strongbox_messages._topic_encryptor import TopicEncryptor
+from strongbox_messages.custody.protocol import (
+    DeniedError,
+    DisabledError,
+    KeyProviderError,
+    UnavailableError,
+)
 from strongbox_messages.settings import Key
 
 MINUTE, HOUR = 60.0, 3600.0
-ANSWERS: list[type[NotServed] | None] = [None, None, None, Away, Away, Denied, Denied, Disabled]
+ANSWERS: list[type[KeyProviderError] | None] = [
+    None,
+    None,
+    None,
+    UnavailableError,
+    UnavailableError,
+    DeniedError,
+    DeniedError,
+    DisabledError,
+]
 SIGNER = ec.derive_private_key(11, ec.SECP256R1())
 
 
@@ -23,7 +37,9 @@ SIGNER = ec.derive_private_key(11, ec.SECP256R1())
 def test_writer_respects_its_time_limits_for_random_key_service_histories(
     seed: int, clock: Clock, beside: None, service: Service
 ) -> None:
-    orders = Outlet("production", "orders", "payments", SIGNER, Key("vault", "a/b"), service)
+    orders = TopicEncryptor(
+        "production", "orders", "payments", SIGNER, Key("vault", "a/b"), service
+    )
     chance = Random(seed)
     began: dict[bytes, float] = {}
     for answer in chance.choices(ANSWERS, k=12):
@@ -37,15 +53,15 @@ def test_writer_respects_its_time_limits_for_random_key_service_histories(
             if answer is None:
                 assert age is not None, "it writes whenever it can get a key"
                 assert age < 30 * HOUR + 6 * MINUTE or since <= MINUTE
-            if answer is Disabled:
+            if answer is DisabledError:
                 assert age is None or since <= 6 * MINUTE
-            if answer is Denied:
+            if answer is DeniedError:
                 assert age is None or since <= 11 * MINUTE
             clock.now += MINUTE if since < 12 * MINUTE else 20 * MINUTE
 
 
-def _write(orders: Outlet) -> bytes | None:
+def _write(orders: TopicEncryptor) -> bytes | None:
     try:
         return split(orders.encrypt(b""))
-    except NoKey:
+    except KeyUnavailableError:
         return None

@@ -21,7 +21,7 @@ from confluent_kafka import (
 from confluent_kafka.error import ConsumeError
 from confluent_kafka.serialization import StringDeserializer, StringSerializer
 from strongbox_messages import Reader, Writer, load, signing_key
-from strongbox_messages.head import SIGNATURE, split
+from strongbox_messages._session_header import SIGNATURE, split
 
 from lab.load import read_properties
 

@@ -1,8 +1,48 @@
-"""Encrypts Kafka messages in the producer and decrypts them in the consumer."""
+"""Encrypts Kafka messages in the producer and decrypts them in the consumer.
 
-from strongbox_messages.errors import NoKey, Refused, SettingsError, Stopped
-from strongbox_messages.reader import Reader
-from strongbox_messages.settings import load
-from strongbox_messages.writer import Writer
+Example::
 
-__all__ = ["NoKey", "Reader", "Refused", "SettingsError", "Stopped", "Writer", "load"]
+    value = Encryptor("messages.properties").encrypt(b"hello", "orders")
+    message = Decryptor("messages.properties").decrypt(value, "orders")
+
+For confluent-kafka, see `EncryptingSerializer` and `DecryptingDeserializer`.
+"""
+
+from strongbox_messages import _former_modules
+from strongbox_messages._serialization import (
+    AsyncDecryptingDeserializer,
+    AsyncEncryptingSerializer,
+    DecryptingDeserializer,
+    EncryptingSerializer,
+)
+from strongbox_messages.errors import (
+    DecryptionError,
+    KeyUnavailableError,
+    NoKey,
+    Refused,
+    SettingsError,
+    Stopped,
+    StoppedError,
+    StrongboxError,
+)
+from strongbox_messages.reader import Decryptor, Reader
+from strongbox_messages.settings import load, load_properties
+from strongbox_messages.writer import Encryptor, Writer
+
+__all__ = [
+    "AsyncDecryptingDeserializer",
+    "AsyncEncryptingSerializer",
+    "DecryptingDeserializer",
+    "DecryptionError",
+    "Decryptor",
+    "EncryptingSerializer",
+    "Encryptor",
+    "KeyUnavailableError",
+    "SettingsError",
+    "StoppedError",
+    "StrongboxError",
+    "load_properties",
+]
+__all__ += ["NoKey", "Reader", "Refused", "Stopped", "Writer", "load"]  # former names
+
+_former_modules.register()

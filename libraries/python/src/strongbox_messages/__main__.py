@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from strongbox_messages import settings, signing_key
+from strongbox_messages._session_header import TEXTS
 from strongbox_messages.errors import SettingsError
-from strongbox_messages.head import TEXTS
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -69,7 +69,7 @@ def _reader(arguments: argparse.Namespace) -> None:
 def _keys(arguments: argparse.Namespace) -> None:
     from strongbox_messages import topic_scan
 
-    result = topic_scan.scan(arguments.topic, settings.load(arguments.client))
+    result = topic_scan.scan(arguments.topic, settings.load_properties(arguments.client))
     for _, line in topic_scan.lines(result):
         print(line)
 

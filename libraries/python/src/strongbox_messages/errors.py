@@ -3,14 +3,29 @@
 from __future__ import annotations
 
 
-class SettingsError(ValueError):
+class StrongboxError(Exception):
+    """The base class of this library's exceptions, except for `StoppedError`."""
+
+
+class SettingsError(StrongboxError, ValueError):
     """A setting is missing or invalid. The message is one line with the fix."""
 
 
-class Refused(Exception):
-    """A record that this reader must not accept, now or later.
+class DecryptionError(StrongboxError):
+    """A record was refused: it is not encrypted, was modified, or the settings do not accept it.
 
-    :param reason: the name of the failed check, as in docs/message-format.md.
+    Example::
+
+        try:
+            message = decryptor.decrypt(value, topic, partition, offset)
+        except DecryptionError as error:
+            logging.error("%s", error)  # and move the record to a dead-letter topic
+
+    :param reason: the check that failed. ``clear``: the record is plaintext. ``topic``, ``domain``,
+        ``key``, ``writer``, ``signature``, ``skipped``: the settings do not accept it. ``unwrap``:
+        its key is disabled, or its data key damaged. ``version``, ``flags``: it has a newer format.
+        ``malformed``, ``commitment``, ``content``: it was modified.
+    :param why: the cause and the fix, in words.
     """
 
     def __init__(
@@ -25,26 +40,41 @@ class Refused(Exception):
         self.reason, self.why = reason, why
         self.topic, self.partition, self.offset = topic, partition, offset
 
-    def of(self, topic: str, partition: int | None, offset: int | None) -> Refused:
+    def of(self, topic: str, partition: int | None, offset: int | None) -> DecryptionError:
         """Return this error with the record's position added."""
-        return Refused(self.reason, self.why, topic, partition, offset)
+        return DecryptionError(self.reason, self.why, topic, partition, offset)
 
     def __str__(self) -> str:
-        where = f"topic {self.topic}" if self.topic else "a record"
-        if self.partition is not None:
-            where += f", partition {self.partition}"
-        if self.offset is not None:
-            where += f", offset {self.offset}"
-        return f"{where}: refused ({self.reason}): {self.why}"
+        position = _describe_position(self.topic, self.partition, self.offset)
+        return f"{position}: refused ({self.reason}): {self.why}"
 
 
-class NoKey(Exception):
-    """A writer has no usable data key, so nothing is sent. A later retry may succeed."""
+class KeyUnavailableError(StrongboxError):
+    """A message was not encrypted, as the key service gave no data key. A retry may succeed."""
 
 
-class Stopped(BaseException):
-    """A reader cannot continue, although no record is at fault.
+class StoppedError(BaseException):
+    """Decryption cannot continue, although the record may be intact. Let it end the process.
 
-    It was closed while it waited for its key service, or its settings do not cover a topic. This is
-    not an `Exception`, as a handler that skips bad records would skip a good one.
+    The age identity is wrong, the settings do not cover the topic, or `Decryptor.close` ended a
+    wait for the key service. Like `KeyboardInterrupt`, this is not an `Exception`: a handler that
+    skips bad records would skip good ones.
     """
+
+
+def _describe_position(topic: str, partition: int | None, offset: int | None) -> str:
+    position = f"topic {topic}" if topic else "a record"
+    if partition is not None:
+        position += f", partition {partition}"
+    if offset is not None:
+        position += f", offset {offset}"
+    return position
+
+
+def _name_topic(message: object, topic: str) -> str:
+    """Complete the settings that a message names, such as ``strongbox.keys.TOPIC``."""
+    return str(message).replace(".TOPIC", f".{topic}")
+
+
+# Former names.
+Refused, NoKey, Stopped = DecryptionError, KeyUnavailableError, StoppedError

@@ -20,10 +20,10 @@ def watch(item: Forked) -> None:
     _all.add(item)
 
 
-def _tell() -> None:
+def _notify_all() -> None:
     for item in list(_all):
         item.after_fork()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_tell)
+    os.register_at_fork(after_in_child=_notify_all)

@@ -2,124 +2,148 @@
 
 from __future__ import annotations
 
-import copy
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from threading import Event
-from typing import Any
+from typing import Any, overload
 
-from strongbox_messages import forks, guarded, settings
+from strongbox_messages import _inner_serde, forks
+from strongbox_messages._arguments import Buffer, Properties, check_topic, to_settings
+from strongbox_messages._serialization import AsyncDecryptingDeserializer, DecryptingDeserializer
+from strongbox_messages._topic_decryptor import TopicDecryptor
 from strongbox_messages.by_topic import ALL
 from strongbox_messages.custody import build
-from strongbox_messages.errors import SettingsError, Stopped
-from strongbox_messages.inlet import Inlet
-from strongbox_messages.value import Value
+from strongbox_messages.errors import SettingsError
 
 
-class Reader:
-    """Thread-safe. While the key service is unavailable, it waits indefinitely.
+class Decryptor:
+    """Decrypts the records that a consumer has read, and refuses those that it must not trust.
 
-    :param properties: see docs/messages.md; `load` reads them from a file.
-    :raises SettingsError:
+    Example::
+
+        decryptor = Decryptor("messages.properties")
+        record = consumer.poll()
+        message = decryptor.decrypt(record.value(), record.topic())
+
+    Create one for each process. It is thread-safe.
+
+    :param properties: the path of the client bundle's ``messages.properties``, or a mapping of its
+        ``strongbox.*`` settings.
+    :raises SettingsError: when a setting is missing or invalid.
     """
 
-    def __init__(self, properties: Mapping[str, str]) -> None:
-        self._settings = found = settings.parse(properties)
-        if not any(found.writers.values()):
+    def __init__(self, properties: Properties) -> None:
+        self._settings = settings = to_settings(properties)
+        if not any(settings.writers.values()):
             raise SettingsError(
                 "strongbox.writers.TOPIC is missing: list the producers whose records this "
                 "reader accepts, as NAME:PUBLICKEY"
             )
-        for mirror, origin in found.renamed.items():
-            if not found.declaration(origin).writers:
-                why = found.why_not("writers", origin)
+        for mirror, origin in settings.renamed.items():
+            if not settings.declaration(origin).writers:
+                why = settings.why_not("writers", origin)
                 raise SettingsError(f"strongbox.renamed.{mirror} = {origin}: {why}")
-        declared = [found.declaration(topic) for topic in (*found.writers, *found.keys)]
+        declared = [settings.declaration(topic) for topic in (*settings.writers, *settings.keys)]
         keys = [key for item in declared if item.writers for key in item.keys]
-        self._custodians = build.for_reading(found, keys)
+        self._providers = build.for_reading(settings, keys)
         self._closing = Event()
-        self._inlets: dict[str, Inlet] = {}
-        for topic in (*filter(found.writers.get, found.writers), *found.renamed):
+        self._topics: dict[str, TopicDecryptor] = {}
+        for topic in (*filter(settings.writers.get, settings.writers), *settings.renamed):
             if not topic.endswith(ALL):
-                self._inlet(topic)
+                self._for_topic(topic)
         forks.watch(self)
 
     @property
-    def clear_taken(self) -> dict[str, int]:
-        """The number of accepted plaintext records, by topic."""
-        return {topic: inlet.clear_taken for topic, inlet in self._inlets.copy().items()}
+    def plaintext_counts(self) -> dict[str, int]:
+        """The number of plaintext records that ``strongbox.clear.until`` let through, by topic."""
+        return {name: topic.plaintext_count for name, topic in self._topics.copy().items()}
 
+    clear_taken = plaintext_counts  # its former name
+
+    @overload
+    def decrypt(
+        self, value: Buffer, topic: str, partition: int | None = None, offset: int | None = None
+    ) -> bytes: ...
+    @overload
+    def decrypt(
+        self, value: None, topic: str, partition: int | None = None, offset: int | None = None
+    ) -> None: ...
     def decrypt(
         self,
-        value: Value,
+        value: Buffer | None,
         topic: str,
         partition: int | None = None,
         offset: int | None = None,
-    ) -> Value:
+    ) -> bytes | None:
         """Return the message in a record's value. None, a tombstone, stays None.
 
+        While the key service is unavailable or denies the key, this waits without a limit.
+
         :param partition: optional, like offset; both are named in errors.
-        :raises Refused: when this record must not be accepted, now or later.
-        :raises Stopped: when `close` ended a wait for the key service.
+        :raises DecryptionError: when this record is refused.
+        :raises StoppedError: for a wrong age identity, or when `close` ended a wait.
         :raises SettingsError: for a topic without ``strongbox.writers``.
         """
-        inlet = self._inlets.get(topic) or self._inlet(topic)
-        return inlet.decrypt(value, partition, offset)
+        try:
+            decryptor = self._topics.get(topic)  # as in _for_topic, but saves a call
+        except TypeError:
+            decryptor = None
+        return (decryptor or self._for_topic(topic)).decrypt(value, partition, offset)
+
+    @overload
+    async def decrypt_async(
+        self, value: Buffer, topic: str, partition: int | None = None, offset: int | None = None
+    ) -> bytes: ...
+    @overload
+    async def decrypt_async(
+        self, value: None, topic: str, partition: int | None = None, offset: int | None = None
+    ) -> None: ...
+    async def decrypt_async(
+        self,
+        value: Buffer | None,
+        topic: str,
+        partition: int | None = None,
+        offset: int | None = None,
+    ) -> bytes | None:
+        """Do what `decrypt` does, without blocking the event loop. A wait can be cancelled."""
+        return await self._for_topic(topic).decrypt_async(value, partition, offset)
 
     def deserializer(
-        self, inner: Callable[[bytes | None, Any], Any] | None = None
-    ) -> Callable[[bytes | None, Any], Any]:
-        """Return a ``value.deserializer`` for confluent-kafka.
-
-        It raises `Stopped` for a topic without ``strongbox.writers``.
-
-        :param inner: a deserializer for the decrypted bytes. It sees only the record headers that
-            the settings list. Its exceptions lose their text, which may quote the message.
-        """
-
-        def deserialize(value: bytes | None, context: Any) -> Any:
-            try:
-                value = self.decrypt(value, context.topic)
-            except SettingsError as error:  # the client would blame the record
-                raise Stopped(str(error)) from None
-            if value is None or inner is None:
-                return value
-            context = copy.copy(context)
-            context.headers = self._listed(context.topic, context.headers)
-            try:
-                return guarded.deserialize(inner, context.topic, value, context)
-            finally:
-                del value  # error trackers record local variables
-
-        return deserialize
+        self, inner: Callable[[Any, Any], Any] | None = None
+    ) -> Callable[[Any, Any], Any]:
+        """Return a `DecryptingDeserializer`, or its asynchronous variant if *inner* is one."""
+        if _inner_serde.is_async(inner):
+            return AsyncDecryptingDeserializer(self, inner)
+        return DecryptingDeserializer(self, inner)
 
     def close(self) -> None:
-        """End every wait for a key service; each raises `Stopped`."""
+        """End every wait for a key service, now and later; each raises `StoppedError`."""
         self._closing.set()
 
     def after_fork(self) -> None:
+        """Replace the parent's locks in a child process. The library calls this by itself."""
         self._closing = Event()
-        for inlet in self._inlets.values():
-            inlet.after_fork(self._closing)
+        for decryptor in self._topics.values():
+            decryptor.after_fork(self._closing)
 
-    def _inlet(self, topic: str) -> Inlet:
-        found = self._settings
-        origin = found.renamed.get(topic, topic)
-        declared = found.declaration(origin)
+    def _for_topic(self, topic: str) -> TopicDecryptor:
+        check_topic(topic)
+        if decryptor := self._topics.get(topic):
+            return decryptor
+        settings = self._settings
+        origin = settings.renamed.get(topic, topic)
+        declared = settings.declaration(origin)
         if not declared.writers:
-            raise SettingsError(found.why_not("writers", origin))
-        made = Inlet(
-            domain=found.domain,
+            raise SettingsError(settings.why_not("writers", origin))
+        decryptor = TopicDecryptor(
+            domain=settings.domain,
             topic=topic,
             origin=origin,
             declared=declared,
-            skipped=found.skipped,
-            custodians=self._custodians,
+            skipped=settings.skipped,
+            providers=self._providers,
             closing=self._closing,
         )
-        return self._inlets.setdefault(topic, made)  # another thread may have added one
+        return self._topics.setdefault(topic, decryptor)  # another thread may have added one
 
-    def _listed(self, topic: str, headers: Any) -> Any:
-        if isinstance(headers, Mapping):
-            headers = headers.items()
-        listed = self._inlets[topic].headers
-        return [(name, value) for name, value in headers or () if name in listed]
+
+Reader = Decryptor  # its former name

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
-from strongbox_messages import head
-from strongbox_messages.errors import Refused
+from strongbox_messages import _session_header
+from strongbox_messages.errors import DecryptionError
 
 
 @dataclass(frozen=True, order=True)
 class Needed:
-    """A wrapping key, as named in records' heads.
+    """A wrapping key, as named in records' session headers.
 
     :param scheme: empty for records that name no key; `key_id` then has the reason.
     """
@@ -59,31 +59,31 @@ class Scan:
             records.add(timestamp, partition)
 
     def _keys(self, value: bytes) -> Collection[Needed]:
-        """Kafka Streams' internal records can hold several heads, or one at a later offset."""
+        """A record of Kafka Streams can hold several session headers, or one further on."""
         found = set()
-        at = value.find(head.MAGIC)
+        at = value.find(_session_header.MAGIC)
         while at >= 0:
             try:
-                data = head.split(value[at:])
+                data = _session_header.split(value[at:])
                 found.add(self._key(data))
                 at += len(data)
-            except Refused as refused:
+            except DecryptionError as refused:
                 if at == 0:
                     found.add(Needed("", refused.reason, ""))
                 at += 1  # a later match may be a coincidence
-            at = value.find(head.MAGIC, at)
+            at = value.find(_session_header.MAGIC, at)
         return found or [_CLEAR]
 
     def _key(self, data: bytes) -> Needed:
         known = self._known.get(data)
         if known is None:
-            found = head.parse(data).head
+            found = _session_header.parse(data).header
             known = Needed(found.scheme, found.key_id, found.key_version)
-            if len(self._known) >= _REMEMBERED:
+            if len(self._known) >= _MAX_CACHED_HEADERS:
                 self._known.clear()
             self._known[data] = known
         return known
 
 
-_REMEMBERED = 4096  # heads
+_MAX_CACHED_HEADERS = 4096  # heads
 _NULL, _CLEAR = Needed("", "null", ""), Needed("", "clear", "")

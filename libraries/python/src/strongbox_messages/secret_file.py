@@ -9,7 +9,7 @@ from strongbox_messages.errors import SettingsError
 from strongbox_messages.text import decode
 
 _HAS_MODES = os.name == "posix"  # Windows reports every file as world-readable
-_LONGEST = 64 * 1024  # bytes; a larger file is the wrong one
+_MAX_BYTES = 64 * 1024  # bytes; a larger file is the wrong one
 
 
 def read(path: Path, what: str) -> str:
@@ -20,7 +20,7 @@ def read(path: Path, what: str) -> str:
     try:
         with path.open("rb") as file:
             mode = os.fstat(file.fileno()).st_mode
-            data = file.read(_LONGEST + 1)
+            data = file.read(_MAX_BYTES + 1)
     except OSError as error:
         raise SettingsError(
             f"{what} {path}: {error.strerror}: make the file readable for this process, or "
@@ -28,7 +28,7 @@ def read(path: Path, what: str) -> str:
         ) from None
     if _HAS_MODES and mode & 0o007:
         raise SettingsError(f"{what} {path} is world-readable: run chmod o= {path}")
-    if len(data) > _LONGEST:
+    if len(data) > _MAX_BYTES:
         raise SettingsError(f"{what} {path} is too large for a key or token file: check the path")
     try:
         return decode(data, "replace")

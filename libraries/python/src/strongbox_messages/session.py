@@ -1,4 +1,4 @@
-"""Derives a session's keys from its data key and head, and signs or verifies the head."""
+"""Derives a session's keys from its data key and header, and signs or verifies the header."""
 
 from __future__ import annotations
 
@@ -14,17 +14,21 @@ from cryptography.hazmat.primitives.asymmetric.utils import (
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox_messages.head import Head, Parsed
+from strongbox_messages._former_keywords import former_keywords
+from strongbox_messages._session_header import ParsedHeader, SessionHeader
 
 DATA_KEY = 32  # bytes
 _LABEL = b"strongbox message 1"
 _SIGNED_WITH = ec.ECDSA(hashes.SHA256())
 
 
-def begin(head: Head, data_key: bytes, signer: ec.EllipticCurvePrivateKey) -> tuple[bytes, AESGCM]:
-    """Create a session, and return its head and the cipher for its records."""
-    bound = head.pack()
-    message_key, commitment = _derive(data_key, head.salt, bound)
+@former_keywords(head="header")
+def begin(
+    header: SessionHeader, data_key: bytes, signer: ec.EllipticCurvePrivateKey
+) -> tuple[bytes, AESGCM]:
+    """Create a session, and return its header and the cipher for its records."""
+    bound = header.pack()
+    message_key, commitment = _derive(data_key, header.salt, bound)
     r, s = decode_dss_signature(signer.sign(bound + commitment, _signing()))
     return bound + commitment + r.to_bytes(32, "big") + s.to_bytes(32, "big"), AESGCM(message_key)
 
@@ -38,8 +42,8 @@ def _signing() -> ec.ECDSA:
         return _SIGNED_WITH
 
 
-def signed_by(parsed: Parsed, writer: ec.EllipticCurvePublicKey) -> bool:
-    """Return whether the head's signature verifies with a writer's key."""
+def signed_by(parsed: ParsedHeader, writer: ec.EllipticCurvePublicKey) -> bool:
+    """Return whether the session header's signature verifies with a writer's key."""
     r, s = parsed.signature[:32], parsed.signature[32:]
     signature = encode_dss_signature(int.from_bytes(r, "big"), int.from_bytes(s, "big"))
     try:
@@ -49,9 +53,9 @@ def signed_by(parsed: Parsed, writer: ec.EllipticCurvePublicKey) -> bool:
     return True
 
 
-def cipher(parsed: Parsed, data_key: bytes) -> AESGCM | None:
+def cipher(parsed: ParsedHeader, data_key: bytes) -> AESGCM | None:
     """Return a session's cipher, or None if the data key does not match the commitment."""
-    message_key, commitment = _derive(data_key, parsed.head.salt, parsed.bound)
+    message_key, commitment = _derive(data_key, parsed.header.salt, parsed.bound)
     if not constant_time.bytes_eq(commitment, parsed.commitment):
         return None
     return AESGCM(message_key)

@@ -1,4 +1,4 @@
-"""Parses the settings of writers and readers, the same as for Java (docs/messages.md).
+"""Parses the settings of writers and readers, the same as for Java.
 
 All are validated before any is used. A misspelt one is refused with its name.
 """
@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date
+from os import PathLike
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlsplit
@@ -19,9 +20,9 @@ from urllib.parse import urlsplit
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
+from strongbox_messages._session_header import TEXTS
 from strongbox_messages.by_topic import ALL, ByTopic
 from strongbox_messages.errors import SettingsError
-from strongbox_messages.head import TEXTS
 from strongbox_messages.text import decode
 
 _ARN = re.compile(r"arn:aws[a-z-]*:kms:[a-z0-9-]+:[0-9]{12}:key/[A-Za-z0-9-]+")
@@ -148,13 +149,17 @@ class Settings:
         return values[name] if writers in (None, self.writers.closest(topic)) else None
 
 
-def load(path: str | Path) -> dict[str, str]:
-    """Read a properties file for `Writer` and `Reader`: ``name = value``, comments with ``#``.
+def load_properties(path: str | PathLike[str]) -> dict[str, str]:
+    """Return the settings in a properties file: lines of ``name = value``, comments with ``#``.
 
-    It also reads librdkafka's properties, whose values have no escapes.
+    It reads a client bundle's ``messages.properties`` and ``librdkafka.properties``::
 
-    :raises SettingsError:
+        producer = Producer(load_properties("librdkafka.properties"))
+
+    :raises SettingsError: when the file cannot be read or parsed.
     """
+    if not isinstance(path, str | PathLike):
+        raise TypeError(f"path must name a properties file, and not be {type(path).__name__}")
     path = Path(path)
     try:
         lines = decode(path.read_bytes()).split("\n")
@@ -180,14 +185,19 @@ def load(path: str | Path) -> dict[str, str]:
     return found
 
 
+load = load_properties  # its former name
+
+
 def parse(properties: Mapping[str, str]) -> Settings:
-    """:raises SettingsError: for an unknown setting or an invalid value."""
+    """Return the parsed settings; raise `SettingsError` for an unknown or invalid one."""
     for name, value in properties.items():
         if name not in _PLAIN and not any(_named(name, family) for family in _FAMILIES):
             near = difflib.get_close_matches(name, [*_PLAIN, *_in_families(name)], 1)
             hint = f": did you mean {near[0]}?" if near else ": remove it"
             raise SettingsError(f"there is no setting {name}{hint}")
-        if not isinstance(value, str) or not value:
+        if value is not None and not isinstance(value, str):
+            raise SettingsError(f"{name} must be a str, not {type(value).__name__}: convert it")
+        if not value:
             raise SettingsError(f"{name} is empty: leave it out, or give it a value")
     if "strongbox.domain" not in properties:
         raise SettingsError(
@@ -336,12 +346,12 @@ def _key(setting: str, item: str) -> Key:
     if form is None:
         raise SettingsError(f"{setting} = {item}: a key must begin with age:, aws-kms: or vault:")
     if not form.fullmatch(key_id) or not TEXTS["key_id"].fullmatch(key_id.encode()):
-        wanted = {
+        expected = {
             "age": "age:NAME",
             "aws-kms": "aws-kms:ARN, with the ARN of the key, not of an alias",
             "vault": "vault:MOUNT/NAME",
         }[scheme]
-        raise SettingsError(f"{setting} = {item}: must be {wanted}")
+        raise SettingsError(f"{setting} = {item}: must be {expected}")
     return Key(scheme, key_id)
 
 

@@ -25,10 +25,10 @@ def scan(topic: str, client: Mapping[str, str]) -> Scan:
 
     :raises SettingsError: when brokers are unreachable or do not answer.
     """
-    heard = [""]
+    last_error = [""]
 
-    def hear(error: KafkaError) -> None:
-        heard[0] = f" ({error.str()})"
+    def remember_error(error: KafkaError) -> None:
+        last_error[0] = f" ({error.str()})"
 
     options = {
         "group.id": "strongbox-messages-keys",
@@ -36,7 +36,7 @@ def scan(topic: str, client: Mapping[str, str]) -> Scan:
         **client,
         # If retention deletes records during the scan, continue with the rest.
         "auto.offset.reset": "earliest",
-        "error_cb": hear,
+        "error_cb": remember_error,
         "enable.auto.commit": False,
         "enable.partition.eof": True,
         "isolation.level": "read_uncommitted",
@@ -49,7 +49,7 @@ def scan(topic: str, client: Mapping[str, str]) -> Scan:
         if consumer:
             consumer.poll(0)  # delivers pending error callbacks
         raise SettingsError(
-            f"topic {topic}: {error.args[0].str()}{heard[0]}; check the topic's name, the "
+            f"topic {topic}: {error.args[0].str()}{last_error[0]}; check the topic's name, the "
             "client's properties and its ACLs"
         ) from None
     finally:
@@ -97,9 +97,10 @@ def lines(result: Scan) -> Iterator[tuple[Needed, str]]:
     """Return a line for each key and version, and for each kind of record without a key."""
     for key, records in sorted(result.needed.items()):
         name = f"{key.scheme}:{key.key_id} {key.key_version}".strip(": ")
+        count = "1 record" if records.count == 1 else f"{records.count} records"
         yield (
             key,
-            f"{name}: {records.count} records, {_day(records.first)} to {_day(records.last)}, "
+            f"{name}: {count}, {_day(records.first)} to {_day(records.last)}, "
             f"partitions {', '.join(map(str, sorted(records.partitions)))}",
         )
 

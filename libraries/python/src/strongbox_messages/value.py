@@ -1,4 +1,4 @@
-"""The type of a record's value: bytes, or None for a tombstone."""
+"""The type of a record's value: bytes, or None for a tombstone. Kept for applications."""
 
 from typing import TypeVar
 

@@ -2,44 +2,74 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any
+import asyncio
+import inspect
+from collections.abc import Callable
+from typing import Any, overload
 
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from strongbox_messages import forks, guarded, secret_file, settings
+from strongbox_messages import _inner_serde, forks, secret_file
+from strongbox_messages._arguments import Buffer, Properties, check_inner, check_topic, to_settings
+from strongbox_messages._serialization import AsyncEncryptingSerializer, EncryptingSerializer
+from strongbox_messages._topic_encryptor import TopicEncryptor
 from strongbox_messages.custody import build
 from strongbox_messages.errors import SettingsError
-from strongbox_messages.outlet import Outlet
 from strongbox_messages.settings import Key, Settings
-from strongbox_messages.value import Value
 
 
-class Writer:
-    """Thread-safe. Create one for each process.
+class Encryptor:
+    """Encrypts messages with the keys of their topics, for a producer to send.
 
-    :param properties: see docs/messages.md; `load` reads them from a file.
-    :raises SettingsError:
+    Example::
+
+        encryptor = Encryptor("messages.properties")
+        producer.produce("orders", encryptor.encrypt(b"hello", "orders"))
+
+    Create one for each process. It is thread-safe.
+
+    :param properties: the path of the client bundle's ``messages.properties``, or a mapping of its
+        ``strongbox.*`` settings.
+    :raises SettingsError: when a setting is missing or invalid.
     """
 
-    def __init__(self, properties: Mapping[str, str]) -> None:
-        self._settings = settings.parse(properties)
-        self._signer = _signer(self._settings)
+    def __init__(self, properties: Properties) -> None:
+        self._settings = to_settings(properties)
+        self._signer = _load_signing_key(self._settings)
         first = [keys[0] for keys in self._settings.keys.values() if keys]
-        self._custodians = build.for_writing(self._settings, filter(self._may_write, first))
-        self._outlets: dict[str, Outlet] = {}
+        self._providers = build.for_writing(self._settings, filter(self._may_write, first))
+        self._topics: dict[str, TopicEncryptor] = {}
         forks.watch(self)
 
-    def encrypt(self, value: Value, topic: str) -> Value:
-        """Return the encrypted value for a message. None, a tombstone, stays None.
+    @overload
+    def encrypt(self, value: Buffer, topic: str) -> bytes: ...
+    @overload
+    def encrypt(self, value: None, topic: str) -> None: ...
+    def encrypt(self, value: Buffer | None, topic: str) -> bytes | None:
+        """Return the record value to send for a message. None, a tombstone, stays None.
 
         The first message of a topic waits for its key service.
 
-        :raises NoKey: when there is no key to encrypt with; nothing was sent.
+        :raises KeyUnavailableError: when the key service gave no data key.
         :raises SettingsError: for a topic without ``strongbox.keys``.
         """
-        return (self._outlets.get(topic) or self._outlet(topic)).encrypt(value)
+        try:
+            encryptor = self._topics.get(topic)  # as in _for_topic, but saves a call
+        except TypeError:
+            encryptor = None
+        return (encryptor or self._for_topic(topic)).encrypt(value)
+
+    @overload
+    async def encrypt_async(self, value: Buffer, topic: str) -> bytes: ...
+    @overload
+    async def encrypt_async(self, value: None, topic: str) -> None: ...
+    async def encrypt_async(self, value: Buffer | None, topic: str) -> bytes | None:
+        """Do what `encrypt` does, without blocking the event loop on the key service."""
+        encryptor = self._for_topic(topic)
+        if value is None or encryptor.has_current_session():
+            return encryptor.encrypt(value)
+        return await asyncio.to_thread(encryptor.encrypt, value)
 
     def for_topic(
         self, topic: str, inner: Callable[[Any], bytes | None] | None = None
@@ -48,48 +78,48 @@ class Writer:
 
         :param inner: serializes a message to bytes; omit it for bytes. It never sees a tombstone.
         """
-        encrypt = self._outlet(topic).encrypt
+        check_inner(inner, "value")
+        encrypt = self._for_topic(topic).encrypt
         if inner is None:
             return encrypt
 
         def serialize(value: Any) -> bytes | None:
             try:
-                return None if value is None else encrypt(guarded.serialize(inner, topic, value))
+                if value is not None:
+                    value = _inner_serde.serialize(inner, topic, value)
+                if inspect.iscoroutine(value):
+                    raise TypeError(
+                        "inner must be synchronous for for_topic(): await it yourself, and then "
+                        "encrypt_async()"
+                    )
+                return encrypt(value)
             finally:
                 del value  # error trackers record local variables
 
         return serialize
 
     def serializer(
-        self, inner: Callable[[Any, Any], bytes | None] | None = None
-    ) -> Callable[[Any, Any], bytes | None]:
-        """Return a ``value.serializer`` for confluent-kafka.
-
-        :param inner: a serializer that produces the bytes to encrypt. Its exceptions lose their
-            text, which may quote the message.
-        """
-
-        def serialize(value: Any, context: Any) -> bytes | None:
-            try:
-                if value is not None and inner is not None:
-                    value = guarded.serialize(inner, context.topic, value, context)
-                encrypted: bytes | None = self.encrypt(value, context.topic)
-                return encrypted
-            finally:
-                del value  # error trackers record local variables
-
-        return serialize
+        self, inner: Callable[[Any, Any], Any] | None = None
+    ) -> Callable[[Any, Any], Any]:
+        """Return an `EncryptingSerializer`, or its asynchronous variant if *inner* is one."""
+        if _inner_serde.is_async(inner):
+            return AsyncEncryptingSerializer(self, inner)
+        return EncryptingSerializer(self, inner)
 
     def reset(self) -> None:
-        """Begins new sessions. Call it when this process was restored from a snapshot."""
-        for outlet in self._outlets.copy().values():
-            outlet.reset()
+        """Begin new sessions. Call it when this process was restored from a snapshot."""
+        for encryptor in self._topics.copy().values():
+            encryptor.reset()
 
     def after_fork(self) -> None:
-        for outlet in self._outlets.values():
-            outlet.after_fork()
+        """Begin new sessions in a child process. The library calls this by itself."""
+        for encryptor in self._topics.values():
+            encryptor.after_fork()
 
-    def _outlet(self, topic: str) -> Outlet:
+    def _for_topic(self, topic: str) -> TopicEncryptor:
+        check_topic(topic)
+        if encryptor := self._topics.get(topic):
+            return encryptor
         keys = self._settings.declaration(topic).keys
         if not keys or not self._may_write(keys[0]):
             why = (
@@ -98,36 +128,39 @@ class Writer:
                 else self._settings.why_not("keys", topic)
             )
             raise SettingsError(f"{why}: the record was not sent, as it cannot be encrypted")
-        made = Outlet(
+        encryptor = TopicEncryptor(
             domain=self._settings.domain,
             topic=topic,
             writer=self._settings.writer,
             signer=self._signer,
             key=keys[0],
-            custodian=self._custodians[keys[0].scheme],
+            provider=self._providers[keys[0].scheme],
         )
-        return self._outlets.setdefault(topic, made)  # another thread may have added one
+        return self._topics.setdefault(topic, encryptor)  # another thread may have added one
 
     def _may_write(self, key: Key) -> bool:
         """A client that only reads a topic has no age recipients for it."""
         return key.scheme != "age" or key.key_id in self._settings.recipients
 
 
-def _signer(found: Settings) -> ec.EllipticCurvePrivateKey:
-    if not found.writer or not found.writer_key_file:
-        missing = "strongbox.writer.key.file" if found.writer else "strongbox.writer"
+def _load_signing_key(settings: Settings) -> ec.EllipticCurvePrivateKey:
+    if not settings.writer or not settings.writer_key_file:
+        missing = "strongbox.writer.key.file" if settings.writer else "strongbox.writer"
         raise SettingsError(
             f"{missing} is missing: a writer needs a name and a signing key, which `python -m "
             "strongbox_messages writer NAME FILE` creates"
         )
-    text = secret_file.read(found.writer_key_file, "signing key")
+    text = secret_file.read(settings.writer_key_file, "signing key")
     try:
         key = load_pem_private_key(text.encode(), None)
     except (ValueError, TypeError):
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.curve.name != "secp256r1":
         raise SettingsError(
-            f"signing key {found.writer_key_file} is not an unencrypted P-256 private key in PEM: "
-            "check strongbox.writer.key.file"
+            f"signing key {settings.writer_key_file} is not an unencrypted P-256 private key in "
+            "PEM: check strongbox.writer.key.file"
         )
     return key
+
+
+Writer = Encryptor  # its former name

@@ -9,10 +9,10 @@ from urllib.error import HTTPError
 
 import pytest
 from hypothesis import given
+from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.by_topic import ByTopic
-from strongbox_messages.custody.protocol import Denied
+from strongbox_messages.custody.protocol import DeniedError
 from strongbox_messages.custody.vault import Vault
-from strongbox_messages.head import Head
 
 from strongbox.roles.messages import kms_vault_policies
 from tests.support.execution.thorough import examples
@@ -115,7 +115,7 @@ def test_vault_policy_limits_each_application_to_its_topics(site, bao, tmp_path)
         for ask in (lambda: client.new_key(key, "production", topic), lambda: client.unwrap(head)):
             try:
                 found.append(bool(ask()))
-            except Denied as denial:  # a token that may not look itself up counts as revoked
+            except DeniedError as denial:  # a token that may not look itself up counts as revoked
                 assert "the token's policy lacks this path" in str(denial)
                 found.append(False)
         return found[0], found[1]
@@ -144,7 +144,9 @@ def test_vault_policy_limits_each_application_to_its_topics(site, bao, tmp_path)
     ]:
         item = known.of(topic) or {"writers": (), "readers": ()}
         made = whoever.new_key(key, "production", topic)
-        head = Head(bytes(32), "production", topic, "x", "vault", key, made.version, made.wrapped)
+        head = SessionHeader(
+            bytes(32), "production", topic, "x", "vault", key, made.version, made.wrapped
+        )
         for name, client in clients.items():
             wanted = name in item["writers"], name in item["readers"]
             assert served(client, head) == wanted, (name, topic)

@@ -11,15 +11,17 @@ import pyrage
 from pyrage import x25519
 
 from strongbox_messages import secret_file
+from strongbox_messages._former_keywords import former_keywords
+from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody import age_file
-from strongbox_messages.custody.protocol import Closed, DataKey, Denied
+from strongbox_messages.custody.protocol import DamagedError, DataKey, WrongIdentityError
 from strongbox_messages.errors import SettingsError
-from strongbox_messages.head import Head
 from strongbox_messages.session import DATA_KEY
 
 
 class Age:
-    """
+    """Wraps data keys to age recipients, and unwraps them with identities.
+
     :param recipients: key id -> ``age1…``, for writers.
     :param identity_file: lines with ``AGE-SECRET-KEY-1…``, for readers.
     :raises SettingsError: for an invalid recipient or identity.
@@ -37,19 +39,20 @@ class Age:
         sealed = pyrage.encrypt(key, self._recipients[key_id])
         return DataKey(key, self._versions[key_id], sealed)
 
-    def unwrap(self, head: Head) -> bytes:
-        what = f"age key {head.key_id} ({head.key_version})"
+    @former_keywords(head="header")
+    def unwrap(self, header: SessionHeader) -> bytes:
+        what = f"age key {header.key_id} ({header.key_version})"
         try:
-            if age_file.is_well_formed(head.wrapped):
-                return bytes(pyrage.decrypt(head.wrapped, self._identities))
+            if age_file.is_well_formed(header.wrapped):
+                return bytes(pyrage.decrypt(header.wrapped, self._identities))
         except pyrage.DecryptError as error:
             # Only this text distinguishes a wrong identity from a damaged file.
             if str(error) == "No matching keys found":
-                raise Denied(
+                raise WrongIdentityError(
                     f"{what}: no identity matches the recipients of the data key: add the "
                     "identity of one of them to strongbox.age.identity.file and restart"
                 ) from None
-        raise Closed(
+        raise DamagedError(
             f"{what}: the wrapped data key is damaged, so the record cannot be decrypted: have "
             "its producer send it again"
         )

@@ -8,7 +8,7 @@ from pathlib import Path
 from time import monotonic
 
 from strongbox_messages import secret_file
-from strongbox_messages.custody.protocol import Away, Denied
+from strongbox_messages.custody.protocol import DeniedError, UnavailableError
 from strongbox_messages.errors import SettingsError
 
 _PATH = re.compile(r"/?\w[\w.-]*(/\w[\w.-]*)*/?", re.ASCII)
@@ -17,7 +17,8 @@ _RETRY_REFUSED = 16 * 60.0
 
 
 class AppRole:
-    """
+    """Holds the credentials and the token of an AppRole login.
+
     :param mount: ``NAME``, ``auth/NAME``, or ``NAMESPACE/auth/NAME`` if it is not in the transit
         engine's namespace.
     :raises SettingsError:
@@ -37,30 +38,32 @@ class AppRole:
     def read_secret_id(self, what: str) -> str:
         """Return the secret ID in the file, which may have been replaced since the last login.
 
-        :raises NotServed: if it cannot be read, is malformed, or was refused recently.
+        :raises KeyProviderError: if it cannot be read, is malformed, or was refused recently.
         """
         try:
             secret_id = secret_file.read(self._file, "Vault secret ID").strip()
         except SettingsError as error:
-            raise Away(str(error)) from None
+            raise UnavailableError(str(error)) from None
         if not secret_id or not secret_id.isprintable() or secret_id[0] in '{"':
-            raise Away(f"Vault secret ID {self._file}: the file must hold one line with the ID")
+            raise UnavailableError(
+                f"Vault secret ID {self._file}: the file must hold one line with the ID"
+            )
         if secret_id == self._refused[0] and monotonic() < self._refused[1]:
             raise self._wrong_secret_id(what)
         return secret_id
 
-    def refusal(self, secret_id: str, status: int, what: str) -> Denied:
+    def refusal(self, secret_id: str, status: int, what: str) -> DeniedError:
         """Return the error for a refused login, and remember a secret ID that was at fault."""
         if status == 400:
             self._refused = secret_id, monotonic() + _RETRY_REFUSED
             return self._wrong_secret_id(what)
-        return Denied(
+        return DeniedError(
             f"{what}: Vault refuses the AppRole login: the role is locked out, or "
             "strongbox.vault.approle or strongbox.vault.namespace is wrong"
         )
 
-    def _wrong_secret_id(self, what: str) -> Denied:
-        return Denied(
+    def _wrong_secret_id(self, what: str) -> DeniedError:
+        return DeniedError(
             f"{what}: Vault refuses the AppRole login: check strongbox.vault.role.id, and put a "
             f"new secret ID into {self._file}"
         )

@@ -19,8 +19,16 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.session import get_session
 
 from strongbox_messages import forks
-from strongbox_messages.custody.protocol import Away, Closed, DataKey, Denied, Disabled, NotServed
-from strongbox_messages.head import Head
+from strongbox_messages._former_keywords import former_keywords
+from strongbox_messages._session_header import SessionHeader
+from strongbox_messages.custody.protocol import (
+    DamagedError,
+    DataKey,
+    DeniedError,
+    DisabledError,
+    KeyProviderError,
+    UnavailableError,
+)
 from strongbox_messages.session import DATA_KEY
 
 if TYPE_CHECKING:
@@ -33,8 +41,8 @@ _OPTIONS = Config(
     # Ignore AWS_ENDPOINT_URL: only the settings choose the endpoint.
     ignore_configured_endpoint_urls=True,  # type: ignore[call-arg]
 )
-_LONGEST_BLOB = 6144  # bytes; KMS reports a longer one like a malformed request
-_AWAY = {
+_MAX_BLOB_BYTES = 6144  # bytes; KMS reports a longer one like a malformed request
+_UNAVAILABLE = {
     "DependencyTimeoutException",
     "KMSInternalException",
     "KeyUnavailableException",
@@ -64,7 +72,8 @@ _CREDENTIALS = {
 
 
 class AwsKms:
-    """
+    """Generates and unwraps data keys with AWS KMS.
+
     :param endpoint: URL, or empty for the region's own.
     """
 
@@ -79,7 +88,7 @@ class AwsKms:
         self._lock, self._clients = Lock(), {}
 
     def new_key(self, key_id: str, domain: str, topic: str) -> DataKey:
-        with self._asking("kms:GenerateDataKey", key_id) as kms:
+        with self._request("kms:GenerateDataKey", key_id) as kms:
             answer = kms.generate_data_key(
                 KeyId=key_id, NumberOfBytes=DATA_KEY, EncryptionContext=_context(domain, topic)
             )
@@ -87,23 +96,24 @@ class AwsKms:
             made = DataKey(answer["Plaintext"], version, answer["CiphertextBlob"])
             _check(answer["KeyId"], key_id)
             if len(made.key) != DATA_KEY:
-                raise _odd("kms:GenerateDataKey", key_id)
+                raise _unexpected_response_error("kms:GenerateDataKey", key_id)
         return made
 
-    def unwrap(self, head: Head) -> bytes:
-        if len(head.wrapped) > _LONGEST_BLOB:
-            raise _not_its(f"kms:Decrypt with {head.key_id}")
-        with self._asking("kms:Decrypt", head.key_id) as kms:
+    @former_keywords(head="header")
+    def unwrap(self, header: SessionHeader) -> bytes:
+        if len(header.wrapped) > _MAX_BLOB_BYTES:
+            raise _damaged_key_error(f"kms:Decrypt with {header.key_id}")
+        with self._request("kms:Decrypt", header.key_id) as kms:
             answer = kms.decrypt(
-                KeyId=head.key_id,
-                CiphertextBlob=head.wrapped,
-                EncryptionContext=_context(head.domain, head.topic),
+                KeyId=header.key_id,
+                CiphertextBlob=header.wrapped,
+                EncryptionContext=_context(header.domain, header.topic),
             )
-            _check(answer["KeyId"], head.key_id)
+            _check(answer["KeyId"], header.key_id)
             return answer["Plaintext"]
 
     @contextmanager
-    def _asking(self, action: str, arn: str) -> Iterator[KMSClient]:
+    def _request(self, action: str, arn: str) -> Iterator[KMSClient]:
         _quiet.on = True
         try:
             yield self._client(arn.split(":")[3])
@@ -114,8 +124,8 @@ class AwsKms:
         except BotoCoreError as error:
             raise _failure(error, action, arn) from None
         except KeyError:
-            raise _odd(action, arn) from None
-        except NotServed:
+            raise _unexpected_response_error(action, arn) from None
+        except KeyProviderError:
             raise
         except Exception as error:
             # botocore propagates errors from credential files and programs.
@@ -145,71 +155,73 @@ def _context(domain: str, topic: str) -> dict[str, str]:
 
 def _check(answered: str, asked: str) -> None:
     if answered != asked:
-        raise Denied(
+        raise DeniedError(
             f"the response for KMS key {asked} names another key: check strongbox.aws.endpoint"
         )
 
 
-def _not_its(what: str) -> Closed:
-    return Closed(
+def _damaged_key_error(what: str) -> DamagedError:
+    return DamagedError(
         f"{what}: the record's data key is damaged, or was wrapped for another key, domain or topic"
     )
 
 
-def _odd(action: str, arn: str) -> Away:
-    return Away(
+def _unexpected_response_error(action: str, arn: str) -> UnavailableError:
+    return UnavailableError(
         f"{action} with {arn}: the response is not from AWS KMS: check strongbox.aws.endpoint"
     )
 
 
-def _refusal(error: ClientError, action: str, arn: str) -> NotServed:
+def _refusal(error: ClientError, action: str, arn: str) -> KeyProviderError:
     details = error.response.get("Error", {})
     code, text = str(details.get("Code", "")), str(details.get("Message", "")).lower()
     status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
     what = f"{action} with {arn}"
     that_key = f"--region {arn.split(':')[3]} --key-id {arn}"  # the CLI's region may differ
-    if code in _AWAY or status == 429 or status >= 500:
-        return Away(f"{what}: KMS is temporarily unavailable ({code})")
+    if code in _UNAVAILABLE or status == 429 or status >= 500:
+        return UnavailableError(f"{what}: KMS is temporarily unavailable ({code})")
     if code in _CREDENTIALS:
-        return Away(f"{what}: AWS does not accept the credentials ({code}): renew them")
+        return UnavailableError(f"{what}: AWS does not accept the credentials ({code}): renew them")
     if code == "NotFoundException":
-        return Denied(
+        return DeniedError(
             f"{what}: there is no such key: correct strongbox.keys.TOPIC or strongbox.aws.endpoint"
         )
     if code in {"DisabledException", "KMSInvalidStateException"}:
         if "deletion" in text:
-            return Disabled(
+            return DisabledError(
                 f"{what}: the key is pending deletion: aws kms cancel-key-deletion {that_key}"
             )
         if code == "DisabledException":
-            return Disabled(f"{what}: the key is disabled: aws kms enable-key {that_key}")
+            return DisabledError(f"{what}: the key is disabled: aws kms enable-key {that_key}")
         if "disabled" in text or "not enabled" in text:
-            return Disabled(f"{what}: the key is disabled in its key store: enable it there")
+            return DisabledError(f"{what}: the key is disabled in its key store: enable it there")
         # KMS reports any failure of a custom key store with this code too.
-        return Away(
+        return UnavailableError(
             f"{what}: the key or its key store is unavailable: aws kms describe-key {that_key}"
         )
     if not code or code.isdigit():  # an HTTP status from a proxy, not an error of KMS
-        return _odd(action, arn)
+        return _unexpected_response_error(action, arn)
     if code in {"InvalidCiphertextException", "IncorrectKeyException"}:
-        return _not_its(what)
-    return Denied(f"{what}: KMS refuses the request ({code}): check the key's policy and state")
+        return _damaged_key_error(what)
+    return DeniedError(
+        f"{what}: KMS refuses the request ({code}): check the key's policy and state"
+    )
 
 
-def _no_credentials(failed: str, action: str, arn: str) -> Away:
-    return Away(
+def _no_credentials(failed: str, action: str, arn: str) -> UnavailableError:
+    return UnavailableError(
         f"{action} with {arn}: there are no usable AWS credentials ({failed}): give the process "
         "an IAM role, or set AWS_PROFILE"
     )
 
 
-def _failure(error: BotoCoreError, action: str, arn: str) -> NotServed:
+def _failure(error: BotoCoreError, action: str, arn: str) -> KeyProviderError:
     hint = "check the network and strongbox.aws.endpoint"
     if isinstance(error, failures.NoCredentialsError | failures.CredentialRetrievalError):
         hint = (
             "there are no usable AWS credentials: give the process an IAM role, or set AWS_PROFILE"
         )
-    return Away(f"{action} with {arn}: no answer ({type(error).__name__}): {hint}")
+    return UnavailableError(f"{action} with {arn}: no answer ({type(error).__name__}): {hint}")
 
 
 class _Quiet(local):

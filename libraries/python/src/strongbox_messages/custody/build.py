@@ -6,20 +6,20 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from strongbox_messages.custody.approle import AppRole
-from strongbox_messages.custody.protocol import Custodian
+from strongbox_messages.custody.protocol import KeyProvider
 from strongbox_messages.errors import SettingsError
 from strongbox_messages.settings import Key, Settings
 
 
-def for_writing(settings: Settings, keys: Iterable[Key]) -> dict[str, Custodian]:
+def for_writing(settings: Settings, keys: Iterable[Key]) -> dict[str, KeyProvider]:
     """Return a writer's provider for each scheme among the keys.
 
     :raises SettingsError: when a provider's library or setting is missing.
     """
-    return {scheme: _custodian(scheme, settings, False) for scheme in _schemes(keys)}
+    return {scheme: _provider(scheme, settings, False) for scheme in _schemes(keys)}
 
 
-def for_reading(settings: Settings, keys: Iterable[Key]) -> dict[str, Custodian]:
+def for_reading(settings: Settings, keys: Iterable[Key]) -> dict[str, KeyProvider]:
     """Return a reader's provider for each scheme among the keys.
 
     :raises SettingsError: when a provider's library or setting is missing.
@@ -29,14 +29,14 @@ def for_reading(settings: Settings, keys: Iterable[Key]) -> dict[str, Custodian]
         raise SettingsError(
             "strongbox.age.identity.file is missing: a reader needs it for topics with an age key"
         )
-    return {scheme: _custodian(scheme, settings, True) for scheme in schemes}
+    return {scheme: _provider(scheme, settings, True) for scheme in schemes}
 
 
 def _schemes(keys: Iterable[Key]) -> set[str]:
     return {key.scheme for key in keys}
 
 
-def _custodian(scheme: str, settings: Settings, reading: bool) -> Custodian:
+def _provider(scheme: str, settings: Settings, reading: bool) -> KeyProvider:
     try:
         if scheme == "age":
             from strongbox_messages.custody.age import Age

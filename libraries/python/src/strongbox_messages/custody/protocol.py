@@ -6,67 +6,78 @@ import math
 from dataclasses import dataclass, field
 from typing import ClassVar, Protocol
 
-from strongbox_messages.head import Head
+from strongbox_messages._session_header import SessionHeader
 
-_VISIBLE_WITHIN = 300.0  # seconds for a new key or permission to propagate
+_PROPAGATION_TIME = 300.0  # seconds for a new key or permission to propagate
 # Consumers that do not poll for 5 minutes leave their groups.
-_HELD_UP = 180.0
+_WITHIN_POLL_INTERVAL = 180.0
 
 
 @dataclass(frozen=True)
 class DataKey:
-    """A new data key, in plaintext (``open``) and wrapped."""
+    """A new data key, in plaintext (``key``) and wrapped."""
 
     key: bytes = field(repr=False)
     version: str  # of the wrapping key
     wrapped: bytes = field(repr=False)
 
 
-class NotServed(Exception):
+class KeyProviderError(Exception):
     """A key service returned no data key. The message never quotes the service."""
 
     # How many seconds the failure must persist before it is acted on.
-    reader_waits: ClassVar[float] = 0
-    writer_goes_on: ClassVar[float] = 0
+    reader_grace: ClassVar[float] = 0
+    writer_grace: ClassVar[float] = 0
 
 
-class Away(NotServed):
+class UnavailableError(KeyProviderError):
     """The service did not answer, is temporarily unavailable, or accepts no credentials."""
 
-    reader_waits = writer_goes_on = math.inf
+    reader_grace = writer_grace = math.inf
 
 
-class Denied(NotServed):
+class DeniedError(KeyProviderError):
     """The service denies access to the key, or knows no such key or version.
 
     A wrong policy, namespace or endpoint looks the same, so the record is not at fault and readers
     never skip it.
     """
 
-    reader_waits = math.inf
-    writer_goes_on = _VISIBLE_WITHIN
+    reader_grace = math.inf
+    writer_grace = _PROPAGATION_TIME
 
 
-class Disabled(NotServed):
+class WrongIdentityError(DeniedError):
+    """No age identity opens the data key. Identities are read once, so waiting cannot help."""
+
+
+class DisabledError(KeyProviderError):
     """The key or this version was disabled on purpose, which may be undone."""
 
-    reader_waits = _HELD_UP
+    reader_grace = _WITHIN_POLL_INTERVAL
 
 
-class Closed(NotServed):
-    """The data key was wrapped by another key, or for another context."""
+class DamagedError(KeyProviderError):
+    """The data key is damaged, or was wrapped by another key or for another context."""
 
 
-class Custodian(Protocol):
+class KeyProvider(Protocol):
     """A key provider. Each method may wait some seconds for a key service."""
 
     def new_key(self, key_id: str, domain: str, topic: str) -> DataKey:
-        """
-        :raises NotServed:
+        """Return a new data key for a topic, wrapped by the key *key_id*.
+
+        :raises KeyProviderError:
         """
 
-    def unwrap(self, head: Head) -> bytes:
-        """Return the data key of a head whose scheme, key id, writer and signature were checked.
+    def unwrap(self, header: SessionHeader) -> bytes:
+        """Return the data key of a session header whose key, writer and signature were checked.
 
-        :raises NotServed:
+        :raises KeyProviderError:
         """
+
+
+# Former names.
+Custodian = KeyProvider
+NotServed = KeyProviderError
+Away, Denied, Disabled, Closed = UnavailableError, DeniedError, DisabledError, DamagedError

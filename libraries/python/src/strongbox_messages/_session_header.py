@@ -1,20 +1,21 @@
-"""Encodes and parses a record's head, which is readable without a key (docs/message-format.md)."""
+"""Encodes and parses a record's session header: the part that is readable without a key."""
 
 from __future__ import annotations
 
 import re
 from dataclasses import dataclass
 
-from strongbox_messages.errors import Refused
+from strongbox_messages._former_keywords import former_keywords
+from strongbox_messages.errors import DecryptionError
 
 MAGIC = b"\xf8SB"
 NONCE, TAG = 12, 16
 _START = MAGIC + b"\x01"  # with the version
 _FLAGS_AT, _SALT_AT = 6, 7
 SALT, COMMITMENT, SIGNATURE = 16, 32, 64
-_LONGEST_WRAPPED = 16384
+_MAX_WRAPPED_BYTES = 16384
 _NAME, _ANY = rb"[A-Za-z0-9._-]", rb"[!-+\--~]"  # any: ASCII without space, comma and controls
-# In the order of the head's fields.
+# In the order of the session header's fields.
 TEXTS = {
     "domain": re.compile(_NAME + rb"{1,64}"),
     "topic": re.compile(_NAME + rb"{1,249}"),
@@ -26,8 +27,8 @@ TEXTS = {
 
 
 @dataclass(frozen=True)
-class Head:
-    """A head's fields, which are untrusted until its signature and commitment are verified."""
+class SessionHeader:
+    """A session header's fields: untrusted until its signature and commitment are verified."""
 
     salt: bytes
     domain: str
@@ -53,9 +54,9 @@ class Head:
                     "name"
                 )
             body += bytes([len(text)]) + text
-        if not 1 <= len(self.wrapped) <= _LONGEST_WRAPPED:
+        if not 1 <= len(self.wrapped) <= _MAX_WRAPPED_BYTES:
             raise ValueError(
-                f"a wrapped key has at most {_LONGEST_WRAPPED} bytes: list fewer age recipients"
+                f"a wrapped key has at most {_MAX_WRAPPED_BYTES} bytes: list fewer age recipients"
             )
         body += len(self.wrapped).to_bytes(2, "big") + self.wrapped
         length = _FLAGS_AT + len(body) + COMMITMENT + SIGNATURE
@@ -63,47 +64,56 @@ class Head:
 
 
 @dataclass(frozen=True)
-class Parsed:
-    """A parsed head."""
+class ParsedHeader:
+    """A parsed header."""
 
-    head: Head
+    header: SessionHeader
     bound: bytes  # the bytes before the commitment, to which the key is bound
     commitment: bytes
     signature: bytes
 
+    @property
+    def head(self) -> SessionHeader:
+        """The former name of `header`."""
+        return self.header
+
+
+ParsedHeader.__init__ = former_keywords(head="header")(ParsedHeader.__init__)  # type: ignore[method-assign]
+
 
 def split(value: bytes) -> bytes:
-    """Return the head of a record's value, without parsing it.
+    """Return the session header of a record's value, without parsing it.
 
-    :raises Refused: when there is none.
+    :raises DecryptionError: when there is none.
     """
     if not value.startswith(MAGIC):
-        raise Refused(
+        raise DecryptionError(
             "clear",
             "the record is not encrypted: make its producer encrypt or, during a migration, set "
             "strongbox.clear.until.TOPIC",
         )
     if not value.startswith(_START):
-        raise Refused(
+        raise DecryptionError(
             "version",
             "the record is damaged, or has a newer format than version 1: upgrade "
             "kafka-strongbox-messages",
         )
     length = int.from_bytes(value[4:_FLAGS_AT], "big")
     if len(value) < _SALT_AT or length + NONCE + TAG > len(value):
-        raise cut_short()
+        raise truncated_error()
     return value[:length]
 
 
-def parse(data: bytes) -> Parsed:
-    """
+def parse(data: bytes) -> ParsedHeader:
+    """Return the fields of a session header.
+
     :param data: from `split`.
-    :raises Refused: when a flag is set, or the fields do not fill it exactly.
+    :raises DecryptionError: when a flag is set, or the fields do not fill it exactly.
     """
     if len(data) <= _FLAGS_AT:
         raise _malformed()
     if data[_FLAGS_AT]:
-        raise Refused(
+        raise DecryptionError(
             "flags",
             "the record is damaged, or uses a newer feature of the format: upgrade "
             "kafka-strongbox-messages",
@@ -117,10 +127,10 @@ def parse(data: bytes) -> Parsed:
             raise _malformed()
         texts[name] = field.decode()
     wrapped, at = _field(data, at, 2, end)
-    if at != end or not 1 <= len(wrapped) <= _LONGEST_WRAPPED:
+    if at != end or not 1 <= len(wrapped) <= _MAX_WRAPPED_BYTES:
         raise _malformed()
-    head = Head(salt=data[_SALT_AT : _SALT_AT + SALT], wrapped=wrapped, **texts)
-    return Parsed(head, data[:end], data[end:-SIGNATURE], data[-SIGNATURE:])
+    header = SessionHeader(salt=data[_SALT_AT : _SALT_AT + SALT], wrapped=wrapped, **texts)
+    return ParsedHeader(header, data[:end], data[end:-SIGNATURE], data[-SIGNATURE:])
 
 
 def _field(data: bytes, at: int, size: int, end: int) -> tuple[bytes, int]:
@@ -132,12 +142,12 @@ def _field(data: bytes, at: int, size: int, end: int) -> tuple[bytes, int]:
     return data[start:stop], stop
 
 
-def cut_short() -> Refused:
-    return Refused("malformed", "the record's value is truncated, and cannot be decrypted")
+def truncated_error() -> DecryptionError:
+    return DecryptionError("malformed", "the record's value is truncated, and cannot be decrypted")
 
 
-def _malformed() -> Refused:
-    return Refused(
+def _malformed() -> DecryptionError:
+    return DecryptionError(
         "malformed",
         "the encryption metadata in the record's value is damaged, so it cannot be decrypted",
     )
