@@ -30,10 +30,12 @@ def class_path(tmp_path_factory):
         "mvn", "-q", "-B", "--strict-checksums", "dependency:copy-dependencies",
         f"-DoutputDirectory={folder}/jars", cwd=PROGRAMS,
     )  # fmt: skip
-    path = f"{folder}:{folder}/jars/*:{AGE_JARS}/*:{LIBRARY}/age/src/main/resources"
+    resources = ":".join(f"{LIBRARY}/{module}/src/main/resources" for module in ("age", "messages"))
+    path = f"{folder}:{folder}/jars/*:{AGE_JARS}/*:{resources}"
     run_for_output(
         "javac", "-proc:none", "-encoding", "UTF-8", "-d", folder, "-cp", path,
         "-sourcepath", LIBRARY / "messages/src/main/java",
-        *PROGRAMS.glob("*.java"), *LIBRARY.glob("age/src/main/**/*.java"), cwd=folder,
+        *PROGRAMS.glob("*.java"), *LIBRARY.glob("age/src/main/**/*.java"),
+        *LIBRARY.glob("messages/src/main/**/Vault.java"), cwd=folder,
     )  # fmt: skip
     return path

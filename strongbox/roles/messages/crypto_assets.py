@@ -46,7 +46,7 @@ def list_message_keys(
             id="message-data-keys",
             name="data keys",
             purpose="encrypt records; each writer takes a new one within 30 hours",
-            place="the head of each record",
+            place="the session header of each record",
             is_on_host=False,
             is_observed=False,
             algorithm=AES_256_GCM,

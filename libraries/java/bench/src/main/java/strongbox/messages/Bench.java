@@ -142,8 +142,8 @@ public final class Bench {
                     }
                 };
         Settings settings = new Settings(properties);
-        Writer writer = new Writer(settings, Map.of("vault", inMemory), new Clock());
-        Reader reader = new Reader(settings, Map.of("vault", inMemory), new Clock());
+        Encryptor writer = new Encryptor(settings, Map.of("vault", inMemory), new Clock());
+        Decryptor reader = new Decryptor(settings, Map.of("vault", inMemory), new Clock());
         return new Library(
                 message -> writer.encrypt(message, "orders"),
                 value -> reader.decrypt(value, "orders"));

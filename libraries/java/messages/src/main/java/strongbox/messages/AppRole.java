@@ -88,7 +88,7 @@ final class AppRole {
             }
             if (response.statusCode() != 400) {
                 throw new NotServed(
-                        response.statusCode() == 200 ? Meaning.AWAY : Meaning.DENIED,
+                        response.statusCode() == 200 ? Meaning.UNAVAILABLE : Meaning.DENIED,
                         String.format(
                                 "%sthe role is locked out, or %s or %s is wrong",
                                 refusal, VAULT_APPROLE, VAULT_NAMESPACE));
@@ -109,11 +109,11 @@ final class AppRole {
         try {
             secretId = new String(SecretFile.read(secretIdFile, "Vault secret ID"), UTF_8).strip();
         } catch (ConfigException e) {
-            throw new NotServed(Meaning.AWAY, e.getMessage());
+            throw new NotServed(Meaning.UNAVAILABLE, e.getMessage());
         }
         if (!secretId.matches("(?![{\"])\\P{C}+")) {
             throw new NotServed(
-                    Meaning.AWAY,
+                    Meaning.UNAVAILABLE,
                     description + ": " + secretIdFile + " must hold one line with the secret ID");
         }
         return secretId;

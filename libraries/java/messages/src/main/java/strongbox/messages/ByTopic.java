@@ -47,6 +47,6 @@ final class ByTopic<V> {
 
     static boolean isName(String topic) {
         String name = topic.endsWith(WILDCARD) ? topic.substring(0, topic.length() - 1) : topic;
-        return Head.TOPIC.matcher(name).matches();
+        return SessionHeader.TOPIC.matcher(name).matches();
     }
 }

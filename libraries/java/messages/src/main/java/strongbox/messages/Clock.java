@@ -24,7 +24,7 @@ class Clock {
     }
 
     /** Runs the task in a new daemon thread. */
-    void beside(Runnable task) {
+    void runInBackground(Runnable task) {
         Thread thread = new Thread(task, "strongbox-messages");
         thread.setDaemon(true);
         thread.start();

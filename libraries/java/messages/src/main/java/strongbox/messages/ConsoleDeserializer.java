@@ -10,8 +10,13 @@ import org.apache.kafka.common.serialization.Deserializer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * A decrypting deserializer for Kafka's console consumer, which passes the text {@code null} when a
- * record has no value.
+ * Decrypts record values for Kafka's console consumer, which passes the text {@code null} when a
+ * record has no value. In the file of {@code --formatter-config}:
+ *
+ * <pre>
+ * value.deserializer = strongbox.messages.ConsoleDeserializer
+ * value.deserializer.strongbox.settings.file = messages.properties
+ * </pre>
  *
  * <p>It returns strings unless {@code strongbox.deserializer} says otherwise.
  */

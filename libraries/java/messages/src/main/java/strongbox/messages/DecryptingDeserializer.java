@@ -6,6 +6,8 @@ import java.nio.ByteBuffer;
 import java.util.Map;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
+import org.apache.kafka.common.ClusterResource;
+import org.apache.kafka.common.ClusterResourceListener;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
@@ -14,51 +16,74 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * A {@code value.deserializer} that decrypts values and passes them to an inner deserializer, by
- * default one for byte arrays.
+ * Decrypts record values and passes them to an inner deserializer, by default one for byte arrays.
+ *
+ * <pre>{@code
+ * properties.put("value.deserializer", DecryptingDeserializer.class);
+ * properties.put("strongbox.deserializer", StringDeserializer.class);
+ * properties.put("strongbox.settings.file", "messages.properties");
+ * properties.put("enable.auto.commit", false);
+ * }</pre>
  *
  * <p>{@code strongbox.deserializer} names the inner one. It gets all properties, but only the
  * record headers that {@code strongbox.headers} lists: some deserializers choose a class by a
  * header, and brokers can change headers. Its exceptions lose their text, which may quote the
  * message.
  */
-public final class DecryptingDeserializer<T> implements Deserializer<T> {
+public final class DecryptingDeserializer<T> implements Deserializer<T>, ClusterResourceListener {
     private static final Logger LOG = LoggerFactory.getLogger(DecryptingDeserializer.class);
 
-    private final Waiter waiter = new Waiter();
-    private Deserializer<T> inner;
-    private Reader reader;
-    private boolean autoCommits;
+    private final Lifecycle lifecycle = new Lifecycle();
+    private final boolean createsInner;
+    private volatile Deserializer<T> inner;
+    private volatile Decryptor decryptor;
+    private volatile boolean autoCommits;
 
-    public DecryptingDeserializer() {}
+    /** Creates a deserializer whose inner one is named by {@code strongbox.deserializer}. */
+    public DecryptingDeserializer() {
+        this(null);
+    }
 
     /** Wraps a deserializer that is already configured. Call {@link #configure} before use. */
     public DecryptingDeserializer(Deserializer<T> inner) {
         this.inner = inner;
+        createsInner = inner == null;
     }
 
     @Override
     @SuppressWarnings("unchecked")
-    public void configure(Map<String, ?> properties, boolean isKey) {
-        Wrapped.refuseKeys(isKey);
-        reader = Reader.of(properties);
-        autoCommits =
-                properties.get("group.id") != null
-                        && !"false".equals(String.valueOf(properties.get("enable.auto.commit")));
-        if (inner == null) {
-            inner =
-                    Wrapped.instantiate(
+    public synchronized void configure(Map<String, ?> properties, boolean isKey) {
+        InnerSerde.refuseKeys(isKey);
+        Decryptor configured = Decryptor.of(properties);
+        if (createsInner && !lifecycle.isOpen()) {
+            Deserializer<T> created =
+                    InnerSerde.instantiate(
                             properties,
                             DESERIALIZER,
                             Deserializer.class,
                             ByteArrayDeserializer.class);
-            inner.configure(properties, false);
+            created.configure(properties, false);
+            inner = created;
         }
+        decryptor = configured;
+        // Clients that share this object may differ, and any that auto-commits must be protected.
+        autoCommits = isAutoCommitting(properties) || autoCommits && lifecycle.isOpen();
+        lifecycle.open();
+    }
+
+    private static boolean isAutoCommitting(Map<String, ?> properties) {
+        String setting = String.valueOf(properties.get("enable.auto.commit"));
+        return properties.get("group.id") != null && !setting.strip().equalsIgnoreCase("false");
     }
 
     @Override
     public T deserialize(String topic, byte[] data) {
-        return data == null ? null : parse(topic, null, decrypt(data, 0, data.length, topic));
+        if (data == null) {
+            return null;
+        }
+        byte[] message = decrypt(data, 0, data.length, topic);
+        T value = InnerFailure.guard(topic, inner, () -> inner.deserialize(topic, message));
+        return InnerFailure.requireValue(value, message, topic, inner, () -> "");
     }
 
     @Override
@@ -79,21 +104,18 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
         }
         int from = data.arrayOffset() + data.position();
         byte[] message = decrypt(data.array(), from, data.remaining(), topic);
-        Headers visible = reader.filterHeaders(topic, headers);
+        Headers visible = decryptor.filterHeaders(topic, headers);
         Header[] given = visible.toArray();
-        T value = parse(topic, visible, message);
+        Supplier<String> advice = () -> decryptor.describeRemovedHeaders(topic, headers);
+        T value =
+                InnerFailure.guard(
+                        topic,
+                        inner,
+                        () -> inner.deserialize(topic, visible, message),
+                        failure -> advice.get());
+        InnerFailure.requireValue(value, message, topic, inner, advice);
         InnerFailure.requireNoErrorHeader(given, visible, topic, inner);
         return value;
-    }
-
-    /** Calls the inner deserializer; with null for headers, its method without them. */
-    private T parse(String topic, Headers headers, byte[] message) {
-        Supplier<T> deserialize =
-                headers == null
-                        ? () -> inner.deserialize(topic, message)
-                        : () -> inner.deserialize(topic, headers, message);
-        T value = InnerFailure.guard(topic, inner, deserialize);
-        return InnerFailure.requireValue(value, message, topic, inner);
     }
 
     /**
@@ -104,35 +126,49 @@ public final class DecryptingDeserializer<T> implements Deserializer<T> {
      * would commit records that were never delivered.
      */
     private byte[] decrypt(byte[] data, int from, int length, String topic) {
-        Wrapped.requireConfigured(reader, this);
+        InnerSerde.requireConfigured(decryptor, this);
         try {
-            return reader.decrypt(data, from, length, topic, waiter);
+            return decryptor.decrypt(data, from, length, topic, lifecycle.waiter());
         } catch (StoppedError e) {
             if (autoCommits) {
-                LOG.error(
-                        "topic {}: {}: this consumer blocks until its process is killed, because "
-                                + "closing it would auto-commit records that were never delivered: "
-                                + "set enable.auto.commit=false",
-                        topic,
-                        e.getMessage());
-                blockForever();
+                blockForever(e);
             }
             throw e;
         }
     }
 
-    private static void blockForever() {
+    private static void blockForever(StoppedError cause) {
+        String message =
+                cause.getMessage()
+                        + ". Now this consumer blocks until its process is killed, because closing "
+                        + "it would auto-commit records that were never delivered: set "
+                        + "enable.auto.commit=false to get an error instead";
+        if (LOG.isErrorEnabled()) {
+            LOG.error("{}", message);
+        } else { // as without an SLF4J binding
+            System.err.println(message);
+        }
         while (true) {
             LockSupport.park();
             Thread.interrupted(); // or it would not park again
         }
     }
 
-    /** Ends a wait for the key service. */
+    /** Passes the cluster's ID on to the inner deserializer, if that asks for it. */
     @Override
-    public void close() {
-        waiter.close();
-        if (inner != null) {
+    public void onUpdate(ClusterResource cluster) {
+        if (inner instanceof ClusterResourceListener) {
+            ((ClusterResourceListener) inner).onUpdate(cluster);
+        }
+    }
+
+    /**
+     * Closes the inner deserializer and ends any wait for the key service, once there was a close
+     * for each {@link #configure}. Another consumer can use this object afterwards.
+     */
+    @Override
+    public synchronized void close() {
+        if (lifecycle.close() && inner != null) {
             inner.close();
         }
     }

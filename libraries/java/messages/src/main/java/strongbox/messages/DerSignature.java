@@ -4,13 +4,13 @@ import java.math.BigInteger;
 import java.nio.ByteBuffer;
 
 /**
- * Converts a P-256 signature between a head's form, r and s concatenated, and DER: the only form
- * that every security provider has. Each length in it is below 128, and so takes one byte.
+ * Converts a P-256 signature between a session header's form, r and s concatenated, and DER: the
+ * only form that every security provider has. Each length in it is below 128, and so takes one byte.
  */
 final class DerSignature {
     private static final byte SEQUENCE = 0x30;
     private static final byte INTEGER = 0x02;
-    private static final int NUMBER_BYTES = Head.SIGNATURE / 2;
+    private static final int NUMBER_BYTES = SessionHeader.SIGNATURE / 2;
 
     private DerSignature() {}
 
@@ -26,7 +26,7 @@ final class DerSignature {
 
     /** Returns r and s of a signature that this JVM has made. It is not for untrusted input. */
     static byte[] decode(byte[] der) {
-        byte[] both = new byte[Head.SIGNATURE];
+        byte[] both = new byte[SessionHeader.SIGNATURE];
         int end = 2;
         for (int number = 1; number <= 2; number++) {
             int length = der[end + 1];

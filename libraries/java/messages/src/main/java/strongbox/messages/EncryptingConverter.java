@@ -2,6 +2,8 @@ package strongbox.messages;
 
 import static strongbox.messages.PropertyNames.CONVERTER;
 
+import java.io.Closeable;
+import java.io.IOException;
 import java.util.Map;
 import java.util.function.Supplier;
 import org.apache.kafka.common.config.ConfigDef;
@@ -12,35 +14,46 @@ import org.apache.kafka.connect.data.SchemaAndValue;
 import org.apache.kafka.connect.storage.Converter;
 
 /**
- * A {@code value.converter} for Kafka Connect that encrypts an inner converter's output and
- * decrypts its input.
+ * Encrypts and decrypts record values in Kafka Connect, around an inner converter.
+ *
+ * <pre>
+ * value.converter = strongbox.messages.EncryptingConverter
+ * value.converter.strongbox.settings.file = /etc/kafka/messages.properties
+ * value.converter.strongbox.converter = org.apache.kafka.connect.json.JsonConverter
+ * </pre>
  *
  * <p>{@code strongbox.converter} names the inner one, which gets all properties too. Without a key
  * this converter waits for one, as {@code errors.tolerance} might skip the record.
  */
-public final class EncryptingConverter implements Converter {
-    private final Waiter waiter = new Waiter();
+public final class EncryptingConverter implements Converter, Closeable {
+    private final Lifecycle lifecycle = new Lifecycle();
     private Converter inner;
-    private Writer writer; // null for a connector that only reads
-    private Reader reader; // null for one that only writes
+    private Encryptor encryptor; // null for a connector that only reads
+    private Decryptor decryptor; // null for one that only writes
 
     @Override
     public void configure(Map<String, ?> properties, boolean isKey) {
-        Wrapped.refuseKeys(isKey);
+        InnerSerde.refuseKeys(isKey);
         Settings settings = new Settings(properties);
-        if (settings.all.containsKey(PropertyNames.WRITER)) {
-            writer = Writer.of(properties);
-        }
-        if (settings.readsAnyTopic()) {
-            reader = Reader.of(properties);
-        }
-        if (writer == null && reader == null) {
+        boolean writes = settings.all.containsKey(PropertyNames.WRITER);
+        encryptor = writes ? Encryptor.of(properties) : null;
+        decryptor = settings.readsAnyTopic() ? Decryptor.of(properties) : null;
+        if (encryptor == null && decryptor == null) {
             throw new ConfigException(
                     "EncryptingConverter needs strongbox.writer for a source connector, or "
                             + "strongbox.writers.TOPIC for a sink connector: set one of them");
         }
-        inner = Wrapped.instantiate(properties, CONVERTER, Converter.class, null);
+        inner = InnerSerde.instantiate(properties, CONVERTER, Converter.class, null);
         inner.configure(properties, false);
+        lifecycle.open();
+    }
+
+    /** Closes the inner converter, and ends any wait for the key service. */
+    @Override
+    public void close() throws IOException {
+        if (lifecycle.close() && inner instanceof Closeable) {
+            ((Closeable) inner).close();
+        }
     }
 
     @Override
@@ -67,27 +80,31 @@ public final class EncryptingConverter implements Converter {
     @Override
     public SchemaAndValue toConnectData(String topic, Headers headers, byte[] value) {
         byte[] message = decrypt(topic, value);
-        Headers visible = reader.filterHeaders(topic, headers);
-        return InnerFailure.guard(topic, inner, () -> inner.toConnectData(topic, visible, message));
+        Headers visible = decryptor.filterHeaders(topic, headers);
+        return InnerFailure.guard(
+                topic,
+                inner,
+                () -> inner.toConnectData(topic, visible, message),
+                failure -> decryptor.describeRemovedHeaders(topic, headers));
     }
 
     private byte[] encrypt(String topic, Object value, Supplier<byte[]> convert) {
-        Wrapped.requireConfigured(inner, this);
-        if (writer == null) {
+        InnerSerde.requireConfigured(inner, this);
+        if (encryptor == null) {
             throw new StoppedError(PropertyNames.WRITER + " is missing");
         }
         byte[] message = InnerFailure.guard(topic, inner, convert);
         if (value != null) {
             InnerFailure.requireBytes(message, topic, inner);
         }
-        return writer.encrypt(message, topic, waiter);
+        return encryptor.encrypt(message, topic, lifecycle.waiter());
     }
 
     private byte[] decrypt(String topic, byte[] value) {
-        Wrapped.requireConfigured(inner, this);
-        if (reader == null) {
+        InnerSerde.requireConfigured(inner, this);
+        if (decryptor == null) {
             throw new StoppedError(PropertyNames.WRITERS + topic + " is missing");
         }
-        return reader.decrypt(value, topic, waiter);
+        return decryptor.decrypt(value, topic, lifecycle.waiter());
     }
 }

@@ -12,13 +12,18 @@ import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.tools.api.RecordReader;
 
 /**
- * A {@code --line-reader} for Kafka's console producer that encrypts each line as one message.
+ * Encrypts each line that Kafka's console producer reads, as one message.
+ *
+ * <pre>
+ * kafka-console-producer.sh ... --line-reader strongbox.messages.EncryptingLineReader \
+ *   --reader-config messages.properties
+ * </pre>
  *
  * <p>{@code parse.key}, {@code key.separator} and {@code null.marker} work as in Kafka's own
  * reader.
  */
 public final class EncryptingLineReader implements RecordReader {
-    private Writer writer;
+    private Encryptor encryptor;
     private String topic;
     private boolean hasKeys;
     private String separator;
@@ -26,7 +31,7 @@ public final class EncryptingLineReader implements RecordReader {
 
     @Override
     public void configure(Map<String, ?> properties) {
-        writer = Writer.of(properties);
+        encryptor = Encryptor.of(properties);
         topic = getString(properties, "topic", null);
         hasKeys = Boolean.parseBoolean(getString(properties, "parse.key", "false"));
         separator = getString(properties, "key.separator", "\t");
@@ -46,7 +51,7 @@ public final class EncryptingLineReader implements RecordReader {
 
     @Override
     public Iterator<ProducerRecord<byte[], byte[]>> readRecords(InputStream input) {
-        Wrapped.requireConfigured(writer, this);
+        InnerSerde.requireConfigured(encryptor, this);
         return new BufferedReader(new InputStreamReader(input, UTF_8))
                 .lines()
                 .map(this::toRecord)
@@ -69,7 +74,7 @@ public final class EncryptingLineReader implements RecordReader {
     }
 
     private byte[] encrypt(String message) {
-        return writer.encrypt(bytes(message), topic);
+        return encryptor.encrypt(bytes(message), topic);
     }
 
     private byte[] bytes(String text) {

@@ -7,8 +7,13 @@ import org.apache.kafka.common.serialization.Serde;
 import org.apache.kafka.common.serialization.Serializer;
 
 /**
- * A serde for Kafka Streams that combines {@link EncryptingSerializer} and
+ * Encrypts and decrypts record values in Kafka Streams, with {@link EncryptingSerializer} and
  * {@link DecryptingDeserializer}.
+ *
+ * <pre>{@code
+ * Serde<Long> amounts = new EncryptingSerde<>(Serdes.Long(), properties);
+ * builder.stream("orders", Consumed.with(Serdes.String(), amounts));
+ * }</pre>
  *
  * <p>Without a key it waits for one, as Streams' error handlers might skip the record.
  */
@@ -18,7 +23,7 @@ public final class EncryptingSerde<T> implements Serde<T> {
 
     /** For {@code default.value.serde}. */
     public EncryptingSerde() {
-        serializer = new EncryptingSerializer<>(null, new Waiter());
+        serializer = new EncryptingSerializer<>(null, true);
         deserializer = new DecryptingDeserializer<>();
     }
 
@@ -29,7 +34,7 @@ public final class EncryptingSerde<T> implements Serde<T> {
      * @param properties the application's, as a {@link java.util.Properties} or another map.
      */
     public EncryptingSerde(Serde<T> inner, Map<?, ?> properties) {
-        serializer = new EncryptingSerializer<>(inner.serializer(), new Waiter());
+        serializer = new EncryptingSerializer<>(inner.serializer(), true);
         deserializer = new DecryptingDeserializer<>(inner.deserializer());
         Map<String, Object> byName = new HashMap<>();
         properties.forEach((name, value) -> byName.put(String.valueOf(name), value));

@@ -3,6 +3,7 @@ package strongbox.messages;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.Arrays;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.regex.Pattern;
 import org.apache.kafka.common.errors.SerializationException;
@@ -24,10 +25,20 @@ final class InnerFailure {
 
     /** Calls the inner serializer, deserializer or converter. */
     static <T> T guard(String topic, Object inner, Supplier<T> call) {
+        return guard(topic, inner, call, failure -> "");
+    }
+
+    /**
+     * Calls the inner one, and explains a failure that may be a mistake in the setup.
+     *
+     * @param advice returns text to append to the error, which must not come from the message.
+     */
+    static <T> T guard(
+            String topic, Object inner, Supplier<T> call, Function<Throwable, String> advice) {
         try {
             return call.get();
         } catch (Throwable e) { // Kotlin and Scala throw checked exceptions undeclared
-            throw withoutPlaintext(e, topic, inner);
+            throw withoutPlaintext(e, topic, inner, advice);
         }
     }
 
@@ -38,14 +49,14 @@ final class InnerFailure {
      * @throws Error in place of an Error, so that handlers still do not skip the record.
      */
     private static RuntimeException withoutPlaintext(
-            Throwable failure, String topic, Object inner) {
+            Throwable failure, String topic, Object inner, Function<Throwable, String> advice) {
         if (failure instanceof StoppedError
                 || failure instanceof VirtualMachineError
                 || failure instanceof LinkageError && failure.getCause() == null) {
             throw (Error) failure; // the text comes from this library or the JVM
         }
         String prefix = describe(topic, inner) + " failed with ";
-        Throwable copy = copy(failure, prefix, MAX_CAUSES);
+        Throwable copy = copy(failure, prefix, advice.apply(failure), MAX_CAUSES);
         if (copy instanceof Error) {
             throw (Error) copy;
         }
@@ -54,12 +65,13 @@ final class InnerFailure {
                 : new SerializationException(copy.getMessage(), copy);
     }
 
-    private static Throwable copy(Throwable original, String prefix, int causes) {
-        String message = prefix + original.getClass().getName() + ": its text is " + WITHHELD;
+    private static Throwable copy(Throwable original, String prefix, String suffix, int causes) {
+        String message =
+                prefix + original.getClass().getName() + ": its text is " + WITHHELD + suffix;
         Throwable cause =
                 original.getCause() == null || causes == 0
                         ? null
-                        : copy(original.getCause(), "", causes - 1);
+                        : copy(original.getCause(), "", "", causes - 1);
         Throwable copy = null;
         for (Class<?> type = original.getClass(); copy == null; type = type.getSuperclass()) {
             copy = instantiate(type, message, cause); // Throwable itself always succeeds
@@ -102,26 +114,29 @@ final class InnerFailure {
         for (Header header : after.toArray()) {
             if (!Arrays.asList(before).contains(header)
                     && ERROR_HEADER.matcher(header.key()).find()) {
-                throw caught(topic, inner, "reported a failure in a header");
+                throw caught(topic, inner, "reported a failure in a header", "");
             }
         }
     }
 
     /** Returns an inner deserializer's result, unless it is a null that the message is not. */
-    static <T> T requireValue(T value, byte[] message, String topic, Object inner) {
+    static <T> T requireValue(
+            T value, byte[] message, String topic, Object inner, Supplier<String> advice) {
         if (value == null && !new String(message, UTF_8).strip().matches("(null)?")) {
-            throw caught(topic, inner, "returned null for a record that is not a tombstone");
+            String symptom = "returned null for a record that is not a tombstone";
+            throw caught(topic, inner, symptom, advice.get());
         }
         return value;
     }
 
-    private static SerializationException caught(String topic, Object inner, String symptom) {
+    private static SerializationException caught(
+            String topic, Object inner, String symptom, String advice) {
         return new SerializationException(
                 String.format(
                         "%s %s: let it throw on failure, and put an error handler such as Spring's "
                                 + "ErrorHandlingDeserializer around DecryptingDeserializer, not "
-                                + "inside it",
-                        describe(topic, inner), symptom));
+                                + "inside it%s",
+                        describe(topic, inner), symptom, advice));
     }
 
     /**

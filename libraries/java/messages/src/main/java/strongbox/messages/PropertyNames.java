@@ -130,4 +130,9 @@ final class PropertyNames {
         }
         return row[other.length()];
     }
+
+    /** Completes the settings that a message names, such as {@code strongbox.keys.TOPIC}. */
+    static String nameTopic(String message, String topic) {
+        return message.replace(".TOPIC", "." + topic);
+    }
 }

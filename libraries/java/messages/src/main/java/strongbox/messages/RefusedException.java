@@ -3,8 +3,17 @@ package strongbox.messages;
 import org.apache.kafka.common.errors.SerializationException;
 
 /**
- * Thrown for a record that this reader must not accept, now or later. Kafka's consumer adds
- * partition and offset: see {@link org.apache.kafka.common.errors.RecordDeserializationException}.
+ * Thrown for a record that is not encrypted, was modified, or that the settings do not accept.
+ *
+ * <p>Kafka's consumer wraps it in an exception with the partition and offset:
+ *
+ * <pre>{@code
+ * try {
+ *     consumer.poll(timeout);
+ * } catch (RecordDeserializationException e) {
+ *     consumer.seek(e.topicPartition(), e.offset() + 1); // skips the record
+ * }
+ * }</pre>
  */
 public final class RefusedException extends SerializationException {
     private final String reason;
@@ -14,7 +23,18 @@ public final class RefusedException extends SerializationException {
         this.reason = reason;
     }
 
-    /** Returns the name of the check that failed, as in docs/message-format.md. */
+    /**
+     * Returns the check that failed.
+     *
+     * <ul>
+     *   <li>{@code clear}: the record is plaintext.
+     *   <li>{@code topic}, {@code domain}, {@code key}, {@code writer}, {@code signature},
+     *       {@code skipped}: the settings do not accept it.
+     *   <li>{@code unwrap}: its key is disabled, or its data key damaged.
+     *   <li>{@code version}, {@code flags}: it has a newer format.
+     *   <li>{@code malformed}, {@code commitment}, {@code content}: it was modified.
+     * </ul>
+     */
     public String reason() {
         return reason;
     }

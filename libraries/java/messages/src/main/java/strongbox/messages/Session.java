@@ -18,29 +18,27 @@ import javax.crypto.spec.GCMParameterSpec;
 import javax.crypto.spec.SecretKeySpec;
 import strongbox.messages.custody.SystemRandom;
 
-/**
- * Encrypts and decrypts the records that share one head and message key (docs/message-format.md).
- */
+/** Encrypts and decrypts the records that share one session header and message key. */
 final class Session {
     private static final byte[] LABEL = "strongbox message 1".getBytes(US_ASCII);
     private static final String SIGNATURE_ALGORITHM = "SHA256withECDSA";
-    private static final int TAG_BITS = 8 * Head.TAG;
+    private static final int TAG_BITS = 8 * SessionHeader.TAG;
 
     // Creating a Cipher for each record would take longer than encrypting the record.
     private static final ThreadLocal<Cipher> CIPHER = ThreadLocal.withInitial(Session::newCipher);
 
-    final byte[] head;
+    final byte[] header;
     private final SecretKeySpec key;
 
-    private Session(byte[] head, byte[] key) {
-        this.head = head;
+    private Session(byte[] header, byte[] key) {
+        this.header = header;
         this.key = new SecretKeySpec(key, "AES");
     }
 
     /** Creates and signs a new session for a writer. */
-    static Session begin(Head head, byte[] dataKey, PrivateKey signer) {
-        byte[] bound = head.pack();
-        byte[] derived = derive(dataKey, head.salt, bound);
+    static Session begin(SessionHeader header, byte[] dataKey, PrivateKey signer) {
+        byte[] bound = header.pack();
+        byte[] derived = derive(dataKey, header.salt, bound);
         byte[] signed = concat(bound, Arrays.copyOfRange(derived, 32, 64));
         try {
             Signature signature = Signature.getInstance(SIGNATURE_ALGORITHM);
@@ -55,20 +53,20 @@ final class Session {
 
     /**
      * Returns the session of a record that was read, or null if the data key does not match the
-     * head's commitment.
+     * session header's commitment.
      */
-    static Session open(Head.Parsed parsed, byte[] dataKey) {
-        byte[] derived = derive(dataKey, parsed.head.salt, parsed.bound());
+    static Session open(SessionHeader.Parsed parsed, byte[] dataKey) {
+        byte[] derived = derive(dataKey, parsed.header.salt, parsed.bound());
         byte[] commitment = Arrays.copyOfRange(derived, 32, 64);
         return MessageDigest.isEqual(commitment, parsed.commitment())
                 ? new Session(parsed.all, Arrays.copyOf(derived, 32))
                 : null;
     }
 
-    /** Whether the head's signature verifies with this writer's public key. */
-    static boolean isSigned(Head.Parsed parsed, ECPublicKey writer) {
-        int end = parsed.all.length - Head.SIGNATURE;
-        int half = Head.SIGNATURE / 2;
+    /** Whether the session header's signature verifies with this writer's public key. */
+    static boolean isSigned(SessionHeader.Parsed parsed, ECPublicKey writer) {
+        int end = parsed.all.length - SessionHeader.SIGNATURE;
+        int half = SessionHeader.SIGNATURE / 2;
         BigInteger r = new BigInteger(1, parsed.all, end, half);
         BigInteger s = new BigInteger(1, parsed.all, end + half, half);
         // Java 15 to 17.0.2 accept an all-zero signature for any key.
@@ -85,13 +83,13 @@ final class Session {
         }
     }
 
-    /** Returns a record's value: the head, a nonce and the encrypted message. */
+    /** Returns a record's value: the session header, a nonce and the encrypted message. */
     byte[] encrypt(byte[] message) {
-        byte[] nonce = SystemRandom.bytes(Head.NONCE);
-        int start = head.length + Head.NONCE;
-        byte[] value = new byte[Math.addExact(start + Head.TAG, message.length)];
-        System.arraycopy(head, 0, value, 0, head.length);
-        System.arraycopy(nonce, 0, value, head.length, Head.NONCE);
+        byte[] nonce = SystemRandom.bytes(SessionHeader.NONCE);
+        int start = header.length + SessionHeader.NONCE;
+        byte[] value = new byte[Math.addExact(start + SessionHeader.TAG, message.length)];
+        System.arraycopy(header, 0, value, 0, header.length);
+        System.arraycopy(nonce, 0, value, header.length, SessionHeader.NONCE);
         try {
             Cipher cipher = CIPHER.get();
             cipher.init(Cipher.ENCRYPT_MODE, key, new GCMParameterSpec(TAG_BITS, nonce));
@@ -102,24 +100,24 @@ final class Session {
         return value;
     }
 
-    /** Whether a record's value begins with this session's head and has room for a message. */
-    boolean matchesHead(byte[] value, int from, int length) {
-        return length >= head.length + Head.NONCE + Head.TAG
-                && Arrays.equals(head, 0, head.length, value, from, from + head.length);
+    /** Whether a record's value begins with this session's header and has room for a message. */
+    boolean matchesHeader(byte[] value, int from, int length) {
+        return length >= header.length + SessionHeader.NONCE + SessionHeader.TAG
+                && Arrays.equals(header, 0, header.length, value, from, from + header.length);
     }
 
-    /** Returns the message in a value for which {@link #matchesHead} is true. */
+    /** Returns the message in a value for which {@link #matchesHeader} is true. */
     byte[] decrypt(byte[] value, int from, int length) throws AEADBadTagException {
-        int nonceOffset = from + head.length;
-        int sealedLength = length - head.length - Head.NONCE;
+        int nonceOffset = from + header.length;
+        int sealedLength = length - header.length - SessionHeader.NONCE;
         try {
             Cipher cipher = CIPHER.get();
             cipher.init(
                     Cipher.DECRYPT_MODE,
                     key,
-                    new GCMParameterSpec(TAG_BITS, value, nonceOffset, Head.NONCE));
+                    new GCMParameterSpec(TAG_BITS, value, nonceOffset, SessionHeader.NONCE));
             // The provider allocates the result, as SunPKCS11 wants room for the tag too.
-            return cipher.doFinal(value, nonceOffset + Head.NONCE, sealedLength);
+            return cipher.doFinal(value, nonceOffset + SessionHeader.NONCE, sealedLength);
         } catch (BadPaddingException e) { // providers need not throw its subclass for a wrong tag
             throw new AEADBadTagException();
         } catch (GeneralSecurityException | ProviderException e) {

@@ -26,8 +26,7 @@ import org.apache.kafka.common.config.ConfigException;
 
 /**
  * Parses and validates the settings of writers and readers: the properties that begin with
- * {@code strongbox.}, the same as for Python (docs/messages.md). All are checked before any is
- * used.
+ * {@code strongbox.}, the same as for Python. All are checked before any is used.
  */
 final class Settings {
     static final String NONE = "none"; // as keys or writers: excludes topics from a pattern
@@ -118,10 +117,10 @@ final class Settings {
         return value;
     }
 
-    /** Returns the value of a required setting that is stored as a name in each record's head. */
+    /** Returns the value of a required setting that is stored as a name in each session header. */
     static String requireName(Map<String, String> settings, String name) {
         String value = require(settings, name);
-        if (!Head.NAME.matcher(value).matches()) {
+        if (!SessionHeader.NAME.matcher(value).matches()) {
             throw new ConfigException(
                     name + " = " + value + ": must be 1 to 64 letters, digits, '.', '_' or '-'");
         }
@@ -191,7 +190,7 @@ final class Settings {
     }
 
     private void checkRenamed(String mirror, String topic) {
-        if (!Head.TOPIC.matcher(mirror).matches()) {
+        if (!SessionHeader.TOPIC.matcher(mirror).matches()) {
             throw new ConfigException(
                     RENAMED
                             + mirror
@@ -279,7 +278,8 @@ final class Settings {
                                 + ": a key must begin with age:, aws-kms: or vault:");
             }
             String id = item.substring(colon + 1);
-            if (!SCHEMES.get(scheme).matcher(id).matches() || !Head.KEY_ID.matcher(id).matches()) {
+            if (!SCHEMES.get(scheme).matcher(id).matches()
+                    || !SessionHeader.KEY_ID.matcher(id).matches()) {
                 throw new ConfigException(
                         setting + " = " + item + ": must be " + KEY_FORMATS.get(scheme));
             }
@@ -293,7 +293,7 @@ final class Settings {
         for (String item : itemsUnlessNone(value)) {
             int colon = item.indexOf(':');
             String name = colon < 0 ? item : item.substring(0, colon);
-            if (!Head.NAME.matcher(name).matches()) {
+            if (!SessionHeader.NAME.matcher(name).matches()) {
                 throw new ConfigException(
                         setting
                                 + ": not a valid writer name: use letters, digits, '.', '_' or "

@@ -2,7 +2,8 @@ package strongbox.messages;
 
 /**
  * Thrown when work cannot continue although no record is at fault: a wait for the key service was
- * ended by a close, an interrupt or shutdown, or a setting or a cipher is missing.
+ * ended by a close, an interrupt or shutdown, the age identity is wrong, or a setting or a cipher
+ * is missing.
  *
  * <p>It is an Error, as handlers that skip bad records on an exception would skip good ones.
  * Afterwards, neither poll the consumer nor commit its position, which is ahead of the records that

@@ -120,7 +120,7 @@ final class Vault implements Custodian {
         }
         if (status != 400) {
             return new NotServed(
-                    Meaning.AWAY,
+                    Meaning.UNAVAILABLE,
                     description + ": Vault is temporarily unavailable (HTTP " + status + ")");
         }
         if (body.contains("encryption key not found") || body.contains("version is too new")) {
@@ -155,7 +155,7 @@ final class Vault implements Custodian {
 
     private static NotServed wrongKeyError(String description) {
         return new NotServed(
-                Meaning.CLOSED,
+                Meaning.DAMAGED,
                 description
                         + ": the record's data key is damaged, or was wrapped for another key, "
                         + "domain or topic");
@@ -163,7 +163,7 @@ final class Vault implements Custodian {
 
     private static NotServed notVaultError(String description) {
         return new NotServed(
-                Meaning.AWAY,
+                Meaning.UNAVAILABLE,
                 description + ": the response is not from Vault: check " + VAULT_ADDRESS);
     }
 

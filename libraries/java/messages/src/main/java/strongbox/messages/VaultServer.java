@@ -118,7 +118,7 @@ final class VaultServer {
             try {
                 token = new String(SecretFile.read(tokenFile, "Vault token"), US_ASCII).strip();
             } catch (ConfigException e) {
-                throw new NotServed(Meaning.AWAY, e.getMessage());
+                throw new NotServed(Meaning.UNAVAILABLE, e.getMessage());
             }
             if (!token.matches("[!-~]+")) { // HttpClient's exception would quote the token
                 throw unavailable(
@@ -235,7 +235,7 @@ final class VaultServer {
 
         private NotServed unavailable(String format, Object... arguments) {
             return new NotServed(
-                    Meaning.AWAY, description + ": " + String.format(format, arguments));
+                    Meaning.UNAVAILABLE, description + ": " + String.format(format, arguments));
         }
 
         private NotServed denied(String format, Object... arguments) {

@@ -113,10 +113,10 @@ class ClientsTest {
         Path file = folder.resolve("messages.properties");
         Files.writeString(file, "strongbox.headers = kind\n");
         properties.put("strongbox.settings.file", file.toString());
-        Writer before = Writer.of(properties);
-        assertSame(before, Writer.of(properties));
+        Encryptor before = Encryptor.of(properties);
+        assertSame(before, Encryptor.of(properties));
         Files.writeString(file, "strongbox.headers = trace\n");
-        assertNotSame(before, Writer.of(properties));
+        assertNotSame(before, Encryptor.of(properties));
     }
 
     @Test

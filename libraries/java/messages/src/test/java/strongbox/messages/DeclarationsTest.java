@@ -46,19 +46,20 @@ class DeclarationsTest {
         Map<String, String> settings = new HashMap<>(payments);
         JsonNode given = vector.get("settings");
         given.fieldNames().forEachRemaining(name -> settings.put(name, text(given, name)));
-        Writer writer = Writer.of(settings);
+        Encryptor writer = Encryptor.of(settings);
         byte[] value;
         if (vector.get("key").isNull()) {
             assertThrows(ConfigException.class, () -> writer.encrypt(MESSAGE, topic));
             Map<String, String> other = new HashMap<>(payments);
             other.put("strongbox.keys." + topic, "vault:transit/shop");
-            value = Writer.of(other).encrypt(MESSAGE, topic);
+            value = Encryptor.of(other).encrypt(MESSAGE, topic);
         } else {
             value = writer.encrypt(MESSAGE, topic);
-            Head head = Head.parse(Head.split(value, 0, value.length)).head;
+            SessionHeader head =
+                    SessionHeader.parse(SessionHeader.split(value, 0, value.length)).header;
             assertEquals(text(vector, "key"), "vault:" + head.key.keyId);
         }
-        Reader reader = Reader.of(settings);
+        Decryptor reader = Decryptor.of(settings);
         assertEquals(text(vector, "clear"), outcome(reader, MESSAGE, topic), text(vector, "name"));
         assertEquals(text(vector, "signed"), outcome(reader, value, topic), text(vector, "name"));
         if (text(vector, "signed").equals("taken")) {
@@ -68,7 +69,7 @@ class DeclarationsTest {
         }
     }
 
-    private static String outcome(Reader reader, byte[] value, String topic) {
+    private static String outcome(Decryptor reader, byte[] value, String topic) {
         try {
             assertArrayEquals(MESSAGE, reader.decrypt(value, topic));
             return "taken";

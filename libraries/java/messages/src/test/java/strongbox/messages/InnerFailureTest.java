@@ -215,14 +215,15 @@ class InnerFailureTest {
                 Map<String, Object> changed = new HashMap<>(properties);
                 changed.put("strongbox." + name + ".file", prefix + "/a");
                 String message =
-                        assertThrows(ConfigException.class, () -> Writer.of(changed)).getMessage();
+                        assertThrows(ConfigException.class, () -> Encryptor.of(changed))
+                                .getMessage();
                 assertTrue(message.contains("the prefix " + prefix + " is not supported"), message);
             }
         }
     }
 
     private byte[] encrypt(String message) {
-        return Writer.of(properties).encrypt(message.getBytes(UTF_8), "orders");
+        return Encryptor.of(properties).encrypt(message.getBytes(UTF_8), "orders");
     }
 
     private Serializer<String> serializer(Serializer<String> inner) {

@@ -32,28 +32,28 @@ class ReaderTest {
     @TempDir Path folder;
     private final TestClock clock = new TestClock();
     private final TestService service = new TestService();
-    private final Map<String, Custodian> custodians = Map.of("vault", service);
+    private final Map<String, Custodian> providers = Map.of("vault", service);
     private Map<String, Object> properties;
-    private Writer writer;
+    private Encryptor writer;
 
     @BeforeEach
     void write() {
         properties = TestSettings.in(folder);
-        writer = new Writer(new Settings(properties), custodians, clock);
+        writer = new Encryptor(new Settings(properties), providers, clock);
     }
 
-    private Reader reader() {
-        return new Reader(new Settings(properties), custodians, clock);
+    private Decryptor reader() {
+        return new Decryptor(new Settings(properties), providers, clock);
     }
 
     @Test
     void unwrapsASessionsDataKeyOnceUntilTheCacheExpires() {
-        Reader reader = reader();
+        Decryptor reader = reader();
         for (int count = 0; count < 100; count++) {
             assertArrayEquals(MESSAGE, reader.decrypt(writer.encrypt(MESSAGE, "orders"), "orders"));
         }
         assertEquals(1, service.opened);
-        clock.turn(Inlet.KEEP);
+        clock.turn(TopicDecryptor.SESSION_TTL);
         reader.decrypt(writer.encrypt(MESSAGE, "orders"), "orders");
         assertEquals(2, service.opened);
     }
@@ -84,10 +84,10 @@ class ReaderTest {
     @Test
     void skipsOneSessionAndReadsOthersOfItsKey() {
         byte[] skipped = writer.encrypt(MESSAGE, "orders");
-        writer.outlet("orders").reset();
-        String session = String.format("%032x", new BigInteger(1, skipped, 7, Head.SALT));
+        writer.forTopic("orders").reset();
+        String session = String.format("%032x", new BigInteger(1, skipped, 7, SessionHeader.SALT));
         properties.put("strongbox.skip.sessions", "0".repeat(32) + ", " + session);
-        Reader reader = reader();
+        Decryptor reader = reader();
         assertEquals("skipped", refusal(reader, skipped));
         assertEquals(0, service.opened);
         assertArrayEquals(MESSAGE, reader.decrypt(writer.encrypt(MESSAGE, "orders"), "orders"));
@@ -96,7 +96,7 @@ class ReaderTest {
     @Test
     void dataKeyThatCannotBeUnwrappedIsRefusedAtOnceAndCached() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        Reader reader = reader();
+        Decryptor reader = reader();
         service.says(Meaning.CLOSED);
         for (int count = 0; count < 100; count++) {
             assertEquals("unwrap", refusal(reader, value));
@@ -105,7 +105,7 @@ class ReaderTest {
         assertEquals(0, clock.pauses);
         service.says(null);
         assertEquals("unwrap", refusal(reader, value));
-        clock.turn(Inlet.KEEP_REFUSED);
+        clock.turn(TopicDecryptor.REFUSAL_TTL);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));
     }
 
@@ -137,9 +137,9 @@ class ReaderTest {
     void plaintextIsAcceptedOnlyUntilTheConfiguredDate() {
         LocalDate today = LocalDate.now(ZoneOffset.UTC);
         properties.put("strongbox.clear.until.orders", today.toString());
-        Reader reader = reader();
+        Decryptor reader = reader();
         assertArrayEquals(MESSAGE, reader.decrypt(MESSAGE, "orders"));
-        assertEquals(Map.of("orders", 1L), reader.clearTaken());
+        assertEquals(Map.of("orders", 1L), reader.plaintextCounts());
         byte[] damaged = writer.encrypt(MESSAGE, "orders");
         damaged[damaged.length - 1] ^= 1;
         assertEquals("content", refusal(reader, damaged));
@@ -150,36 +150,36 @@ class ReaderTest {
     /** Each writer sends one message an hour. */
     @Test
     void replayOfThirtyDaysOfFiveProducersNeedsAtMost150Unwraps() {
-        List<Writer> writers = new ArrayList<>();
+        List<Encryptor> writers = new ArrayList<>();
         for (int count = 0; count < 5; count++) {
-            writers.add(new Writer(new Settings(properties), custodians, clock));
+            writers.add(new Encryptor(new Settings(properties), providers, clock));
         }
         List<byte[]> values = new ArrayList<>();
         for (int hour = 0; hour < 30 * 24; hour++) {
             writers.forEach(one -> values.add(one.encrypt(MESSAGE, "orders")));
             clock.turn(Clock.HOUR);
         }
-        Reader reader = reader();
+        Decryptor reader = reader();
         values.forEach(value -> assertArrayEquals(MESSAGE, reader.decrypt(value, "orders")));
         assertTrue(service.opened > 100 && service.opened <= 150, service.opened + " opened");
     }
 
     @Test
     void keyCacheEvictsItsOldestEntry() {
-        Map<Integer, Integer> few = Inlet.bounded(3);
+        Map<Integer, Integer> few = TopicDecryptor.bounded(3);
         List.of(1, 2, 3, 4).forEach(number -> few.put(number, number));
         assertEquals(Set.of(2, 3, 4), few.keySet());
     }
 
     @Test
     void manyThreadsShareOneWriterAndReader() {
-        Reader reader = reader();
+        Decryptor reader = reader();
         IntStream.range(0, 20_000)
                 .parallel()
                 .forEach(
                         number -> {
                             if (number % 1000 == 0) {
-                                writer.outlet("orders").reset();
+                                writer.forTopic("orders").reset();
                             }
                             byte[] message = Integer.toString(number).getBytes(UTF_8);
                             byte[] value = writer.encrypt(message, "orders");
@@ -198,8 +198,9 @@ class ReaderTest {
                     }
                     return null;
                 };
-        Custodian careful = new Careful(service);
-        Reader reader = new Reader(new Settings(properties), Map.of("vault", careful), clock);
+        Custodian provider = new OutageReportingProvider(service);
+        Decryptor reader =
+                new Decryptor(new Settings(properties), Map.of("vault", provider), clock);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));
     }
 
@@ -207,7 +208,7 @@ class ReaderTest {
     void namesTheLibraryThatIsMissing() {
         properties.put(
                 "strongbox.keys.orders", "aws-kms:arn:aws:kms:eu-central-1:111122223333:key/1");
-        ConfigException error = assertThrows(ConfigException.class, () -> Reader.of(properties));
+        ConfigException error = assertThrows(ConfigException.class, () -> Decryptor.of(properties));
         assertTrue(error.getMessage().contains("aws-kms needs kafka-strongbox-messages-aws"));
 
         // A pattern provides the writers of all topics with its prefix.
@@ -215,7 +216,7 @@ class ReaderTest {
         properties.put("strongbox.keys.order*", "vault:transit/orders");
         properties.put("strongbox.vault.address", "http://127.0.0.1:1");
         properties.put("strongbox.vault.token.file", "token");
-        error = assertThrows(ConfigException.class, () -> Reader.of(properties));
+        error = assertThrows(ConfigException.class, () -> Decryptor.of(properties));
         assertTrue(error.getMessage().contains("aws-kms needs kafka-strongbox-messages-aws"));
     }
 
@@ -232,7 +233,7 @@ class ReaderTest {
     void closingOrInterruptingEndsAWait() throws Exception {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         service.says(Meaning.AWAY);
-        Reader reader = new Reader(new Settings(properties), custodians, new Clock());
+        Decryptor reader = new Decryptor(new Settings(properties), providers, new Clock());
         for (boolean closes : new boolean[] {true, false}) {
             Waiter waiter = new Waiter();
             Throwable[] thrown = new Throwable[1];
@@ -259,7 +260,7 @@ class ReaderTest {
         }
     }
 
-    private static String refusal(Reader reader, byte[] value) {
+    private static String refusal(Decryptor reader, byte[] value) {
         return assertThrows(RefusedException.class, () -> reader.decrypt(value, "orders")).reason();
     }
 }

@@ -64,7 +64,7 @@ class SettingsTest {
         assertEquals("strongbox.domain is missing", refusal(Map.of("strongbox.headers", "kind")));
         ConfigException error =
                 assertThrows(
-                        ConfigException.class, () -> Writer.of(with("strongbox.headers", "a")));
+                        ConfigException.class, () -> Encryptor.of(with("strongbox.headers", "a")));
         assertEquals("strongbox.writer is missing", error.getMessage());
     }
 

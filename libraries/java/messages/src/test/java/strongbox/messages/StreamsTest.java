@@ -200,7 +200,7 @@ class StreamsTest {
     void skipsNoRecordDuringAKeyServiceOutage() {
         builder.stream("orders").to("joined");
         run();
-        byte[] value = Writer.of(properties).encrypt("kept".getBytes(), "orders");
+        byte[] value = Encryptor.of(properties).encrypt("kept".getBytes(), "orders");
         AtomicInteger asked = new AtomicInteger();
         service.says = () -> asked.getAndIncrement() == 0 ? Meaning.AWAY : null;
         driver.createInputTopic("orders", new StringSerializer(), Serdes.ByteArray().serializer())

@@ -22,7 +22,7 @@ final class TestClock extends Clock {
 
     /** Runs the task synchronously, so that tests see its result. */
     @Override
-    void beside(Runnable task) {
+    void runInBackground(Runnable task) {
         task.run();
     }
 }

@@ -212,7 +212,7 @@ class VaultTest {
         String renewed;
         Custodian later;
         Custodian vault;
-        Writer writer;
+        Encryptor writer;
         DataKey key;
         for (int life = 1; ; life *= 2) { // raised if one second is too short
             try {
@@ -222,7 +222,7 @@ class VaultTest {
                 server.asks(renewed, "POST", "auth/token/renew-self", "{'increment':'1h'}");
                 vault = vault(server.token("'ttl':'" + life + "s'"));
                 key = newKey(vault);
-                writer = new Writer(new Settings(properties), Map.of("vault", vault), clock);
+                writer = new Encryptor(new Settings(properties), Map.of("vault", vault), clock);
                 writer.encrypt(new byte[1], "orders");
                 break;
             } catch (NotServed | NoKeyException | AssertionError e) {

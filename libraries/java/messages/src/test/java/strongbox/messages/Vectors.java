@@ -42,7 +42,7 @@ final class Vectors {
     }
 
     /** Unwraps the data keys that the vectors list, for each scheme. */
-    static Map<String, Custodian> custodians() {
+    static Map<String, Custodian> providers() {
         Custodian table =
                 new Custodian() {
                     @Override

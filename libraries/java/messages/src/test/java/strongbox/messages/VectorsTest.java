@@ -18,8 +18,8 @@ import org.junit.jupiter.api.TestFactory;
 
 /** Records that every implementation must accept or refuse. */
 class VectorsTest {
-    private final Reader reader =
-            new Reader(new Settings(Vectors.settings()), Vectors.custodians(), new Clock());
+    private final Decryptor reader =
+            new Decryptor(new Settings(Vectors.settings()), Vectors.providers(), new Clock());
 
     @TestFactory
     Stream<DynamicTest> validVectorsDecryptToTheirMessages() {
@@ -56,8 +56,9 @@ class VectorsTest {
                         return;
                     }
                     byte[] value = Vectors.hex(vector, "value");
-                    Head.Parsed parsed = Head.parse(Head.split(value, 0, value.length));
-                    assertArrayEquals(parsed.bound(), parsed.head.pack());
+                    SessionHeader.Parsed parsed =
+                            SessionHeader.parse(SessionHeader.split(value, 0, value.length));
+                    assertArrayEquals(parsed.bound(), parsed.header.pack());
                     assertArrayEquals(Vectors.hex(vector, "commitment"), parsed.commitment());
                     assertNotNull(Session.open(parsed, Vectors.hex(vector, "data_key")));
                 });
@@ -69,13 +70,14 @@ class VectorsTest {
         for (int warm = 0; warm < 2; warm++) {
             for (int length = 0; length < value.length; length++) {
                 String reason = refusal(Arrays.copyOf(value, length), "orders");
-                int head = value.length - "hello".length() - Head.TAG - Head.NONCE;
+                int head =
+                        value.length - "hello".length() - SessionHeader.TAG - SessionHeader.NONCE;
                 String wanted =
                         length < 3
                                 ? "clear"
                                 : length < 4
                                         ? "version"
-                                        : length < head + Head.NONCE + Head.TAG
+                                        : length < head + SessionHeader.NONCE + SessionHeader.TAG
                                                 ? "malformed"
                                                 : "content";
                 assertEquals(wanted, reason, "cut to " + length);

@@ -27,14 +27,14 @@ class WriterTest {
     @TempDir Path folder;
     private final TestClock clock = new TestClock();
     private final TestService service = new TestService();
-    private final Map<String, Custodian> custodians = Map.of("vault", service);
+    private final Map<String, Custodian> providers = Map.of("vault", service);
     private Map<String, Object> properties;
-    private Writer writer;
+    private Encryptor writer;
 
     @BeforeEach
     void make() {
         properties = TestSettings.in(folder);
-        writer = new Writer(new Settings(properties), custodians, clock);
+        writer = new Encryptor(new Settings(properties), providers, clock);
     }
 
     @Test
@@ -52,11 +52,11 @@ class WriterTest {
     void switchesToARotatedKeyWithinMinutes() {
         String before = session();
         service.version = "2";
-        clock.turn(Outlet.ASK);
+        clock.turn(TopicEncryptor.REQUEST_INTERVAL);
         session(); // starts a background request
         String after = session();
         assertFalse(before.equals(after));
-        clock.turn(Outlet.ASK);
+        clock.turn(TopicEncryptor.REQUEST_INTERVAL);
         session();
         assertEquals(after, session());
     }
@@ -93,7 +93,7 @@ class WriterTest {
         }
         assertTrue(noKey().contains("the service says AWAY"));
         service.says(null);
-        clock.turn(Outlet.REMEMBER);
+        clock.turn(TopicEncryptor.FAILURE_TTL);
         assertFalse(before.equals(session()));
     }
 
@@ -101,7 +101,7 @@ class WriterTest {
     void stopsAtTheNextKeyCheckWhenItsKeyIsDisabled() {
         session();
         service.says(Meaning.DISABLED);
-        clock.turn(Outlet.ASK);
+        clock.turn(TopicEncryptor.REQUEST_INTERVAL);
         session(); // starts a background request
         assertTrue(noKey().startsWith("topic orders: the record was not sent"));
     }
@@ -110,7 +110,7 @@ class WriterTest {
     void stopsWhenItWasDeniedForFiveMinutes() {
         session();
         service.says(Meaning.DENIED);
-        clock.turn(Outlet.ASK);
+        clock.turn(TopicEncryptor.REQUEST_INTERVAL);
         long told = clock.now();
         while (clock.now() - told < 300 * Clock.SECOND) {
             session();
@@ -133,7 +133,7 @@ class WriterTest {
     void writerForStreamsAndConnectWaitsForItsKey() {
         service.says = () -> clock.pauses < 100 ? Meaning.CLOSED : null;
         byte[] value = writer.encrypt(MESSAGE, "orders", new Waiter());
-        Reader reader = new Reader(new Settings(properties), custodians, clock);
+        Decryptor reader = new Decryptor(new Settings(properties), providers, clock);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));
         assertThrows(StoppedError.class, () -> writer.encrypt(MESSAGE, "invoices", new Waiter()));
     }
@@ -141,7 +141,7 @@ class WriterTest {
     @Test
     void resetTakesANewSaltAndKeepsTheDataKey() {
         String before = session();
-        writer.outlet("orders").reset();
+        writer.forTopic("orders").reset();
         assertFalse(before.equals(session()));
         assertEquals(1, service.made);
     }
@@ -151,8 +151,8 @@ class WriterTest {
         Set<String> nonces = new HashSet<>();
         for (int count = 0; count < 10_000; count++) {
             byte[] value = writer.encrypt(new byte[0], "orders");
-            int end = value.length - Head.TAG;
-            nonces.add(Arrays.toString(Arrays.copyOfRange(value, end - Head.NONCE, end)));
+            int end = value.length - SessionHeader.TAG;
+            nonces.add(Arrays.toString(Arrays.copyOfRange(value, end - SessionHeader.NONCE, end)));
         }
         assertEquals(10_000, nonces.size());
     }
@@ -172,7 +172,7 @@ class WriterTest {
         for (String topic : new String[] {"shop-*", "shop-real-topic-vh"}) {
             properties.put("strongbox.keys." + topic, "vault:transit/orders");
         }
-        writer = new Writer(new Settings(properties), custodians, clock);
+        writer = new Encryptor(new Settings(properties), providers, clock);
         assertEquals(32, writer.encrypt(MESSAGE, "shop-JOIN-0000000006-topic-vh").length);
         for (String real : new String[] {"shop-vh", "shop-orders-vh", "shop-real-topic-vh"}) {
             assertTrue(writer.encrypt(MESSAGE, real).length > 200, real);
@@ -182,7 +182,7 @@ class WriterTest {
     /** The head of the next record. */
     private String session() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        int head = value.length - MESSAGE.length - Head.TAG - Head.NONCE;
+        int head = value.length - MESSAGE.length - SessionHeader.TAG - SessionHeader.NONCE;
         return Arrays.toString(Arrays.copyOf(value, head));
     }
 

@@ -75,7 +75,8 @@ final class Age implements Custodian {
         } catch (GeneralSecurityException | IOException | RuntimeException e) {
             if (!AgeFile.isSupported()) {
                 throw new NotServed(
-                        NotServed.Meaning.AWAY, description + ": " + AgeFile.UNSUPPORTED_JVM);
+                        NotServed.Meaning.UNAVAILABLE,
+                        description + ": " + AgeFile.UNSUPPORTED_JVM);
             }
             if (e instanceof UnsupportedRecipientStanzaException) {
                 throw new NotServed(
@@ -86,7 +87,7 @@ final class Age implements Custodian {
                                 + "restart");
             }
             throw new NotServed(
-                    NotServed.Meaning.CLOSED, description + ": the wrapped data key is damaged");
+                    NotServed.Meaning.DAMAGED, description + ": the wrapped data key is damaged");
         }
     }
 }

@@ -14,7 +14,7 @@ import java.util.regex.Pattern;
  * Checks that an age file is well-formed, without any identity.
  *
  * <p>Libraries for age differ in which files they report as damaged and which as meant for another
- * recipient. A reader refuses the former and waits on the latter, so docs/message-format.md defines
+ * recipient. A reader refuses the former and stops at the latter, so the message format defines
  * the rule.
  */
 final class AgeSyntax {

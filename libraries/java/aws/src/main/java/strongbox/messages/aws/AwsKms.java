@@ -31,7 +31,7 @@ import strongbox.messages.custody.WrappedKey;
 final class AwsKms implements Custodian {
     // In bytes. KMS reports a longer wrapped key like a malformed request.
     private static final int LONGEST_BLOB = 6144;
-    private static final Set<String> AWAY =
+    private static final Set<String> UNAVAILABLE =
             Set.of(
                     "DependencyTimeoutException",
                     "KMSInternalException",
@@ -114,7 +114,7 @@ final class AwsKms implements Custodian {
 
     private static NotServed notIts(String what) {
         return new NotServed(
-                Meaning.CLOSED,
+                Meaning.DAMAGED,
                 what
                         + ": the record's data key is damaged, or was wrapped for another key, "
                         + "domain or topic");
@@ -122,7 +122,7 @@ final class AwsKms implements Custodian {
 
     private static NotServed odd(String what) {
         return new NotServed(
-                Meaning.AWAY,
+                Meaning.UNAVAILABLE,
                 what + ": the response is not from AWS KMS: check strongbox.aws.endpoint");
     }
 
@@ -149,7 +149,7 @@ final class AwsKms implements Custodian {
             throw refusal(e, what, arn);
         } catch (SdkException e) { // also when STS returns no credentials
             throw new NotServed(
-                    Meaning.AWAY,
+                    Meaning.UNAVAILABLE,
                     String.format(
                             "%s: no answer (%s): check the network, AWS credentials and "
                                     + "strongbox.aws.endpoint",
@@ -180,21 +180,21 @@ final class AwsKms implements Custodian {
     private static NotServed refusal(KmsException e, String what, String arn) {
         String code = e.awsErrorDetails() == null ? null : e.awsErrorDetails().errorCode();
         String text = String.valueOf(e.getMessage()).toLowerCase(Locale.ROOT);
-        if (e.isThrottlingException() || e.statusCode() >= 500 || AWAY.contains("" + code)) {
+        if (e.isThrottlingException() || e.statusCode() >= 500 || UNAVAILABLE.contains("" + code)) {
             return new NotServed(
-                    Meaning.AWAY, what + ": KMS is temporarily unavailable (" + code + ")");
+                    Meaning.UNAVAILABLE, what + ": KMS is temporarily unavailable (" + code + ")");
         }
         if (code == null || code.isEmpty()) {
             return odd(what);
         }
         if (e.isClockSkewException()) {
             return new NotServed(
-                    Meaning.AWAY,
+                    Meaning.UNAVAILABLE,
                     what + ": this machine's clock is wrong (" + code + "): synchronize it");
         }
         if (CREDENTIALS.contains(code)) {
             return new NotServed(
-                    Meaning.AWAY,
+                    Meaning.UNAVAILABLE,
                     what + ": AWS does not accept the credentials (" + code + "): renew them");
         }
         switch (code) {
@@ -240,7 +240,7 @@ final class AwsKms implements Custodian {
                     what + ": the key is disabled in its key store: enable it there");
         }
         return new NotServed(
-                Meaning.AWAY,
+                Meaning.UNAVAILABLE,
                 what + ": KMS cannot use the key now: check its state and its custom key store");
     }
 }

@@ -11,13 +11,13 @@ public interface Custodian {
 
     /**
      * Returns the plaintext of a data key. Called only for a key ID that the settings accept, from
-     * a head with a valid signature.
+     * a session header with a valid signature.
      */
     byte[] unwrap(WrappedKey key) throws NotServed;
 
     /** Creates the key providers of one scheme. Found by {@link java.util.ServiceLoader}. */
     interface Provider {
-        /** Returns the scheme's name, as stored in a record's head. */
+        /** Returns the scheme's name, as stored in a record's session header. */
         String scheme();
 
         /**

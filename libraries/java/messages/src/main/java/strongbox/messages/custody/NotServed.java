@@ -7,7 +7,7 @@ import java.util.concurrent.TimeUnit;
  * never quotes the service.
  */
 public final class NotServed extends Exception {
-    private static final long VISIBLE_WITHIN = TimeUnit.MINUTES.toNanos(5);
+    private static final long PROPAGATION_TIME = TimeUnit.MINUTES.toNanos(5);
     // A consumer that waits for 5 minutes, Kafka's max.poll.interval.ms, leaves its group.
     private static final long WITHIN_POLL_INTERVAL = TimeUnit.MINUTES.toNanos(3);
     private static final long FOREVER = Long.MAX_VALUE;
@@ -21,7 +21,7 @@ public final class NotServed extends Exception {
          * namespace or endpoint looks the same, so the record is not at fault and readers never
          * skip it.
          */
-        DENIED(FOREVER, VISIBLE_WITHIN),
+        DENIED(FOREVER, PROPAGATION_TIME),
         /** The key or this version was disabled on purpose, which may be undone. */
         DISABLED(WITHIN_POLL_INTERVAL, 0),
         /**
@@ -29,6 +29,12 @@ public final class NotServed extends Exception {
          * context.
          */
         CLOSED(0, 0);
+
+        /** {@link #AWAY}, under the name that the message format uses. */
+        public static final Meaning UNAVAILABLE = AWAY;
+
+        /** {@link #CLOSED}, under the name that the message format uses. */
+        public static final Meaning DAMAGED = CLOSED;
 
         /** How many nanoseconds the failure must persist before a reader refuses the record. */
         public final long readerWaits;

@@ -1,8 +1,8 @@
 package strongbox.messages.custody;
 
 /**
- * A wrapped data key as stored in a record's head, with the domain, topic and key that it is bound
- * to.
+ * A wrapped data key as stored in a session header, with the domain, topic and key that
+ * it is bound to.
  */
 public final class WrappedKey {
     public final String domain;

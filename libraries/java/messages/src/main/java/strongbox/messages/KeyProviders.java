@@ -8,8 +8,8 @@ import org.apache.kafka.common.config.ConfigException;
 import strongbox.messages.custody.Custodian;
 
 /** Loads the key providers that the settings need. */
-final class Custodians {
-    private Custodians() {}
+final class KeyProviders {
+    private KeyProviders() {}
 
     /**
      * Returns a provider for each scheme among the keys.
@@ -28,10 +28,10 @@ final class Custodians {
     private static Custodian create(Settings settings, String scheme, boolean reading) {
         ClassLoader loader = Custodian.class.getClassLoader();
         try {
-            for (Custodian.Provider provider :
+            for (Custodian.Provider factory :
                     ServiceLoader.load(Custodian.Provider.class, loader)) {
-                if (provider.scheme().equals(scheme)) {
-                    return new Careful(provider.custodian(settings.all, reading));
+                if (factory.scheme().equals(scheme)) {
+                    return new OutageReportingProvider(factory.custodian(settings.all, reading));
                 }
             }
         } catch (LinkageError | ServiceConfigurationError e) {

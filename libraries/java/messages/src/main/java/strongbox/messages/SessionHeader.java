@@ -8,12 +8,12 @@ import java.util.regex.Pattern;
 import strongbox.messages.custody.WrappedKey;
 
 /**
- * Encodes and parses the head of an encrypted value: the part that can be read without a key
- * (docs/message-format.md).
+ * Encodes and parses a session header: the part of an encrypted value that is readable without a
+ * key.
  *
  * <p>None of it can be trusted before its signature and commitment are verified.
  */
-final class Head {
+final class SessionHeader {
     static final int NONCE = 12;
     static final int TAG = 16;
     static final int SALT = 16;
@@ -32,14 +32,14 @@ final class Head {
     private static final int FLAGS_AT = 6;
     private static final int SALT_AT = 7;
     private static final int MAX_WRAPPED_BYTES = 16_384;
-    private static final int MAX_HEAD_BYTES = 18_000;
+    private static final int MAX_HEADER_BYTES = 18_000;
 
     final byte[] salt;
     final String writer;
     final String scheme;
     final WrappedKey key;
 
-    Head(byte[] salt, String writer, String scheme, WrappedKey key) {
+    SessionHeader(byte[] salt, String writer, String scheme, WrappedKey key) {
         this.salt = salt;
         this.writer = writer;
         this.scheme = scheme;
@@ -47,12 +47,12 @@ final class Head {
     }
 
     /**
-     * Returns all bytes of the head before the commitment.
+     * Returns all bytes of the session header before the commitment.
      *
      * @throws IllegalArgumentException when a field violates the format.
      */
     byte[] pack() {
-        ByteBuffer bytes = ByteBuffer.allocate(MAX_HEAD_BYTES);
+        ByteBuffer bytes = ByteBuffer.allocate(MAX_HEADER_BYTES);
         bytes.put(MAGIC).putShort((short) 0).put((byte) 0).put(salt);
         putText(bytes, NAME, key.domain);
         putText(bytes, TOPIC, key.topic);
@@ -81,7 +81,7 @@ final class Head {
         bytes.put((byte) text.length()).put(text.getBytes(ISO_8859_1));
     }
 
-    /** Returns the bytes of the head in a record's value, without parsing its fields. */
+    /** Returns the bytes of the session header in a record's value, without parsing its fields. */
     static byte[] split(byte[] value, int from, int length) throws Refusal {
         if (!startsWith(value, from, length, MAGIC.length - 1)) {
             throw new Refusal(
@@ -95,29 +95,29 @@ final class Head {
                     "the record is damaged, or has a newer format than version 1: upgrade "
                             + "kafka-strongbox-messages");
         }
-        int headLength =
+        int headerLength =
                 length < SALT_AT
                         ? length
                         : (value[from + LENGTH_AT] & 0xFF) << 8
                                 | value[from + LENGTH_AT + 1] & 0xFF;
-        if (headLength + NONCE + TAG > length) {
+        if (headerLength + NONCE + TAG > length) {
             throw new Refusal(
                     "malformed", "the record's value is truncated, and cannot be decrypted");
         }
-        return Arrays.copyOfRange(value, from, from + headLength);
+        return Arrays.copyOfRange(value, from, from + headerLength);
     }
 
     private static boolean startsWith(byte[] value, int from, int length, int count) {
         return length >= count && Arrays.equals(value, from, from + count, MAGIC, 0, count);
     }
 
-    /** A parsed head, with all of its bytes. */
+    /** A parsed session header, with all of its bytes. */
     static final class Parsed {
-        final Head head;
+        final SessionHeader header;
         final byte[] all;
 
-        private Parsed(Head head, byte[] all) {
-            this.head = head;
+        private Parsed(SessionHeader header, byte[] all) {
+            this.header = header;
             this.all = all;
         }
 
@@ -161,7 +161,7 @@ final class Head {
             throw damaged();
         }
         WrappedKey key = new WrappedKey(domain, topic, keyId, version, wrapped);
-        return new Parsed(new Head(salt, writer, scheme, key), data);
+        return new Parsed(new SessionHeader(salt, writer, scheme, key), data);
     }
 
     private static String readText(ByteBuffer fields, Pattern pattern) throws Refusal {

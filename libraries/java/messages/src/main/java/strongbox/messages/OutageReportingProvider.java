@@ -10,17 +10,17 @@ import strongbox.messages.custody.WrappedKey;
  *
  * <p>If they propagated, they would look like a bad record, which error handlers skip.
  */
-final class Careful implements Custodian {
-    private final Custodian custodian;
+final class OutageReportingProvider implements Custodian {
+    private final Custodian provider;
 
-    Careful(Custodian custodian) {
-        this.custodian = custodian;
+    OutageReportingProvider(Custodian provider) {
+        this.provider = provider;
     }
 
     @Override
     public DataKey newKey(String keyId, String domain, String topic) throws NotServed {
         try {
-            return custodian.newKey(keyId, domain, topic);
+            return provider.newKey(keyId, domain, topic);
         } catch (RuntimeException e) {
             throw asOutage(e, keyId);
         }
@@ -29,7 +29,7 @@ final class Careful implements Custodian {
     @Override
     public byte[] unwrap(WrappedKey key) throws NotServed {
         try {
-            return custodian.unwrap(key);
+            return provider.unwrap(key);
         } catch (RuntimeException e) {
             throw asOutage(e, key.keyId);
         }
@@ -41,7 +41,7 @@ final class Careful implements Custodian {
      */
     private static NotServed asOutage(RuntimeException e, String keyId) {
         return new NotServed(
-                NotServed.Meaning.AWAY,
+                NotServed.Meaning.UNAVAILABLE,
                 String.format(
                         "the request for key %s failed with %s: check the key provider's jars on "
                                 + "the class path, and its settings",

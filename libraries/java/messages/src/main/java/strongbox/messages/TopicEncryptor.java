@@ -24,34 +24,34 @@ import strongbox.messages.custody.WrappedKey;
  *       the refusal has lasted long enough to be believed.
  * </ol>
  */
-final class Outlet {
-    static final int RECORDS = 1 << 30; // per session, so random nonces do not collide
-    static final long LIFE = 30 * Clock.HOUR;
-    static final long LONGEST = 48 * Clock.HOUR; // while the key service is unavailable
-    static final long ASK = 300 * Clock.SECOND;
-    static final long ASK_AGAIN = 60 * Clock.SECOND; // after a failed request
-    static final long REMEMBER = 10 * Clock.SECOND; // no retry this long, without a session
+final class TopicEncryptor {
+    static final int MAX_RECORDS = 1 << 30; // per session, so random nonces do not collide
+    static final long LIFETIME = 30 * Clock.HOUR;
+    static final long MAX_LIFETIME = 48 * Clock.HOUR; // while the key service is unavailable
+    static final long REQUEST_INTERVAL = 300 * Clock.SECOND;
+    static final long RETRY_INTERVAL = 60 * Clock.SECOND; // after a failed request
+    static final long FAILURE_TTL = 10 * Clock.SECOND; // no retry this long, without a session
 
-    private static final Logger LOG = LoggerFactory.getLogger(Outlet.class);
+    private static final Logger LOG = LoggerFactory.getLogger(TopicEncryptor.class);
 
     /** A writer's settings for one topic. */
-    static final class Written {
+    static final class Config {
         String domain;
         String topic;
         String writer;
         PrivateKey signer;
         KeyName key;
-        Custodian custodian;
+        Custodian provider;
     }
 
-    private final Written config;
+    private final Config config;
     private final Clock clock;
-    private volatile Running running;
+    private volatile ActiveSession active;
     private String lastError;
     private long noRetryUntil;
     private boolean isUnavailable;
 
-    Outlet(Written config, Clock clock) {
+    TopicEncryptor(Config config, Clock clock) {
         this.config = config;
         this.clock = clock;
         noRetryUntil = clock.now();
@@ -63,10 +63,10 @@ final class Outlet {
      * @throws NoKeyException when there is no usable data key.
      */
     byte[] encrypt(byte[] message) {
-        Running current = running;
+        ActiveSession current = active;
         while (current == null
                 || clock.now() - current.nextRequestAt >= 0
-                || current.records.getAndIncrement() >= RECORDS) {
+                || current.records.getAndIncrement() >= MAX_RECORDS) {
             current = refreshSession(current);
         }
         return current.session.encrypt(message);
@@ -74,93 +74,93 @@ final class Outlet {
 
     /** Begins a new session under the same data key. */
     synchronized void reset() {
-        if (running != null) {
-            Running next = beginSession(running.key, running.createdAt);
-            next.nextRequestAt = running.nextRequestAt;
-            running = next;
+        if (active != null) {
+            ActiveSession next = beginSession(active.key, active.createdAt);
+            next.nextRequestAt = active.nextRequestAt;
+            active = next;
         }
     }
 
     /**
      * Makes or starts any request to the key service that is due, and returns the session to use.
      */
-    private synchronized Running refreshSession(Running observed) {
-        if (running != observed && running != null) {
-            return running; // another thread has replaced the session
+    private synchronized ActiveSession refreshSession(ActiveSession observed) {
+        if (active != observed && active != null) {
+            return active; // another thread has replaced the session
         }
         long now = clock.now();
-        if (running != null && !running.isUsable(now)) {
-            running = null;
+        if (active != null && !active.isUsable(now)) {
+            active = null;
         }
-        Running current = running;
+        ActiveSession current = active;
         if (current != null && now - current.nextRequestAt < 0) {
             return current; // another thread has made the request
         }
         // During an outage the request runs in the background, so callers do not wait repeatedly.
-        if (current != null && (isUnavailable || now - current.nextRequestAt < ASK)) {
-            current.nextRequestAt = now + ASK_AGAIN;
-            clock.beside(() -> requestDataKey(current));
+        if (current != null && (isUnavailable || now - current.nextRequestAt < REQUEST_INTERVAL)) {
+            current.nextRequestAt = now + RETRY_INTERVAL;
+            clock.runInBackground(() -> requestDataKey(current));
             return current;
         }
         if (current != null || now - noRetryUntil >= 0) {
             requestDataKey(current);
         }
-        if (running == null) {
+        if (active == null) {
             throw new NoKeyException(
                     "topic "
                             + config.topic
                             + ": the record was not sent, as there is no data key: "
                             + lastError);
         }
-        return running;
+        return active;
     }
 
     /** Requests a data key, and renews, keeps or ends the session according to the answer. */
-    private void requestDataKey(Running current) {
+    private void requestDataKey(ActiveSession current) {
         DataKey key;
         try {
-            key = config.custodian.newKey(config.key.id, config.domain, config.topic);
+            key = config.provider.newKey(config.key.id, config.domain, config.topic);
         } catch (NotServed e) {
             handleFailure(current, e);
             return;
         }
         synchronized (this) {
             isUnavailable = false;
-            if (current != running) {
+            if (current != active) {
                 return; // it was reset meanwhile
             }
             long now = clock.now();
             if (current == null || current.needsRenewal(now, key)) {
-                running = beginSession(key, now);
+                active = beginSession(key, now);
             } else {
                 current.isRefused = false;
-                current.nextRequestAt = now + Clock.jitter(ASK, 0.8, 1);
+                current.nextRequestAt = now + Clock.jitter(REQUEST_INTERVAL, 0.8, 1);
             }
         }
     }
 
-    private synchronized void handleFailure(Running current, NotServed failure) {
+    private synchronized void handleFailure(ActiveSession current, NotServed failure) {
         long now = clock.now();
-        lastError = failure.getMessage();
-        noRetryUntil = now + REMEMBER;
-        isUnavailable = failure.meaning == NotServed.Meaning.AWAY;
-        if (current == null || current != running) {
+        lastError = PropertyNames.nameTopic(failure.getMessage(), config.topic);
+        noRetryUntil = now + FAILURE_TTL;
+        isUnavailable = failure.meaning == NotServed.Meaning.UNAVAILABLE;
+        if (current == null || current != active) {
             return;
         }
-        current.nextRequestAt = now + ASK_AGAIN;
-        boolean isRefusal = failure.meaning != NotServed.Meaning.AWAY;
+        current.nextRequestAt = now + RETRY_INTERVAL;
+        boolean isRefusal = failure.meaning != NotServed.Meaning.UNAVAILABLE;
         if (isRefusal && !current.isRefused) {
             current.refusedSince = now;
         }
         current.isRefused = isRefusal;
         if (isRefusal && now - current.refusedSince >= failure.meaning.writerGoesOn) {
-            running = null;
+            active = null;
             LOG.error(
                     "topic {}: encryption has stopped, and no records can be sent: {}",
                     config.topic,
                     lastError);
         } else {
-            long hoursLeft = (current.createdAt + LONGEST - now) / Clock.HOUR;
+            long hoursLeft = (current.createdAt + MAX_LIFETIME - now) / Clock.HOUR;
             LOG.warn(
                     "topic {}: the key service failed, so the cached data key is used for up to {} "
                             + "h: {}",
@@ -170,16 +170,16 @@ final class Outlet {
         }
     }
 
-    private Running beginSession(DataKey key, long createdAt) {
+    private ActiveSession beginSession(DataKey key, long createdAt) {
         WrappedKey wrapped =
                 new WrappedKey(
                         config.domain, config.topic, config.key.id, key.version, key.wrapped);
-        byte[] salt = SystemRandom.unbuffered(Head.SALT);
-        Head head = new Head(salt, config.writer, config.key.scheme, wrapped);
+        byte[] salt = SystemRandom.unbuffered(SessionHeader.SALT);
+        SessionHeader header = new SessionHeader(salt, config.writer, config.key.scheme, wrapped);
         try {
-            Session session = Session.begin(head, key.open, config.signer);
-            long nextRequestAt = clock.now() + Clock.jitter(ASK, 0.8, 1);
-            return new Running(session, key, createdAt, nextRequestAt);
+            Session session = Session.begin(header, key.open, config.signer);
+            long nextRequestAt = clock.now() + Clock.jitter(REQUEST_INTERVAL, 0.8, 1);
+            return new ActiveSession(session, key, createdAt, nextRequestAt);
         } catch (IllegalArgumentException e) {
             throw new NoKeyException(
                     "topic "
@@ -190,7 +190,7 @@ final class Outlet {
     }
 
     /** The active session, with its record count and deadlines. */
-    private static final class Running {
+    private static final class ActiveSession {
         final Session session;
         final DataKey key;
         final long createdAt;
@@ -200,21 +200,21 @@ final class Outlet {
         boolean isRefused;
         long refusedSince;
 
-        Running(Session session, DataKey key, long createdAt, long nextRequestAt) {
+        ActiveSession(Session session, DataKey key, long createdAt, long nextRequestAt) {
             this.session = session;
             this.key = key;
             this.createdAt = createdAt;
             this.nextRequestAt = nextRequestAt;
-            renewAt = createdAt + Clock.jitter(LIFE, 0.8, 0.95);
+            renewAt = createdAt + Clock.jitter(LIFETIME, 0.8, 0.95);
         }
 
         boolean isUsable(long now) {
-            return now - createdAt < LONGEST && records.get() < RECORDS;
+            return now - createdAt < MAX_LIFETIME && records.get() < MAX_RECORDS;
         }
 
         boolean needsRenewal(long now, DataKey latest) {
             return now - renewAt >= 0
-                    || records.get() >= RECORDS / 2
+                    || records.get() >= MAX_RECORDS / 2
                     || !latest.version.equals(key.version);
         }
     }

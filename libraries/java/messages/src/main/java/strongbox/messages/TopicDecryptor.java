@@ -23,13 +23,13 @@ import strongbox.messages.custody.NotServed;
  * Validates and decrypts the records of one topic for a reader, and caches their sessions.
  * Thread-safe.
  *
- * <p>The checks run in the order of docs/message-format.md.
+ * <p>The checks run in the order that the message format specifies.
  */
-final class Inlet {
-    static final int OPENED = 4096; // size of the session cache
-    static final int REFUSED = 1024;
-    static final long KEEP = 48 * Clock.HOUR;
-    static final long KEEP_REFUSED = 300 * Clock.SECOND;
+final class TopicDecryptor {
+    static final int MAX_SESSIONS = 4096; // size of the session cache
+    static final int MAX_REFUSALS = 1024;
+    static final long SESSION_TTL = 48 * Clock.HOUR;
+    static final long REFUSAL_TTL = 300 * Clock.SECOND;
     private static final String SKIP_ADVICE =
             ". If that cannot be fixed, skip records and restart: for all records of this key, "
                     + "remove it from strongbox.keys.TOPIC; for this writer session only, add %s "
@@ -38,30 +38,30 @@ final class Inlet {
     private static final int RECENT_SLOTS = 1024; // a power of 2
     private static final int SALT_AT = 7;
 
-    private static final Logger LOG = LoggerFactory.getLogger(Inlet.class);
+    private static final Logger LOG = LoggerFactory.getLogger(TopicDecryptor.class);
 
     /** A reader's settings for one topic. */
-    static final class Accepted {
+    static final class Config {
         String domain;
         String topic;
         String origin; // the topic that records were written to; differs if a mirror renames it
         Declaration declared; // of the origin
         Set<String> skipped; // sessions whose records are refused
-        Map<String, Custodian> custodians; // by scheme
+        Map<String, Custodian> providers; // by scheme
     }
 
-    private final Accepted accepted;
+    private final Config config;
     private final Clock clock;
     private final ReentrantLock lock = new ReentrantLock();
-    private final Map<ByteBuffer, Opened> opened = bounded(OPENED);
-    private final Map<ByteBuffer, Refused> refused = bounded(REFUSED);
-    private final Map<String, Told> keyErrors = bounded(REFUSED);
+    private final Map<ByteBuffer, CachedSession> sessions = bounded(MAX_SESSIONS);
+    private final Map<ByteBuffer, CachedRefusal> refusals = bounded(MAX_REFUSALS);
+    private final Map<String, KeyError> keyErrors = bounded(MAX_REFUSALS);
     // Indexed by two bytes of the salt, to find most sessions without the lock.
-    private final Opened[] recent = new Opened[RECENT_SLOTS];
-    private final AtomicLong clearTaken = new AtomicLong();
+    private final CachedSession[] recent = new CachedSession[RECENT_SLOTS];
+    private final AtomicLong plaintextCount = new AtomicLong();
 
-    Inlet(Accepted accepted, Clock clock) {
-        this.accepted = accepted;
+    TopicDecryptor(Config config, Clock clock) {
+        this.config = config;
         this.clock = clock;
     }
 
@@ -69,7 +69,7 @@ final class Inlet {
      * Returns the message in a record's value, waiting for the key service if necessary.
      *
      * @throws RefusedException when the record fails a check.
-     * @throws StoppedError when the wait ended.
+     * @throws StoppedError when the wait ended, or no age identity opens the record.
      */
     byte[] decrypt(byte[] value, int from, int length, Waiter waiter) {
         try {
@@ -83,34 +83,38 @@ final class Inlet {
         } catch (AEADBadTagException e) {
             throw new RefusedException(
                     "content",
-                    accepted.topic,
+                    config.topic,
                     "the record fails AES-GCM authentication: it was modified after encryption");
         } catch (Refusal e) {
-            throw new RefusedException(e.reason, accepted.topic, e.getMessage());
+            throw new RefusedException(e.reason, config.topic, nameTopic(e.getMessage()));
         }
     }
 
-    long clearTaken() {
-        return clearTaken.get();
+    long plaintextCount() {
+        return plaintextCount.get();
     }
 
     /** Returns the names of the record headers that an inner deserializer may see. */
     Set<String> headers() {
-        return accepted.declared.headers;
+        return config.declared.headers;
+    }
+
+    private String nameTopic(String message) {
+        return PropertyNames.nameTopic(message, config.origin);
     }
 
     /** Returns a session's ID in logs and settings, which is its salt in hexadecimal. */
-    private static String sessionId(byte[] head) {
-        return String.format("%032x", new BigInteger(1, head, SALT_AT, Head.SALT));
+    private static String sessionId(byte[] header) {
+        return String.format("%032x", new BigInteger(1, header, SALT_AT, SessionHeader.SALT));
     }
 
     private Session findRecentSession(byte[] value, int from, int length) {
         if (length < SALT_AT + 2) {
             return null;
         }
-        Opened entry = recent[slot(value, from)];
+        CachedSession entry = recent[slot(value, from)];
         return entry != null
-                        && entry.session.matchesHead(value, from, length)
+                        && entry.session.matchesHeader(value, from, length)
                         && clock.now() - entry.until < 0
                 ? entry.session
                 : null;
@@ -125,9 +129,9 @@ final class Inlet {
      * plaintext.
      */
     private Session awaitSession(byte[] value, int from, int length, Waiter waiter) throws Refusal {
-        byte[] head;
+        byte[] header;
         try {
-            head = Head.split(value, from, length);
+            header = SessionHeader.split(value, from, length);
         } catch (Refusal e) {
             if (e.reason.equals("clear") && acceptPlaintext()) {
                 return null;
@@ -136,33 +140,39 @@ final class Inlet {
         }
         for (long delay = Clock.SECOND; ; delay = Math.min(2 * delay, MAX_RETRY_DELAY)) {
             try {
-                Opened entry = getOrOpenSession(head);
-                recent[slot(head, 0)] = entry;
+                CachedSession entry = getOrOpenSession(header);
+                recent[slot(header, 0)] = entry;
                 return entry.session;
             } catch (NotServed e) {
-                String advice =
-                        e.meaning == NotServed.Meaning.DENIED ? SKIP_ADVICE : " (session %s)";
-                LOG.warn(
-                        "topic {}: decryption is waiting for the key service: {}{}",
-                        accepted.topic,
-                        e.getMessage(),
-                        String.format(advice, sessionId(head)));
+                reportFailure(e, header);
             }
             clock.pause(waiter, Clock.jitter(delay, 0.5, 1));
         }
     }
 
+    /** Logs a failed request that will be retried, or throws if a retry cannot help. */
+    private void reportFailure(NotServed failure, byte[] header) throws Refusal {
+        boolean isDenied = failure.meaning == NotServed.Meaning.DENIED;
+        String advice = String.format(isDenied ? SKIP_ADVICE : " (session %s)", sessionId(header));
+        String problem = nameTopic(failure.getMessage() + advice);
+        // Identities are read only once.
+        if (isDenied && SessionHeader.parse(header).header.scheme.equals("age")) {
+            throw new StoppedError("topic " + config.topic + ": " + problem);
+        }
+        LOG.warn("topic {}: decryption is waiting for the key service: {}", config.topic, problem);
+    }
+
     private boolean acceptPlaintext() {
-        LocalDate until = accepted.declared.clearUntil;
+        LocalDate until = config.declared.clearUntil;
         if (until == null || LocalDate.now(ZoneOffset.UTC).isAfter(until)) {
             return false;
         }
-        long count = clearTaken.incrementAndGet();
+        long count = plaintextCount.incrementAndGet();
         if (Long.bitCount(count) == 1) {
             LOG.warn(
                     "topic {}: plaintext records accepted: {} (strongbox.clear.until allows them "
                             + "until {})",
-                    accepted.topic,
+                    config.topic,
                     count,
                     until);
         }
@@ -170,10 +180,10 @@ final class Inlet {
     }
 
     /**
-     * Returns the cached session of a head, or opens it. The lock lets one thread call the key
-     * service, and the others use its result.
+     * Returns the cached session of a session header, or opens it. The lock lets one thread call
+     * the key service, and the others use its result.
      */
-    private Opened getOrOpenSession(byte[] data) throws Refusal, NotServed {
+    private CachedSession getOrOpenSession(byte[] data) throws Refusal, NotServed {
         try {
             lock.lockInterruptibly();
         } catch (InterruptedException e) {
@@ -181,26 +191,27 @@ final class Inlet {
             throw new StoppedError("the thread was interrupted while waiting for the key service");
         }
         try {
-            ByteBuffer head = ByteBuffer.wrap(data);
+            ByteBuffer header = ByteBuffer.wrap(data);
             long now = clock.now();
-            Opened cached = opened.get(head);
+            CachedSession cached = sessions.get(header);
             if (cached != null && now - cached.until < 0) {
                 return cached;
             }
-            Refused previous = refused.get(head);
+            CachedRefusal previous = refusals.get(header);
             if (previous != null && now - previous.until < 0) {
                 throw previous.refusal;
             }
-            Head.Parsed parsed = Head.parse(data); // not cached: a damaged head may be long
+            // A failure is not cached, as a damaged header may be long.
+            SessionHeader.Parsed parsed = SessionHeader.parse(data);
             try {
-                checkHead(parsed);
-                Opened entry = new Opened(unwrapSession(parsed), now + KEEP);
-                opened.remove(head);
-                opened.put(head, entry);
+                checkHeader(parsed);
+                CachedSession entry = new CachedSession(unwrapSession(parsed), now + SESSION_TTL);
+                sessions.remove(header);
+                sessions.put(header, entry);
                 return entry;
             } catch (Refusal e) {
-                refused.remove(head);
-                refused.put(head, new Refused(e, now + KEEP_REFUSED));
+                refusals.remove(header);
+                refusals.put(header, new CachedRefusal(e, now + REFUSAL_TTL));
                 throw e;
             }
         } finally {
@@ -209,62 +220,62 @@ final class Inlet {
     }
 
     /** Runs all checks that need no key service. */
-    private void checkHead(Head.Parsed parsed) throws Refusal {
-        Head head = parsed.head;
-        if (!head.key.topic.equals(accepted.origin)) {
+    private void checkHeader(SessionHeader.Parsed parsed) throws Refusal {
+        SessionHeader header = parsed.header;
+        if (!header.key.topic.equals(config.origin)) {
             throw new Refusal(
                     "topic",
                     String.format(
                             "the record was encrypted for topic %s: if it was mirrored from there, "
                                     + "set strongbox.renamed.%s = %s",
-                            head.key.topic, accepted.topic, head.key.topic));
+                            header.key.topic, config.topic, header.key.topic));
         }
-        if (!head.key.domain.equals(accepted.domain)) {
+        if (!header.key.domain.equals(config.domain)) {
             throw new Refusal(
                     "domain",
                     "the record was encrypted with strongbox.domain = "
-                            + head.key.domain
+                            + header.key.domain
                             + ", but this reader has "
-                            + accepted.domain);
+                            + config.domain);
         }
-        KeyName key = new KeyName(head.scheme, head.key.keyId);
-        if (!accepted.declared.keys.contains(key)) {
+        KeyName key = new KeyName(header.scheme, header.key.keyId);
+        if (!config.declared.keys.contains(key)) {
             throw new Refusal(
-                    "key", key + ", the record's key, is not in strongbox.keys." + accepted.origin);
+                    "key", key + ", the record's key, is not in strongbox.keys." + config.origin);
         }
-        List<ECPublicKey> writers = accepted.declared.writers.get(head.writer);
+        List<ECPublicKey> writers = config.declared.writers.get(header.writer);
         if (writers == null) {
             throw new Refusal(
                     "writer",
-                    head.writer
+                    header.writer
                             + ", the record's writer, is not in strongbox.writers."
-                            + accepted.origin);
+                            + config.origin);
         }
         if (writers.stream().noneMatch(writer -> Session.isSigned(parsed, writer))) {
             throw new Refusal(
                     "signature",
-                    head.writer
+                    header.writer
                             + " has no public key in strongbox.writers.TOPIC that verifies the "
                             + "record's signature: update this reader's settings, unless the "
                             + "record is forged");
         }
         String session = sessionId(parsed.all);
-        if (accepted.skipped.contains(session)) {
+        if (config.skipped.contains(session)) {
             throw new Refusal("skipped", "session " + session + " is in strongbox.skip.sessions");
         }
     }
 
-    private Session unwrapSession(Head.Parsed parsed) throws Refusal, NotServed {
-        Head head = parsed.head;
-        String key = head.scheme + "," + head.key.keyId + "," + head.key.version;
+    private Session unwrapSession(SessionHeader.Parsed parsed) throws Refusal, NotServed {
+        SessionHeader header = parsed.header;
+        String key = header.scheme + "," + header.key.keyId + "," + header.key.version;
         byte[] dataKey;
         try {
-            dataKey = accepted.custodians.get(head.scheme).unwrap(head.key);
+            dataKey = config.providers.get(header.scheme).unwrap(header.key);
         } catch (NotServed e) {
             long now = clock.now();
-            Told previous = keyErrors.get(key);
+            KeyError previous = keyErrors.get(key);
             if (previous == null || previous.meaning != e.meaning) {
-                previous = new Told(e.meaning, now);
+                previous = new KeyError(e.meaning, now);
                 keyErrors.put(key, previous);
             }
             if (now - previous.since >= e.meaning.readerWaits) {
@@ -299,33 +310,33 @@ final class Inlet {
     }
 
     /** A cached session and its expiry. */
-    private static final class Opened {
+    private static final class CachedSession {
         final Session session;
         final long until;
 
-        Opened(Session session, long until) {
+        CachedSession(Session session, long until) {
             this.session = session;
             this.until = until;
         }
     }
 
     /** A cached refusal and its expiry. */
-    private static final class Refused {
+    private static final class CachedRefusal {
         final Refusal refusal;
         final long until;
 
-        Refused(Refusal refusal, long until) {
+        CachedRefusal(Refusal refusal, long until) {
             this.refusal = refusal;
             this.until = until;
         }
     }
 
     /** The kind of error that a key service returns for a key, and since when. */
-    private static final class Told {
+    private static final class KeyError {
         final NotServed.Meaning meaning;
         final long since;
 
-        Told(NotServed.Meaning meaning, long since) {
+        KeyError(NotServed.Meaning meaning, long since) {
             this.meaning = meaning;
             this.since = since;
         }

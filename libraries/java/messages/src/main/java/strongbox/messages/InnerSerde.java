@@ -4,8 +4,8 @@ import java.util.Map;
 import org.apache.kafka.common.config.ConfigException;
 
 /** Instantiates the inner serializer, deserializer or converter that an encrypting one wraps. */
-final class Wrapped {
-    private Wrapped() {}
+final class InnerSerde {
+    private InnerSerde() {}
 
     /**
      * Returns a new instance of the class that a setting names.
