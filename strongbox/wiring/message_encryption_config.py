@@ -127,7 +127,8 @@ class ApplicationEncryption:
 
     def render_properties(self, place: str) -> bytes:
         """Render the settings file of the encryption libraries, which contains no secret."""
-        return files.render_encryption_properties(self.library_settings(place))
+        properties = files.render_encryption_properties(self.library_settings(place))
+        return properties + files.render_recipient_comments(self._settings, self.name)
 
     def library_settings(self, place: str) -> dict[str, str]:
         """Return the encryption libraries' settings for a bundle installed in the directory

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from strongbox.roles.clients.standalone._age_identity import RECIPIENTS_COMMENT
 from strongbox.roles.messages.settings import MessagesSettings
 
 KEY_FILE = "strongbox.writer.key.file"
@@ -121,3 +122,16 @@ def _wildcard_exclusion_properties(
 
 def render_encryption_properties(properties: Mapping[str, str]) -> bytes:
     return "".join(f"{name} = {value}\n" for name, value in properties.items()).encode()
+
+
+def render_recipient_comments(settings: MessagesSettings, name: str) -> bytes:
+    """Return the comments with which a bundle's check.py tests a reader's age identity.
+
+    As settings, the recipients would let the reader's library encrypt for these topics too.
+    """
+    keys = [key for topic in topics_read_by(settings, name) for key in settings.topics[topic].keys]
+    key_ids = sorted({key.removeprefix("age:") for key in keys if key.startswith("age:")})
+    return "".join(
+        f"{RECIPIENTS_COMMENT}{key_id}: {','.join(settings.age_recipients[key_id])}\n"
+        for key_id in key_ids
+    ).encode()

@@ -34,6 +34,7 @@ from typing import TypeVar, cast
 from strongbox.protocol.connection import PARTIAL_CHAIN, exchange_frame, in_memory_pem_path
 from strongbox.protocol.kafka_api import HEARTBEAT, ProtocolError, metadata_request, parse_metadata
 from strongbox.protocol.scram import REFUSED, sasl_handshake, scram_login
+from strongbox.roles.clients.standalone._age_identity import check_age_identity
 from strongbox.roles.clients.standalone.check_key_exchange import (
     check_client_hybrid_support,
     python_lacks_hybrid_error,
@@ -172,8 +173,8 @@ def find_client_principal(path: Path, settings: Mapping[str, str]) -> str:
 
 
 def check_message_encryption_files(path: Path) -> str:
-    """Check that ``messages.properties`` is readable, and that the key files it names exist and are
-    private.
+    """Check that ``messages.properties`` is readable, that the key files it names exist and are
+    private, and that a reader's age identity is the right one.
     """
     try:
         data = read_file_or_suggest_fix(path)
@@ -192,6 +193,9 @@ def check_message_encryption_files(path: Path) -> str:
             if "ca.file" not in name and is_world_accessible(value):
                 what = f"everybody on this machine can read {value}"
                 raise ClientSetupError(what, f"chmod o= '{value}'")
+    if file := settings.get("strongbox.age.identity.file"):
+        content = read_file_or_suggest_fix(Path(file))
+        return f"its files exist; {check_age_identity(file, content, data.decode('utf-8-sig'))}"
     return "its files exist"
 
 

@@ -1,0 +1,56 @@
+"""A reader's check.py compares its age identity with the recipients of its topics."""
+
+import ast
+import os
+import re
+import sys
+
+import pytest
+from strongbox_messages.custody import age
+
+from tests.unit.roles.clients.check_connection_support import check
+from tests.unit.roles.messages.bundles_support import site
+
+__all__ = ["site"]
+
+
+def test_check_py_reports_whether_the_age_identity_opens_the_topics(site, monkeypatch):
+    site.client("payments")
+    site.client("billing")
+    bundle, identity = site.folder / "clients/billing", site.folder / "reader.age"
+    ast.parse((bundle / "check.py").read_text(), feature_version=(3, 8))
+    # The brokers' names do not matter here, and must not be looked up.
+    client = bundle / "client.properties"
+    client.write_text(
+        re.sub(r"(?m)^(bootstrap.servers=).*", r"\g<1>127.0.0.1:1", client.read_text())
+    )
+    assert "bootstrap.servers=127.0.0.1:1" in client.read_text()
+
+    def result():
+        _, output = check(bundle)
+        assert not re.search(r"AGE-SECRET-KEY-1\w", output)
+        return re.search(r"(?m)^.*messages.properties.*$", output)[0]
+
+    right, opens = identity.read_text(), "the age identity opens age:orders"
+    assert result().startswith("ok") and result().endswith(opens)
+    age.create_identity(site.folder / "other.age")
+    other = (site.folder / "other.age").read_text()
+    identity.write_text(other)
+    assert re.match("FAIL.*cannot decrypt records of the key age:orders", result())
+    identity.write_text((other + right).replace("\n", "\r\n"), "utf-16")
+    assert result().endswith(opens)
+    for damaged in ("", right[:-2] + "QP"[right[-2] == "Q"], "age1" + "q" * 58):
+        identity.write_text(damaged)
+        assert re.match("FAIL.*is not a valid age identity", result())
+
+    identity.write_text(right)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PATH", os.devnull)  # no openssl
+        assert result().endswith(opens)
+        patch.setitem(sys.modules, "cryptography.hazmat.primitives.asymmetric.x25519", None)
+        assert "NOT compared: install openssl" in result()
+    monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.asymmetric.x25519", None)
+    assert result().endswith(opens)
+    settings = bundle / "messages.properties"
+    settings.write_text(re.sub("(?m)^#.*", "", settings.read_text()))
+    assert "NOT compared, as the file names no recipients" in result()
