@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -36,6 +37,9 @@ from strongbox.wiring.message_encryption_config import (
     read_bundle_location,
 )
 
+# This package's own copy of the Python message library. It is not installed at the top level,
+# where it would overwrite the files of kafka-strongbox-messages.
+_LIBRARIES = Path(__file__).parents[1] / "_libraries"
 _MAX_POLICY_SIZE = LIMIT - 2_500  # leaves room for the statements of the key's administrators
 _TOO_MANY = (
     "give some of the topics another key, or declare topics that have the same writers and "
@@ -280,18 +284,18 @@ def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object)
     :param files: the files that the module needs, each with a hint on how to create it.
     :param asked: keyword arguments for the module, passed as JSON on standard input.
     """
-    for needed in ("confluent_kafka", "strongbox_messages"):
-        if find_spec(needed) is None:
-            raise CliError(
-                f"{needed} is not installed on this machine: install confluent-kafka and the "
-                "Python message library in strongbox's environment (see `strongbox help "
-                "messages-python`)"
-            )
-    for file, remedy in files.items():
-        if not file.exists():
-            raise CliError(f"{file} is missing: {remedy}")
+    problems = [f"{file} is missing: {fix}" for file, fix in files.items() if not file.exists()]
+    if find_spec("confluent_kafka") is None:
+        problems.append(
+            "confluent-kafka is not installed: run `pip install confluent-kafka` in strongbox's "
+            "environment, or install strongbox with its extra [messages]"
+        )
+    if problems:
+        raise CliError("\n".join(problems))
     argv = [sys.executable, "-m", f"strongbox.cli.{module}"]
-    sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True).returncode)
+    python_path = os.pathsep.join(filter(None, [str(_LIBRARIES), os.getenv("PYTHONPATH")]))
+    environment = os.environ | {"PYTHONPATH": python_path}
+    sys.exit(subprocess.run(argv, input=json.dumps(asked), text=True, env=environment).returncode)
 
 
 def list_signing_key_setup_steps(

@@ -1,8 +1,8 @@
 """Reports which encryption keys the records of topics still need, using the applications' library.
 
 Runs as a separate process, because pyinfra, which reads inventories, replaces the threads on which
-librdkafka delivers its responses. The library is not installed with the toolkit, so some imports
-here are optional dependencies.
+librdkafka delivers its responses. Only that process has the library on its path, and
+confluent-kafka is an optional dependency.
 """
 
 from __future__ import annotations

@@ -82,6 +82,15 @@ def test_the_sources_of_the_message_converter_are_installed(installed, tmp_path)
     assert installed.run(tmp_path, "-c", show).stdout.strip() == EncryptionConverter("", "").base
 
 
+def test_commands_that_read_topics_need_no_separate_message_library(installed, tmp_path):
+    assert installed.run(tmp_path, "-c", "import strongbox_messages").returncode == 1
+    scan = (
+        "from strongbox.cli.messages import run_module_and_exit as run; "
+        "run('messages_key_usage', {}, declared='{}', names=['orders'], client='none')"
+    )
+    assert "none: No such file or directory" in installed.run(tmp_path, "-c", scan).stderr
+
+
 def test_requirements_txt_pins_the_wheel_that_was_installed(project):
     (line,) = (project / "requirements.txt").read_text().splitlines()
     assert re.fullmatch(r"kafka-strongbox @ file:///.*\.whl#sha256=[0-9a-f]{64}", line)

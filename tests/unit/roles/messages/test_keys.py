@@ -58,7 +58,7 @@ def test_key_usage_is_reported_per_topic_and_marks_what_readers_refuse(site, bro
                 found.append(line)
         return found
 
-    when = "1 records, 1970-01-02 00:00 to 1970-01-02 00:00, partitions 0"
+    when = "1 record, 1970-01-02 00:00 to 1970-01-02 00:00, partitions 0"
     clear, encrypted = lines("orders")[1:]
     assert clear == f"  clear: {when}; readers refuse them"
     assert encrypted.startswith("  age:orders ") and encrypted.endswith(f": {when}")
@@ -96,10 +96,11 @@ def test_keys_command_fails_without_operator_bundle_topics_or_library(site, monk
     result = site.run("messages", "keys", *INVENTORY)
     assert "messages_topics is empty: name a topic, or '*' for all" in result.output
     site.declare(orders=ORDERS)
-    monkeypatch.setitem(sys.modules, "strongbox_messages", None)
+    monkeypatch.setitem(sys.modules, "confluent_kafka", None)
     result = site.run("messages", "keys", *INVENTORY)
     assert result.exit_code == 1
-    assert "strongbox_messages is not installed on this machine" in result.output
+    assert "`pip install confluent-kafka`" in result.output
+    assert "--operator admin" in result.output, "both are reported at once"
 
 
 def test_disabling_a_custody_key_or_an_invalid_key_id_is_refused(site, monkeypatch):
