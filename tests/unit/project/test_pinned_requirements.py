@@ -48,3 +48,11 @@ def test_requirements_txt_that_names_no_package_is_reported(tmp_path, monkeypatc
     with (tmp_path / "payments/requirements.txt").open("a") as file:
         file.write("git+https://git.example.com/strongbox@0123abc\n")
     assert note not in CliRunner().invoke(new, words).output
+
+
+def test_no_dependency_has_one_of_our_names_which_anyone_could_register_on_pypi():
+    declared = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
+    extras = declared["optional-dependencies"]
+    assert [Requirement(item).name for item in extras["messages"]] == ["confluent-kafka"]
+    needed = [item for items in (declared["dependencies"], *extras.values()) for item in items]
+    assert [item for item in needed if "strongbox" in item] == []

@@ -5,7 +5,7 @@ import java.nio.ByteBuffer;
 
 /**
  * Converts a P-256 signature between a session header's form, r and s concatenated, and DER: the
- * only form that every security provider has. Each length in it is below 128, and so takes one byte.
+ * only form that every security provider has. Each length in it is below 128, so it takes one byte.
  */
 final class DerSignature {
     private static final byte SEQUENCE = 0x30;
