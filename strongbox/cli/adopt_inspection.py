@@ -9,6 +9,7 @@ import click
 from strongbox.cli import adopt_query
 from strongbox.cli.access_listing import print_acl_usage
 from strongbox.cli.adopt_compatibility import (
+    _describe_old_properties,
     derive_new_broker_settings,
     find_cluster_join_problems,
     find_old_broker_cves,
@@ -83,6 +84,7 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
             f"(move_throughput_mib {_THROUGHPUT_MIB})",
             *old.down_broker_warnings,
             *find_durability_warnings(old.settings),
+            *_describe_old_properties(old.brokers),
             *find_plugin_warnings(old.brokers),
             *find_old_broker_cves(old.brokers),
         ]

@@ -38,6 +38,7 @@ from strongbox.inventory.stored_confirmations import describe_stored_confirmatio
 from strongbox.operator_io.interrupts import exit_on_interrupt
 from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
+from strongbox.roles.kafka._harmful_properties import describe_harmful_properties
 from strongbox.runtime import deploys_on_command_line, run_output_lines, run_reporter
 from strongbox.runtime.command_form import follow_command_line
 from strongbox.runtime.deploy_startup import announce_or_refuse_skipping
@@ -267,6 +268,8 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
     validate_selection(state.inventory, params)
     for line in describe_stored_confirmations(state.inventory):
         logger.warning(line)
+    if any(it.archive is ArchiveNeed.FILE for it in deploys) and not is_essential:
+        _warn_of_harmful_properties(cluster)
     is_unlock = [it.name for it in deploys] == ["unlock"]
     only_warn = reports_down_hosts or is_unlock or is_essential
     keep_secrets_out_of_git(cluster, state.inventory, only_warn)
@@ -291,6 +294,13 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         ]
         if not state.limit_hosts:
             raise PreflightError("every selected host is skipped: select at least one other")
+
+
+def _warn_of_harmful_properties(cluster: Cluster) -> None:
+    configs = (broker.service.config for broker in cluster.brokers.values())
+    warnings = (line for config in configs for line in describe_harmful_properties(config))
+    for line in dict.fromkeys(warnings):
+        logger.warning(line)
 
 
 def _find_archive_need(

@@ -94,7 +94,9 @@ def parse_heap_mib(value: str) -> int:
     :raises ValueError: for another form.
     """
     if not (match := _SIZE.fullmatch(value)):
-        raise ValueError("must be a number followed by m or g, such as 512m")
+        fraction = re.fullmatch(r"(\d{0,4}[.,]\d{1,4}) ?gi?b?", value, re.IGNORECASE)
+        example = round(float(fraction[1].replace(",", ".")) * 1024) if fraction else 512
+        raise ValueError(f"must be a whole number followed by m or g, such as {example}m")
     return int(match[1] or match[3]) << 10 * " kmgt".index((match[2] or " ").lower()) >> 20
 
 

@@ -21,6 +21,8 @@ from strongbox.roles.access.operations import fetch_usage_log
 from strongbox.roles.kafka import kafka_4_client_compat
 from strongbox.roles.kafka.facts import make_is_running_kafka_3_probe
 from strongbox.roles.kafka.operations import KAFKA
+from strongbox.services._broker_defaults import describe_changed_defaults
+from strongbox.services.release_lines import ZOOKEEPER_LINE
 from strongbox.wiring.access import declared_super_users
 from strongbox.wiring.host_context import get_host_context
 
@@ -57,7 +59,7 @@ def find_incompatible_clients(cluster: Cluster, uses: Iterable[UsageRecord]) -> 
 
 
 def warn_of_incompatible_clients(cluster: Cluster) -> None:
-    """Warn of clients that Kafka 4 would reject, if this run restarts a Kafka 3 broker as Kafka 4.
+    """Warn of rejected clients and changed defaults, if this run upgrades a broker to Kafka 4.
 
     Call on every host while the run is planned. The warnings are printed once.
     """
@@ -78,6 +80,15 @@ def warn_of_incompatible_clients(cluster: Cluster) -> None:
         )
         if not any(runs_kafka_3):
             return
+        changes = (
+            line
+            for node in brokers.values()
+            for line in describe_changed_defaults(
+                ZOOKEEPER_LINE.name, node.release.name, node.settings.config
+            )
+        )
+        for line in dict.fromkeys(changes):
+            logger.warning(line)
         uses: list[UsageRecord] = []
         for name, node in brokers.items():
             usage = None

@@ -8,7 +8,7 @@ import org.apache.kafka.connect.runtime.distributed.Crypto;
 import org.apache.kafka.connect.runtime.distributed.DistributedConfig;
 import org.apache.kafka.storage.internals.log.LogConfig;
 
-/** Prints what Kafka takes for the settings of a broker, worker or topic, or whether it takes its input. */
+/** Prints what Kafka takes for the settings of a broker, worker or topic, their defaults, or whether it takes its input. */
 class KafkaSettings {
   public static void main(String[] arguments) throws Exception {
     ConfigDef known = switch (arguments[0]) {
@@ -17,6 +17,14 @@ class KafkaSettings {
       default -> KafkaConfig.configDef();
     };
     var keys = new TreeMap<>(known.configKeys());
+    if (arguments.length > 1 && arguments[1].equals("defaults")) {
+      keys.forEach((name, key) -> {
+        if (key.hasDefault() && key.defaultValue != null) {
+          System.out.println(name + "=" + ConfigDef.convertToString(key.defaultValue, key.type));
+        }
+      });
+      return;
+    }
     if (arguments.length > 1) {
       keys.forEach((name, key) -> System.out.println((name + " " + type(key) + " "
           + allowed(key.validator)).strip()));

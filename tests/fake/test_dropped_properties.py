@@ -34,3 +34,9 @@ def test_kafka_config_on_the_command_line_that_replaces_the_groups_gives_a_warni
 def test_no_warning_when_only_values_are_overridden(inventory, run):
     inventory.data("kafka1")["kafka_config"] = SHARED | {"log.retention.hours": 24}
     assert "kafka_config" not in run()
+
+
+def test_harmful_property_gives_one_warning_before_any_host_is_contacted(inventory, pyinfra):
+    inventory.all["kafka_config"] = {"log.cleaner.enable": False}
+    result = pyinfra(inventory, "deploys/site.py", "--dry")
+    assert (result.stdout + result.stderr).count("log.cleaner.enable = false ends all") == 1

@@ -6,6 +6,8 @@ from click.testing import CliRunner
 from confluent_kafka.admin import NewTopic
 
 from strongbox.cli import main
+from strongbox.cli.adopt_compatibility import _describe_old_properties, derive_new_broker_settings
+from strongbox.cli.adopt_query import inspect_existing_cluster
 from strongbox.roles.access.settings import AccessSettings
 from tests.machine.conftest import Broker
 
@@ -26,3 +28,14 @@ def test_adopt_command_prints_declarations_that_match_the_existing_topics(broker
         it for it in result.stderr.splitlines() if ": replication factor 1 in the old cluster" in it
     )
     assert "adopted, adopted-plain" in line
+
+
+def test_every_property_that_a_real_broker_sets_is_copied_or_named(broker: Broker) -> None:
+    brokers = inspect_existing_cluster(broker.address).brokers
+    config = derive_new_broker_settings(brokers).get("kafka_config", {})
+    notes = "\n".join(_describe_old_properties(brokers))
+    assert config["broker.session.timeout.ms"] == "600000"
+    assert "super.users: not copied: set kafka_super_users" in notes
+    assert "listener.name.guarded.plain.sasl.jaas.config: not copied" in notes
+    assert "log.message.timestamp.after.max.ms: Kafka's default changes" in notes
+    assert "log.retention.ms" not in notes

@@ -22,6 +22,7 @@ from strongbox.roles.kafka.settings import _CONFIG_REFUSED
 from strongbox.roles.kafka.supported_releases import KafkaRelease, detect_kafka_release
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.redaction.rules import load_redaction_rules
+from strongbox.services._broker_defaults import load_broker_defaults
 from strongbox.services.kafka_config_validation import find_config_problem, load_config_definitions
 from strongbox.services.release_lines import LINES
 from strongbox.system.archive_spec import resolve_archive
@@ -108,6 +109,13 @@ esac
 """
     assert newest(tmp_path, cli, "a") == [("a", b"the end")]
     assert "Processed a total of 0 messages" in (tmp_path / "said").read_text()
+
+
+def test_broker_defaults_match_those_of_the_kafka_release(software: Software) -> None:
+    released = dict(line.split("=", 1) for line in software.settings("broker", "defaults"))
+    known = load_config_definitions("broker", software.release.name)
+    expected = {name: value for name, value in released.items() if name in known}
+    assert load_broker_defaults(software.release.name) == expected
 
 
 @takes_long

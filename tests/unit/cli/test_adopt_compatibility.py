@@ -91,6 +91,11 @@ def test_legacy_advertised_port_setting_is_used_for_the_listener() -> None:
             ),
             "so User:ANONYMOUS needs their ACLs",
         ),
+        (member(zookeeper_ssl_client_enable="true"), "connects to ZooKeeper with TLS"),
+        (member(zookeeper_set_acl="true"), "in ZooKeeper with ACLs"),
+        (member(zookeeper_metadata_migration_enable="true"), "revert that migration"),
+        (member(zookeeper_set_acl="false", zookeeper_ssl_client_enable="false"), None),
+        (member(level=33, zookeeper_set_acl="true", **QUORUM), None),
         (member(remote_log_storage_system_enable="true"), "tiered storage"),
         (member(advertised_listeners="PLAINTEXT://localhost:9092"), "is advertised as localhost"),
         (
@@ -237,3 +242,13 @@ def test_inter_broker_listener_comes_first() -> None:
     joins = derive_new_broker_settings({1: found})["kafka_joins"]
     assert list(joins["listeners"].items()) == [("BETWEEN", 9091), ("APPS", 9092)]
     assert joins["brokers"] == {1: "old1:9091"}
+
+
+def test_kafka_joins_suits_every_old_broker_if_they_differ() -> None:
+    joins = derive_new_broker_settings({
+        1: member(inter_broker_protocol_version="2.8-IV1", min_insync_replicas="3"),
+        2: member(inter_broker_protocol_version="2.4-IV1", min_insync_replicas="2",
+                  auto_create_topics_enable="true"),
+    })["kafka_joins"]  # fmt: skip
+    assert (joins["protocol"], joins["min_insync_replicas"]) == ("2.4", 2)
+    assert joins["creates_topics"]

@@ -241,6 +241,7 @@ ROLES = {
         ("zookeeper_purge_interval_hours", 0, "secrets that were deleted"),
         ("zookeeper_snap_retain_count", 2, "at least 3"),
         ("zookeeper_heap", "512", "followed by m or g"),
+        ("zookeeper_heap", "1.5g", "a whole number followed by m or g, such as 1536m"),
         ("zookeeper_heap", "64m", "between"),
         ("zookeeper_heap", "2t", "between"),
         ("zookeeper_heap", "512m -XX:+HeapDumpOnOutOfMemoryError", "followed by m or g"),

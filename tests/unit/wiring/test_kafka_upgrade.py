@@ -9,6 +9,7 @@ from strongbox.roles.access.client_usage_log import UsageLog, UsageRecord
 from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.host.broker_probe import has_kafka_3_classpath
 from strongbox.roles.kafka.kafka_4_client_compat import find_kafka_4_client_problem
+from strongbox.services._broker_defaults import describe_changed_defaults
 from strongbox.wiring import kafka_4_client_warnings
 from tests.unit.wiring.migration_support import declare
 
@@ -92,5 +93,16 @@ def test_incompatible_client_warning_is_given_only_by_the_run_that_upgrades_to_k
     monkeypatch.setattr(kafka_4_client_warnings, "logger", logging.getLogger(__name__))
     monkeypatch.setattr(type(kafka_4_client_warnings.KAFKA), "observe_all", observe_all)
     kafka_4_client_warnings.warn_of_incompatible_clients(cluster)
+    assert caplog.text.count("default of log.message.timestamp.after.max.ms") == warns
     assert (LOCKED_OUT in caplog.messages) is warns
     assert ("brokers3: has no record of its clients" in caplog.text) is warns
+
+
+def test_changed_defaults_that_clients_notice_are_named_unless_declared():
+    lines = describe_changed_defaults("3.9", "4.4", ["group.consumer.migration.policy"])
+    assert [line.split()[6] for line in lines] == [
+        "group.coordinator.rebalance.protocols",
+        "group.share.partition.max.record.locks",
+        "log.message.timestamp.after.max.ms",
+    ]
+    assert "from 9223372036854775807 to 3600000, so brokers reject records" in lines[-1]
