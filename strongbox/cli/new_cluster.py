@@ -67,14 +67,17 @@ def create_cluster(
         raise CliError("--identity and --passphrase-file name the same file: use two")
     dialog.validate_options()
     controllers = dialog.choose_controllers(targets)
+    version = kafka_archive._ZOOKEEPER_VERSION if dialog.uses_zookeeper else kafka_archive.VERSION
     if archive is None and dialog.can_ask:
-        question = f"Kafka's archive, as a file or URL (Enter downloads {kafka_archive.VERSION})"
+        question = f"Kafka's archive, as a file or URL (Enter downloads {version})"
         archive = click.prompt(question, "", show_default=False).strip() or None
-    source = ArchiveSource.choose(archive, sha512)
+    source = ArchiveSource.choose(archive, sha512, version)
     source.require_available()
 
     with _build_apart(folder) as (staging, undo):
         settings: dict[str, object] = {"kafka_archive": f"dist/{source.name}"}
+        if dialog.uses_zookeeper:
+            settings["zookeeper_archive"] = settings["kafka_archive"]
         if known_hosts:
             shutil.copyfile(known_hosts, staging / _KNOWN_HOSTS)
             targets = [replace(item, known_hosts=staging / _KNOWN_HOSTS) for item in targets]
@@ -120,7 +123,9 @@ def create_cluster(
             f"the entries of {ssh_aliases.FILE} in their ~/.ssh/config"
         )
     brokers = sum(host.is_broker for host in hosts)
-    layout = declaration.describe_layout(len(controllers), brokers, len(hosts))
+    layout = declaration.describe_layout(
+        len(controllers), brokers, len(hosts), dialog.uses_zookeeper
+    )
     _print_next_steps(folder, layout, notes, application, [it.name for it in hosts if it.uses_tpm])
 
 

@@ -17,6 +17,7 @@ from strongbox.operator_io.text import count_with_noun
 from strongbox.project import host_names
 from strongbox.project.declaration import (
     NewHost,
+    _get_quorum,
     has_one_broker,
     list_weaker_settings,
 )
@@ -31,8 +32,10 @@ from strongbox.project.host_survey import (
 )
 from strongbox.project.ssh_target import SshTarget, UnknownHostKeyError
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
+from strongbox.services._sizing import estimate_needed_memory_mib
 
 _CONTROLLER_NAME = re.compile(r"controller|kraft|ctrl", re.IGNORECASE)
+_ZOOKEEPER_NAME = re.compile(r"zoo|(?<![a-z])zk", re.IGNORECASE)
 _NO_DISK = "none"
 
 
@@ -93,6 +96,7 @@ class Dialog:
     disks: Mapping[str, str]
     weaker: Collection[str]
     addresses: Mapping[str, str] = field(default_factory=dict)
+    uses_zookeeper: bool = False
 
     def validate_options(self) -> None:
         """Refuse unusable names and addresses before any host is contacted."""
@@ -108,25 +112,32 @@ class Dialog:
                 )
 
     def choose_controllers(self, targets: Sequence[SshTarget]) -> set[str]:
-        """Return the SSH names of the controllers.
+        """Return the SSH names of the controllers or ZooKeeper servers.
 
         The other hosts are brokers. If there are none, each controller's host runs a broker too.
         """
         names = [item.name for item in targets]
         if self.host_count in (1, 3) or (len(names) == 1 and self.controllers is None):
             return {*names}
-        named = [name for name in names if _CONTROLLER_NAME.search(name.partition(".")[0])]
+        noun = _get_quorum(self.uses_zookeeper).noun
+        usual = _ZOOKEEPER_NAME if self.uses_zookeeper else _CONTROLLER_NAME
+        named = [name for name in names if usual.search(name.partition(".")[0])]
         answer = self.controllers
         if answer is None:
             answer = ",".join(named or names[: 3 if len(names) == 3 or len(names) >= 6 else 1])
             if self.can_ask:
-                question = "Controllers (the others are brokers; if you name all, each runs both)"
+                question = (
+                    f"{noun[0].upper()}{noun[1:]}s (the others are brokers; if you name all, each "
+                    "runs both)"
+                )
                 answer = click.prompt(question, answer)
         chosen = {find_target(targets, name, "--controllers").name for name in split_names(answer)}
         if not chosen:
-            raise CliError("a cluster needs a controller: name at least one with --controllers")
+            raise CliError(f"a cluster needs a {noun}: name at least one with --controllers")
         if self.host_count == 6 and len(chosen) != 3:
-            raise CliError("--hosts 6 has 3 controllers: name them with --controllers")
+            raise CliError(f"--hosts 6 has 3 {noun}s: name them with --controllers")
+        if self.uses_zookeeper and len(chosen) % 2 == 0:
+            raise CliError("ZooKeeper needs an odd number of servers: name them with --controllers")
         return chosen
 
     def survey(self, target: SshTarget) -> HostSurvey:
@@ -171,7 +182,8 @@ class Dialog:
             is_broker = not is_controller or len(controllers) == len(surveys)
             hosts.append(
                 NewHost(name, target, hostname, address, is_controller, is_broker,
-                        survey.is_container, further_addresses=further, resources=survey.resources)
+                        survey.is_container, further_addresses=further, resources=survey.resources,
+                        uses_zookeeper=self.uses_zookeeper)
             )  # fmt: skip
         _report_network(hosts, network)
         for names in ([it.name.partition(".")[0] for it in hosts], [it.name for it in hosts]):
@@ -328,7 +340,7 @@ def _find_disks(host: NewHost, disks: Sequence[Disk], answer: str) -> list[Disk]
             raise CliError(f"{host.name}: {name} is named twice: name each disk once")
         chosen.append(disk)
     if not host.is_broker and len(chosen) > 1:
-        raise CliError(f"{host.name} is a controller, which uses one disk: name only that")
+        raise CliError(f"{host.name} is a {host._quorum.noun}, which uses one disk: name only that")
     return chosen
 
 
@@ -350,9 +362,21 @@ def _list_disk_warnings(hosts: Sequence[NewHost]) -> Iterator[str]:
                 )
 
 
+def _list_memory_warnings(hosts: Sequence[NewHost]) -> Iterator[str]:
+    for host in hosts:
+        needed_mib = estimate_needed_memory_mib(host.heaps.values())
+        if host.resources and host.resources.memory_mib < needed_mib:
+            yield (
+                f"warning: {host.name} has {host.resources.memory_mib} MiB of memory, but with its "
+                f"heaps it needs about {needed_mib} MiB: add memory, or the kernel may kill Kafka"
+            )
+
+
 def _describe_size(host: NewHost) -> str:
     if not host.resources:
-        reason = "the container has no memory limit" if host.is_container else "its size is unknown"
+        reason = (
+            "the container shows no memory limit" if host.is_container else "its size is unknown"
+        )
         return f"default heap and threads, as {reason}"
     heaps = ", ".join(f"{key} {size}" for key, size in host.heaps.items())
     cores = count_with_noun(host.resources.cores, "core")
@@ -363,7 +387,8 @@ def format_proposal(hosts: Sequence[NewHost]) -> str:
     lines = []
     for host in hosts:
         role = " and ".join(
-            (["controller"] if host.is_controller else []) + (["broker"] if host.is_broker else [])
+            ([host._quorum.noun] if host.is_controller else [])
+            + (["broker"] if host.is_broker else [])
         )
         lines.append(f"{host.name}: {role}, {' '.join([host.hostname, *host.addresses])}")
         lines += [
@@ -372,8 +397,10 @@ def format_proposal(hosts: Sequence[NewHost]) -> str:
         ] or ["  no encrypted volume"]
         lines.append(f"  {_describe_size(host)}")
     lines += _list_disk_warnings(hosts)
+    lines += _list_memory_warnings(hosts)
     if has_one_broker(hosts):
         lines.append(f"note: {NO_REDUNDANCY}")
     elif sum(host.is_controller for host in hosts) < 3:
-        lines.append("note: with fewer than 3 controllers, the cluster depends on each of them")
+        noun = _get_quorum(any(host.uses_zookeeper for host in hosts)).noun
+        lines.append(f"note: with fewer than 3 {noun}s, the cluster depends on each of them")
     return "\n".join(lines)

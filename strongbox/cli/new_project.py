@@ -47,9 +47,15 @@ _WEAKER = ("volumes_unencrypted", "hardening_kernel_unprotected",
     help="Declare a topic NAME, which the application NAME may write and read.",
 )
 @click.option(
+    "--zookeeper",
+    is_flag=True,
+    help="Use Kafka 3.9 with ZooKeeper instead of Kafka 4.4 with KRaft.",
+)
+@click.option(
     "--controllers",
     metavar="HOST,...",
-    help="The KRaft controllers. The other hosts are brokers; if you name all, each runs both. "
+    help="The KRaft controllers or ZooKeeper servers. The other hosts are brokers; if you name "
+    "all, each runs both. "
     "Default: the hosts that are named so; or else the first 3 of 3, 6 or more; or the first.",
 )
 @click.option(
@@ -155,6 +161,7 @@ def new(
     Examples:
       strongbox new payments controller1 kafka1 kafka2 kafka3 --application orders
       strongbox new payments a b --archive kafka_2.13-4.4.0.tgz --disks a=sdb --disks b=sdb,sdc
+      strongbox new payments zk1 zk2 zk3 kafka1 kafka2 kafka3 --zookeeper
       strongbox new trial my-vm
       strongbox new payments --hosts 3
       strongbox new payments --on aws
@@ -166,6 +173,7 @@ def new(
         if is_given and not hosts and option.name in options.keys() - {"no_input"}:
             value = options[option.name or ""]
             given = [option.opts[0], str(value[0] if isinstance(value, tuple) else value)]
+            given = given[:1] if value is True else given
             numbers = [""] if host_count == "1" else range(1, int(host_count or 3) + 1)
             example = shlex.join([name, *(f"HOST{number}" for number in numbers), *given])
             raise click.UsageError(
@@ -248,6 +256,7 @@ def _create_with_hosts(
         disks=parse_by_host(targets, options.pop("disks"), "--disks"),
         weaker=options.pop("weaker"),
         addresses=parse_by_host(targets, options.pop("addresses"), "--address"),
+        uses_zookeeper=options.pop("zookeeper"),
     )
     create_cluster(folder, targets, dialog, **options)
 

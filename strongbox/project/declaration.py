@@ -45,8 +45,29 @@ cluster lacks for production.
 
 
 @dataclass(frozen=True)
+class _Quorum:
+    """The names for the servers that hold the cluster's metadata."""
+
+    noun: str
+    group: str
+    id_setting: str
+    first_id: int
+    heap_setting: str
+
+
+def _get_quorum(uses_zookeeper: bool) -> _Quorum:
+    if uses_zookeeper:
+        return _Quorum("ZooKeeper server", "zookeepers", "zookeeper_id", 1, "zookeeper_heap")
+    return _Quorum("controller", "controllers", "controller_id", 1001, "controller_heap")
+
+
+@dataclass(frozen=True)
 class NewHost:
-    """:param disks: for the volumes main, data1 and so on; empty for no encryption."""
+    """A host of the new cluster.
+
+    :param is_controller: it runs a KRaft controller or, with `uses_zookeeper`, a ZooKeeper server.
+    :param disks: for the volumes main, data1 and so on; empty for no encryption.
+    """
 
     name: str
     target: SshTarget
@@ -59,6 +80,11 @@ class NewHost:
     further_addresses: Sequence[str] = ()
     uses_tpm: bool = False
     resources: Resources | None = None
+    uses_zookeeper: bool = False
+
+    @property
+    def _quorum(self) -> _Quorum:
+        return _get_quorum(self.uses_zookeeper)
 
     @property
     def heaps(self) -> dict[str, str]:
@@ -67,7 +93,7 @@ class NewHost:
         if self.resources and self.is_broker:
             heaps["kafka_heap"] = _sizing.choose_broker_heap(self.resources)
         if self.resources and self.is_controller:
-            heaps["controller_heap"] = _sizing.choose_controller_heap(
+            heaps[self._quorum.heap_setting] = _sizing.choose_controller_heap(
                 self.resources, self.is_broker
             )
         return heaps
@@ -98,9 +124,12 @@ def make_example_hosts(count: int) -> list[NewHost]:
     ]  # fmt: skip
 
 
-def describe_layout(controllers: int, brokers: int, hosts: int) -> str:
+def describe_layout(
+    controllers: int, brokers: int, hosts: int, uses_zookeeper: bool = False
+) -> str:
+    noun = _get_quorum(uses_zookeeper).noun
     return (
-        f"{count_with_noun(controllers, 'controller')} and {count_with_noun(brokers, 'broker')} "
+        f"{count_with_noun(controllers, noun)} and {count_with_noun(brokers, 'broker')} "
         f"on {count_with_noun(hosts, 'host')}"
     )
 
@@ -182,8 +211,9 @@ def render_sizing(hosts: Sequence[NewHost]) -> str:
 
 def _choose_shared_heaps(hosts: Sequence[NewHost]) -> dict[str, str]:
     """Return the smallest heap of each role whose hosts all have a known size."""
+    quorum = _get_quorum(any(host.uses_zookeeper for host in hosts))
     roles = {
-        "controller_heap": [host for host in hosts if host.is_controller],
+        quorum.heap_setting: [host for host in hosts if host.is_controller],
         "kafka_heap": [host for host in hosts if host.is_broker],
     }
     return {
@@ -205,14 +235,15 @@ def _render_inventory(name: str, hosts: Sequence[NewHost]) -> Iterator[str]:
     note = f"\n\n{textwrap.fill(f'Note: {NO_REDUNDANCY}.', 100)}\n" if has_one_broker(hosts) else ""
     yield f'"""The hosts of the cluster {name}. Shared settings are in group_data/.{note}"""'
     shared = _choose_shared_heaps(hosts)
+    quorum = _get_quorum(any(host.uses_zookeeper for host in hosts))
     for group, key, first in (
-        ("controllers", "controller_id", 1001),
+        (quorum.group, quorum.id_setting, quorum.first_id),
         ("brokers", "kafka_broker_id", 1),
     ):
         yield f"\n{group} = ["
         members = (it for it in hosts if (it.is_broker if group == "brokers" else it.is_controller))
         for number, host in enumerate(members, first):
-            if group == "controllers" and host.is_broker:
+            if group == quorum.group and host.is_broker:
                 entry = f"{_render_value(host.name)}, {_render_value({key: number})}"
                 yield f"    ({entry}),  # its other settings are in `brokers`"
                 continue

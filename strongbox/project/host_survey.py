@@ -53,6 +53,7 @@ _LINK = re.compile(
 _LAST_CHOICE = re.compile(r"/by-id/(wwn-|nvme-(eui|nvme)\.|dm-uuid-|lvm-pv-)")
 # Next to a scsi-3 link, these come from optional udev rules, which an upgrade may drop.
 _OPTIONAL = re.compile(r"/by-id/scsi-[01S]")
+_OF_MULTIPATH = re.compile(r"/dm-uuid-(part\d+-)?mpath-")
 _PARTITION = re.compile(r"-part\d+$")
 # In the models or links of the local disks of AWS, Azure and Google.
 _TEMPORARY = re.compile(r"NVMe.Instance.Storage|NVMe.Direct.Disk|/azure.resource|/google-local-")
@@ -192,14 +193,17 @@ def _list_disks(
                 if not list_rival_devices(link, item.kname, udev)
                 and not _is_named_after(link, suspect)
             ]
-            own.sort(key=lambda link: _rank_link(link, found))
+            is_multipath = item.type == "mpath" or any(map(_OF_MULTIPATH.search, found))
+            own.sort(
+                key=lambda it: (is_multipath and _rank_multipath_link(it), _rank_link(it, found))
+            )
             is_temporary = any(map(_TEMPORARY.search, (whole.model or "", *found)))
             obstacle, remedy = _find_obstacle(item, whole, own)
             yield Disk(
                 device, tuple(own), (item.size or 0) / 2**30,
                 escape_unprintable((item.model or "").strip()[:40]), obstacle,
                 "" if is_temporary else remedy, is_temporary,
-                (item.wwn or "") if item is whole else "",
+                (whole.wwn or "") if item is whole or item.type == "mpath" else "",
             )  # fmt: skip
 
 
@@ -218,6 +222,13 @@ def _is_named_after(link: str, identifiers: Sequence[str]) -> bool:
 
 def _normalize_identifier(text: str) -> str:
     return re.sub(r"[\W_]+", "_", text).strip("_")  # udev replaces spaces and some punctuation
+
+
+def _rank_multipath_link(link: str) -> int:
+    """Prefer the WWID's link that no single path claims. An alias such as mpatha can move."""
+    if _OF_MULTIPATH.search(link):
+        return 0
+    return 2 if re.search(r"/dm-name-|^/dev/mapper/", link) else 1
 
 
 def _rank_link(link: str, links: Sequence[str]) -> tuple[list[bool], str]:
@@ -243,7 +254,9 @@ def _find_obstacle(
     is_small = (item.size or 0) < SMALLEST["xfs"]
     is_hopeless = item.ro or is_small or item.kname.startswith(("zram", "loop"))
     wipe = _advise_wipe(item, whole, device)
+    multipath = next((it.kname for it in item.children if it.type == "mpath"), "")
     obstacles = (
+        (multipath, "is one path of a multipath device", f"choose /dev/{multipath}"),
         (item.mountpoint, "is mounted", wipe),
         (item.fstype, "has a file system or other data", wipe),
         # A partition shows the table that it is in.

@@ -19,10 +19,13 @@ from strongbox.system import archive_spec
 from strongbox.system.archive_spec import ArchiveError
 
 VERSION = "4.4.0"
+_ZOOKEEPER_VERSION = "3.9.2"
 _NAME = f"kafka_2.13-{VERSION}.tgz"
 # The second has every release, but is slow.
 _APACHE = ("https://downloads.apache.org/kafka", "https://archive.apache.org/dist/kafka")
 _KNOWN_SHA512 = {
+    "kafka_2.13-3.9.2.tgz": "01186a5086b5ae753811ee71808a797baec1303d4e0d4b1c0acf42c489654a7b"
+    "8988136f8469d0b66f0be439f8e3e9b816171ea0b0d7a36462b07aa2d3ef0023",
     "kafka_2.13-4.4.0.tgz": "f5ceba8a265ab6bb2d68362b1f6859a95e15d60ef92ba83b43fdf065b557dc18"
     "e98d6383c15b9977320e25b3a2c8b6f11decb17b0fa6c0f163423793a0eb95cb",
 }
@@ -38,13 +41,17 @@ class ArchiveSource:
     sha512: str
 
     @classmethod
-    def choose(cls, source: str | None, sha512: str | None) -> ArchiveSource:
+    def choose(
+        cls, source: str | None, sha512: str | None, version: str = VERSION
+    ) -> ArchiveSource:
         """Return where to get the archive, and its digest. Nothing is downloaded yet.
 
         :param source: a path or URL; by default, Apache's servers.
         :param sha512: a digest or its file; by default the file beside a path, or the known one.
+        :param version: the release to get from Apache's servers.
         """
-        places = [source] if source is not None else [f"{it}/{VERSION}/{_NAME}" for it in _APACHE]
+        urls = [f"{it}/{version}/kafka_2.13-{version}.tgz" for it in _APACHE]
+        places = [source] if source is not None else urls
         try:
             if is_url := archive_spec.is_url(places[0]):
                 archive_spec.validate_archive_source(places[0])

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from strongbox.services.host._resources import Resources
 from strongbox.services.jvm_option_validation import parse_heap_mib
 
 NETWORK_THREADS = "num.network.threads"
+# Rules of thumb for what a JVM takes besides its heap, and for the operating system.
+_JVM_OVERHEAD_MIB, _SYSTEM_MIB = 200, 256
 
 
 def choose_broker_heap(host: Resources) -> str:
@@ -23,6 +25,11 @@ def _choose_heap(share_mib: float, sizes: Sequence[str]) -> str:
     # The kernel reports less memory than the machine's nominal size.
     fitting = [size for size in sizes if parse_heap_mib(size) <= share_mib * 1.2]
     return fitting[-1] if fitting else sizes[0]
+
+
+def estimate_needed_memory_mib(heaps: Iterable[str]) -> int:
+    """Return the least memory for a host that runs a JVM for each heap."""
+    return _SYSTEM_MIB + sum(parse_heap_mib(heap) + _JVM_OVERHEAD_MIB for heap in heaps)
 
 
 def choose_broker_threads(host: Resources, heap: str) -> dict[str, int]:

@@ -21,7 +21,12 @@ import pytest
 from pyrage import x25519
 
 from strongbox.project.host_survey import SURVEY_SCRIPT, parse_survey
-from strongbox.project.kafka_archive import ArchiveSource, _advise_root_certificates
+from strongbox.project.kafka_archive import (
+    _ZOOKEEPER_VERSION,
+    ArchiveSource,
+    _advise_root_certificates,
+)
+from strongbox.system.archive_spec import Archive
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.support.execution.terminal import converse
 
@@ -208,6 +213,33 @@ def test_three_hosts_each_get_a_controller_and_a_broker(operator, option):
     assert "allow" not in (operator.folder / "group_data/brokers.py").read_text()
 
 
+@pytest.mark.parametrize(("count", "servers", "brokers"), [(3, 3, 3), (4, 1, 3)])
+def test_new_with_zookeeper_declares_an_ensemble_and_kafka_3(operator, count, servers, brokers):
+    archive = operator.archive = operator.root / "kafka_2.13-3.9.2.tgz"
+    with tarfile.open(archive, "w:gz") as tar:
+        for jar in ("kafka_2.13-3.9.2", "zookeeper-3.8.6"):
+            tar.addfile(tarfile.TarInfo(f"kafka/libs/{jar}.jar"), io.BytesIO())
+    for name, host in operator.hosts.items():
+        host.answer = f"MemTotal: 16000000 kB\ncores 2\n{survey(name)}"
+    options = ["--zookeeper", "--sha512", hashlib.sha512(archive.read_bytes()).hexdigest()]
+    options += [*DISKS[: 2 * count], "--application", "orders"]
+    output = ended(operator.new(*options, hosts=NAMES[:count]), 0, f"{servers} ZooKeeper server")
+    assert "controller" not in output
+    inventory = runpy.run_path(operator.folder / "inventories/payments.py")
+    assert [it["zookeeper_id"] for _, it in inventory["zookeepers"]] == [1, 2, 3][:servers]
+    assert len(inventory["brokers"]) == brokers and "controllers" not in inventory
+    assert runpy.run_path(operator.folder / "group_data/all.py")["zookeeper_heap"] == "1g"
+    assert [*operator.folder.glob("ca/**/zookeeper*")]
+    ended(operator.run("clients", "issue", "orders", cwd=operator.folder), 0, "User:orders")
+    ended(operator.run("ports", cwd=operator.folder), 0, "2182")
+
+
+def test_default_archive_for_zookeeper_is_apaches_kafka_3():
+    source = ArchiveSource.choose(None, None, _ZOOKEEPER_VERSION)
+    assert source.places[-1].endswith("/3.9.2/kafka_2.13-3.9.2.tgz")
+    assert Archive(source.places[0], source.sha512).version_by_digest == "3.9.2"
+
+
 def test_one_host_is_declared_with_a_warning_that_it_has_no_redundancy(operator):
     ended(operator.new(*DISKS[:2], hosts=NAMES[:1]), 0, "no redundancy")
     assert [[*group] for group in operator.inventory()] == [["one"], ["one"]]
@@ -310,6 +342,8 @@ def test_given_known_hosts_file_is_the_only_one_trusted_and_is_copied_to_the_pro
         (NAMES[:2], "--disks one=none --disks two=sdb", "--weaker volumes_unencrypted"),
         (NAMES[:3], f"--controllers one {' '.join(DISKS[:6])}", "--weaker kafka_allow_acks_from"),
         (NAMES, "--controllers ,", "needs a controller"),
+        (NAMES, "--zookeeper --controllers one,two", "an odd number of servers"),
+        (NAMES, f"--zookeeper {' '.join(DISKS)}", "has Kafka 4.4"),
         (NAMES, "--hosts 3", "--hosts 3 with 4 named"),
         (NAMES[:3], "--hosts 3 --controllers one", "leave out --controllers"),
         (("one", "one"), "", "named twice"),

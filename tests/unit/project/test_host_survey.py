@@ -10,6 +10,7 @@ from strongbox.project.declaration import NewHost
 from strongbox.project.host_survey import parse_survey
 from strongbox.project.ssh_target import SshTarget
 from strongbox.roles.volumes.settings import Volume
+from strongbox.services.host._resources import Resources
 
 AZURE = "by-id/nvme-MSFT_NVMe_Accelerator_v1.0_SN:_000001"
 GOOGLE = "by-id/nvme-nvme_card-pd_nvme_card-pd"
@@ -138,3 +139,41 @@ def test_disk_that_two_hosts_may_share_gets_a_warning():
     hosts = [choose([device("sdb", wwn=wwn)], [PATH], host=it) for it, wwn in wwns.items()]
     assert "warning" not in format_proposal(hosts[:2])
     assert "/dev/sdb of c has the WWN of /dev/sdb of a" in format_proposal(hosts)
+
+
+def _two_paths(**of_map):
+    both = {"wwn": "0x60", "fstype": "mpath_member"}
+    both["children"] = [device("dm-0", type="mpath", **of_map)]
+    return [device("sda", **both), device("sdb", **both)]
+
+
+@pytest.mark.parametrize(
+    ("name", "best", "others"),
+    [
+        ("dm-0", "dm-uuid-mpath-360", ["dm-name-mpatha", "scsi-360", "wwn-0x60"]),
+        ("dm-0", "wwn-0x60", ["dm-name-mpatha"]),
+        ("dm-1", "dm-uuid-part1-mpath-360", ["dm-name-mpatha1", "scsi-360-part1"]),
+    ],
+)
+def test_multipath_device_is_declared_by_its_wwid_and_not_its_alias(name, best, others):
+    devices = _two_paths(children=[device("dm-1", type="part")] * (name == "dm-1"))
+    (disk,) = choose(devices, [f"by-id/{it}" for it in (*others, best)], name).disks
+    assert Volume(device=disk.links[0], min_gib=1, max_gib=2).device == f"/dev/disk/by-id/{best}"
+
+
+def test_one_path_of_a_multipath_device_is_refused_with_the_device_to_choose():
+    with pytest.raises(CliError, match=r"is one path of a multipath device: .*choose /dev/dm-0"):
+        choose(_two_paths(), [PATH])
+
+
+def test_multipath_volume_that_two_hosts_choose_gets_a_warning():
+    hosts = [choose(_two_paths(), ["by-id/wwn-0x60"], "dm-0", host=it) for it in "ab"]
+    assert "/dev/dm-0 of b has the WWN of /dev/dm-0 of a" in format_proposal(hosts)
+
+
+@pytest.mark.parametrize(("memory_mib", "warns"), [(458, True), (960, True), (1445, False)])
+def test_host_with_too_little_memory_for_its_heaps_gets_a_warning(memory_mib, warns):
+    host = NewHost(
+        "a", SshTarget("a"), "a", "", True, True, False, resources=Resources(memory_mib, 1)
+    )
+    assert (f"warning: a has {memory_mib} MiB of memory" in format_proposal([host])) is warns

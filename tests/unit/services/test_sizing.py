@@ -76,3 +76,24 @@ def test_note_names_only_undeclared_values_that_are_too_small(tmp_path, size, se
     note = _describe_undersized_defaults(ObservedBroker(resources=size), broker)
     assert re.findall("consider (.*) in kafka_config", note) == advice
     assert bool(note) == bool(advice)
+
+
+@pytest.mark.parametrize(
+    ("total_kib", "has_lxcfs", "expected"),
+    [
+        (16 << 20, True, Resources(16_384, 2)),
+        (64 << 20, True, None),  # the whole machine's memory
+        (16 << 20, False, None),
+        (1536 << 10, False, Resources(1536, 2)),  # too little for the default heaps
+    ],
+)
+def test_container_without_a_visible_cgroup_limit(tmp_path, total_kib, has_lxcfs, expected):
+    (tmp_path / "meminfo").write_text(f"MemTotal:   {total_kib} kB\n")
+    (tmp_path / "mounts").write_text("lxcfs ./meminfo fuse.lxcfs rw 0 0\n" * has_lxcfs)
+    for node in (0, 1):
+        (tmp_path / f"node{node}").mkdir()
+        (tmp_path / f"node{node}/meminfo").write_text(f"Node {node} MemTotal:   {32 << 20} kB\n")
+    script = re.sub("/proc|/sys/fs/cgroup|/sys/devices/system/node", ".", RESOURCES_SCRIPT)
+    script = script.replace("nproc", "echo 2").replace("systemd-detect-virt", "true")
+    output = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, text=True)
+    assert parse_resources(output) == expected
