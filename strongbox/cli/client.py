@@ -17,6 +17,7 @@ from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cl
 from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.shell_syntax import _find_unexpanded_home
 from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle, delivery
@@ -276,6 +277,13 @@ def _find_declared_delivery(
         )
     if declared and (problem := delivery.find_delivery_problem(declared)):
         raise CliError(f"{bundle_name} is not issued: {problem}")
+    if declared and (home := _find_unexpanded_home(declared.command)):
+        click.echo(
+            f"warning: {bundle_name}: its command in tls_client_delivery gets {home} unchanged, as "
+            f"no shell runs it. Unless it expands that itself, the private key lands in a folder "
+            f"named {home}: write the full path, and delete that folder",
+            err=True,
+        )
     return declared
 
 

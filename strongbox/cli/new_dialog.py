@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 import click
 
 from strongbox.cli.common import CliError
-from strongbox.engine.settings import validate_principal_name
+from strongbox.engine.settings import _suggest_ip_address, validate_principal_name
 from strongbox.operator_io.text import count_with_noun
 from strongbox.project import host_names
 from strongbox.project.declaration import (
@@ -105,6 +105,8 @@ class Dialog:
                 raise CliError(f"{problem}: give another with --dns-name {host}=NAME")
         parsed = [*map(parse_address, self.addresses.values())]
         for (host, text), address in zip(self.addresses.items(), parsed, strict=True):
+            if fix := _suggest_ip_address(text):
+                raise CliError(f"--address: {text!r} is not an IP address: {fix}")
             if not address or parsed.count(address) > 1:
                 raise CliError(
                     f"--address: {text!r} is not an IP address of {host} alone: give the one at "

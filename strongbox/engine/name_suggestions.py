@@ -108,6 +108,15 @@ def find_close_name(name: str, known: Iterable[str], cutoff: float = 0.6) -> str
     return close[0] if close else ""
 
 
+def _is_alike_after_prefix(name: str, other: str) -> bool:
+    """Return whether two settings have more in common than their role's prefix."""
+    rest, other_rest = (_split_unit(it)[0].partition(".")[2] for it in (name, other))
+    words, other_words = {*rest.split(".")}, {*other_rest.split(".")}
+    if not rest or not other_rest or words <= other_words or other_words <= words:
+        return True
+    return difflib.SequenceMatcher(None, rest, other_rest).ratio() >= 0.6
+
+
 def format_suggestion(name: str, value: object, meant: str) -> str:
     """Return ``did you mean 'MEANT'?``, with the value that it needs if its unit is another."""
     given, wanted = _split_unit(name)[1], _split_unit(meant)[1]

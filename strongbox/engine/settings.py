@@ -11,6 +11,7 @@ import dataclasses
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from functools import cache
 from types import UnionType
 from typing import Annotated, Any, ClassVar, Literal, Self, Union, get_args, get_origin
@@ -29,7 +30,12 @@ from pydantic.config import JsonDict
 from pydantic.fields import FieldInfo
 
 from strongbox.engine._ansible_names import advise_on_ansible_name
-from strongbox.engine.name_suggestions import find_close_name, format_suggestion, suggest_number
+from strongbox.engine.name_suggestions import (
+    _is_alike_after_prefix,
+    find_close_name,
+    format_suggestion,
+    suggest_number,
+)
 from strongbox.engine.recommendations import Recommended
 from strongbox.engine.setting_aliases import (
     alias_conflict_message,
@@ -131,7 +137,23 @@ def _validate_ip_address(value: str) -> str:
         raise ValueError(
             f"{value!r} has an IPv6 zone ID, which is only valid on one host: remove it"
         )
+    if fix := _suggest_ip_address(value):
+        raise ValueError(f"{value!r} is not an IP address: {fix}")
     return str(ipaddress.ip_address(value))
+
+
+def _suggest_ip_address(value: str) -> str:
+    """Return how to write an address that is in another usual notation; else an empty string."""
+    for pattern, extra in (
+        (r"(.+)/[\d.]+", "the network mask"),
+        (r"([\d.]+):\d+", "the port"),
+        (r"\[(.+)\](?::\d+)?", "the brackets and any port"),
+        (r"\s+(\S+)\s*|(\S+)\s+", "the blanks"),
+    ):
+        if found := re.fullmatch(pattern, value):
+            with suppress(ValueError):
+                return f"write '{ipaddress.ip_address(found[1] or found[2])}', without {extra}"
+    return ""
 
 
 def validate_absolute_path(value: str) -> str:
@@ -329,6 +351,11 @@ class RoleSettings(Settings):
         }
 
     @classmethod
+    def _advise_on_property(cls, key: str) -> str:
+        """Return where to set a Kafka property that an unknown key spells; else an empty string."""
+        return ""
+
+    @classmethod
     def current_key(cls, field: str) -> str:
         """Return the current, documented full key of the attribute *field*."""
         return cls.full_key(cls.current_name(field))
@@ -358,7 +385,7 @@ class RoleSettings(Settings):
         """
         fields_by_key, former = cls.field_names_by_key(), cls.former_keys()
         problems = [
-            _format_unknown_setting(key, data[key], fields_by_key, host, former)
+            _format_unknown_setting(key, data[key], fields_by_key, host, former, [cls])
             for key in data
             if key.startswith(f"{cls.prefix}_") and key not in {*fields_by_key, *cls.others}
         ]
@@ -437,11 +464,17 @@ def _host_message_prefix(host: str) -> str:
 
 
 def _format_unknown_setting(
-    key: str, value: object, known: Iterable[str], host: str, elsewhere: Mapping[str, str]
+    key: str,
+    value: object,
+    known: Iterable[str],
+    host: str,
+    elsewhere: Mapping[str, str],
+    roles: Iterable[type[RoleSettings]],
 ) -> str:
     names = {name: name for name in known} | dict(elsewhere)
-    close = find_close_name(key, names)
-    hint = advise_on_ansible_name(key) or (
+    close = find_close_name(key, [name for name in names if _is_alike_after_prefix(key, name)])
+    advice = [advise_on_ansible_name(key), *(role._advise_on_property(key) for role in roles)]
+    hint = next(filter(None, advice), "") or (
         format_suggestion(key, value, names[close])
         if close
         else "`strongbox help settings` lists all settings"
@@ -467,7 +500,7 @@ def find_unknown_keys(
     elsewhere = {name: own for role in roles for name, own in role.elsewhere.items()}
     elsewhere |= {old: new for role in roles for old, new in role.former_keys().items()}
     return [
-        _format_unknown_setting(key, data[key], accepted, host, elsewhere)
+        _format_unknown_setting(key, data[key], accepted, host, elsewhere, roles)
         for key in data
         if key not in accepted and not key.startswith((FREE_PREFIX, "_"))
     ]

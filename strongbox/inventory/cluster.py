@@ -446,10 +446,16 @@ def _load_host(
     main, *others = (it.settings for it in select_services(name, declared.groups, declared.data))
     shared = [role for role in ROLES if role is main or not issubclass(role, ServiceSettings)]
     problems = find_unknown_keys(declared.data, ROLES, connector_keys, name)
+    # A role would report its unknown keys again, without knowing the other roles' settings.
+    known = {
+        key: value
+        for key, value in declared.data.items()
+        if not (problems and find_unknown_keys({key: value}, ROLES, connector_keys, name))
+    }
     loaded: list[Any] = []
     for settings in (*shared, *others):
         try:
-            loaded.append(settings.load(declared.data, name))
+            loaded.append(settings.load(known, name))
         except SettingsError as error:
             problems += str(error).splitlines()
     if problems:

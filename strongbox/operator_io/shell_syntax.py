@@ -10,6 +10,7 @@ import re
 import shlex
 import shutil
 from collections.abc import Sequence
+from itertools import pairwise
 from pathlib import PurePath
 
 _QUOTED = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\."""
@@ -26,6 +27,7 @@ _REDIRECTION = re.compile(r"[\d&]?(?:<+|>+)(?![=&]|/dev/null$)[^<>]*")
 _OPERATOR = re.compile(r"&&|\|[|&]?|[&;]")
 _SUBSTITUTION = re.compile(r"\$\([^)]*(?:\s|$)|`[\w./-]+(?:\s.*`)?$")
 _OWN_VARIABLE = re.compile(r"\$\{?STRONGBOX_")
+_HOME = re.compile(r"(?:[\w.-]+=)?(?:(~)[\w.-]*|\$HOME|\$\{HOME\})(?:/|$)")
 _INTERPRETER = re.compile(r"(?:ba|da|k|z|a|fi|pw)?sh|su|runuser|python[\d.]*|[gm]?awk|perl|jq|yq")
 _SCRIPT_OPTION = re.compile(r"-[a-z]*c|--?[Cc]ommand")
 # These join their arguments, and give them to a shell.
@@ -72,6 +74,17 @@ def suggest_shell(command: Sequence[str]) -> str:
     if not any(re.search(r"^[~#]|[$`*&;|<>\n]", word) for word in command):
         return ""
     return ' (it runs without a shell: if it needs one, write it as ["sh", "-ec", COMMAND])'
+
+
+def _find_unexpanded_home(command: Sequence[str]) -> str:
+    """Return ``~`` or ``$HOME`` if an argument's path begins with it, and no shell expands it."""
+    if _names_program(_HAS_OWN_SHELL, command):
+        return ""
+    for before, word in pairwise(command):
+        is_script = _SCRIPT_OPTION.fullmatch(before) and _names_program(_INTERPRETER, command)
+        if not is_script and (found := _HOME.match(word)):
+            return found[1] or "$HOME"
+    return ""
 
 
 def _name_shell_syntax(text: str) -> str:

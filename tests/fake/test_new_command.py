@@ -349,6 +349,7 @@ def test_given_known_hosts_file_is_the_only_one_trusted_and_is_copied_to_the_pro
         (("one", "one"), "", "named twice"),
         (("127.0.0.1:1", "127.0.0.1:2"), "", "give each machine an alias"),
         (NAMES, f"--dns-name one={'a' * 60}.test", "64 characters"),
+        (NAMES, "--address one=192.0.2.1/24", "without the network mask"),
         (NAMES, "--address one=127.0.0.1", "not an IP address of one alone"),
         (NAMES, "--address one=10.0.0.1 --address two=10.0.0.1", "not an IP address of one alone"),
         (NAMES, f"--sha512 {'0' * 128}", "expected 0000000000000000"),

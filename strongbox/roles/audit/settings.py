@@ -13,7 +13,7 @@ from strongbox.engine.recommendations import (
     judge_days,
     judge_remote_server,
 )
-from strongbox.engine.settings import HOSTNAME, Names, RoleSettings
+from strongbox.engine.settings import HOSTNAME, Names, RoleSettings, _suggest_hostname
 from strongbox.operator_io.secret_source import parse_command_setting
 
 _RECEIVER = re.compile(r"(relp|syslog)://([^:/@]+):([0-9]{1,5})")
@@ -22,6 +22,8 @@ _RECEIVER = re.compile(r"(relp|syslog)://([^:/@]+):([0-9]{1,5})")
 def _validate_siem_url(value: str) -> str:
     value = value.lower()  # schemes and host names are case-insensitive
     found = _RECEIVER.fullmatch(value)
+    if found and not HOSTNAME.fullmatch(found[2]) and (fix := _suggest_hostname(found[2])):
+        raise ValueError(f"{found[2]!r} is not a host name: {fix}")
     if value and not (found and HOSTNAME.fullmatch(found[2]) and 1 <= int(found[3]) <= 65535):
         raise ValueError(
             "must be relp://HOST:PORT, or syslog://HOST:PORT for a SIEM without RELP; both use TLS"

@@ -169,6 +169,16 @@ class ConnectSettings(ServiceSettings):
 
     @classmethod
     @override
+    def _advise_on_property(cls, key: str) -> str:
+        if not key.startswith("connect_"):
+            return ""
+        name = key.removeprefix("connect_")
+        return kafka_config_validation._advise_on_property_as_setting(
+            "worker", name, "connect_config"
+        )
+
+    @classmethod
+    @override
     def full_key(cls, field: str) -> str:
         """Return a setting's name in pyinfra's host data. The settings for the Kafka download keep
         the brokers' names.

@@ -104,7 +104,7 @@ _CONFIG_REFUSED = (
     (rf"(?!{kafka_config_validation.LISTENER_LIMIT.pattern}$)listener\.name\..*",
      "set kafka_listeners"),
     (r"connections\.max\.reauth\.ms", "set kafka_reauth_s, in seconds"),
-    (r"(.*\.)?sasl\..*|security\..*|principal\.builder\.class",
+    (r"(?!sasl\.server\.max\.receive\.size$)(.*\.)?sasl\..*|security\..*|principal\.builder\.class",
      "strongbox manages authentication: set `auth` in kafka_listeners"),
     (r"authorizer\..*|allow\.everyone\.if\.no\.acl\.found|early\.start.*",
      "strongbox manages authorization, and denies by default: declare ACLs in access_acls"),
@@ -591,6 +591,17 @@ class KafkaSettings(KafkaNodeSettings):
             enforced["ssl.enabled.protocols"] = values["ssl.enabled.protocols"]
         values = kafka_config_validation.drop_enforced(values, enforced)
         return validate_kafka_config(values, NewProperties.load(info.context, _NEW))
+
+    @classmethod
+    @override
+    def _advise_on_property(cls, key: str) -> str:
+        name = key.removeprefix("kafka_")
+        advice = kafka_config_validation._advise_on_property_as_setting(
+            "broker", name, "kafka_config"
+        )
+        if advice or name == key:
+            return advice
+        return kafka_config_validation._find_reason(name.replace("_", "."), _CONFIG_REFUSED)
 
     @classmethod
     @override

@@ -47,9 +47,18 @@ _REASON = (
     r"|request|timed|timeout|access|permission|file|http|pkix)(?![^\s])"
     r"|(?:[a-z\d]{1,30}+\.){1,9}+[a-z]{1,60}+(?<=exception))"
 )
-# The start of anything but a plain word, a number, an exception's name or a masked property.
+# A server's name, IPv4 address or plain URL, where a sentence expects one.
+_SERVER = (
+    r"(?:(?<= to )|(?<= from )|(?<= at )|(?<= host )|(?<= server )|(?<= endpoint )|(?<= reach )"
+    r"|(?<= resolve )|(?<=HostException: ))(?:https?://)?"
+    r"(?:(?:[a-z\d-]{1,30}+\.){1,9}+(?:[a-z]{2,15}+|\d{1,3}+)|localhost)"
+    r"(?:/\d{1,3}+(?:\.\d{1,3}+){3})?+(?::\d{1,5}+)?+(?:/[a-z-]{1,15}+\d?+){0,9}+"
+)
+# The start of anything but a plain word, a number, an exception's name, a server or a masked
+# property.
 _RANDOM_WORD = (
-    r"(?<=\s)(?=\S)(?!\(?(?-i:[A-Z]?[a-z]{1,15}+|[A-Z]{2,5}+|\d{1,13}+|[\w.]{1,200}+(?<=Exception)"
+    r"(?<=\s)(?=\S)(?!\(?(?-i:[A-Z]?[a-z]{1,15}+|[A-Z]{2,5}+|\d{1,13}+(?:m?s)?+"
+    rf"|[\w.]{{1,200}}+(?<=Exception)|{_SERVER}"
     r"|[\w.]{1,60}+=\*{8})[.,:;)]{0,2}+(?!\S))"
 )
 

@@ -81,13 +81,14 @@
     - 'Could not validate the access token: the signature is wrong'
 
 # The rule above spares the reason why a token failed. It may quote the token, so it is masked from
-# the start of the first word that is not plain text or a number.
+# the start of the first word that is not plain text, a number or a server.
 - name: tokens-in-reasons
   pattern: '(?i)(: (?=<reason>)(?:(?!<random-word>|: <reason>)[^\n])*+)(?=<random-word>)[^\n]++'
   hides:
     - 'Could not validate the access token: unable to parse «k3ttle4711.a.b»'
   spares:
     - 'Could not validate the access token: it expired at 1798761599'
+    - 'Failed to refresh the token: connection to login.example.test timed out'
 
 # Up to the last @: whoever writes such a password may not know that it must be encoded. What looks
 # like a port is one.

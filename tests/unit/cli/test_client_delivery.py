@@ -218,3 +218,20 @@ def test_revoked_certificate_is_replaced_only_by_name(site):
     run(site, "renew", "a")
     listed = json.loads(run(site, "list", "--superseded", "--json"))
     assert [it["revoked"] for it in listed] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("command", "warning"),
+    [
+        ("sh store.sh ~/app", "gets ~ unchanged"),
+        ("sh store.sh --to=~billing/app", "gets ~ unchanged"),
+        ("sh store.sh $HOME/app", "gets $HOME unchanged"),
+        ("sh store.sh host:~/app", ""),
+        (["sh", "-c", "~/missing || true"], ""),
+    ],
+)
+def test_home_folder_that_no_shell_expands_gets_a_warning(site, command, warning):
+    Path("store.sh").write_text(":")
+    site.write(tls_client_delivery={"a": entry(command=command)})
+    for output in (run(site, "issue", "a"), run(site, "renew", "a")):
+        assert warning in output and ("unchanged" in output) == bool(warning)

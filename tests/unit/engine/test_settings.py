@@ -147,3 +147,18 @@ def test_common_packages_must_include_python3_and_openssl():
 
 def test_curl_is_among_the_default_packages():
     assert "curl" in common().packages
+
+
+@pytest.mark.parametrize(
+    ("address", "fix"),
+    [
+        ("192.0.2.11/24", "write '192.0.2.11', without the network mask"),
+        ("2001:db8::1/64", "write '2001:db8::1', without the network mask"),
+        ("192.0.2.11:22", "write '192.0.2.11', without the port"),
+        ("[2001:db8::1]", "write '2001:db8::1', without the brackets"),
+        ("192.0.2.11 ", "write '192.0.2.11', without the blanks"),
+    ],
+)
+def test_address_in_another_notation_is_refused_with_its_fix(address, fix):
+    with pytest.raises(ValueError, match=fix):
+        common(addresses=[address])

@@ -159,3 +159,25 @@ def test_name_from_ansible_with_a_roles_prefix_gets_the_same_advice_from_the_rol
 def test_counterparts_of_ansibles_names_exist():
     keys = {key for role in ROLES for key in role.field_names_by_key()}
     assert all(it in keys or it.startswith("ssh_") for _, it in _ansible_names._SETTINGS)
+
+
+@pytest.mark.parametrize(
+    ("name", "advice"),
+    [
+        ("kafka_topics", "did you mean 'access_topics'?"),
+        ("kafka_acls", "did you mean 'access_acls'?"),
+        ("kafka_log_retention_hours", "set 'log.retention.hours' in kafka_config"),
+        ("kafka_num_partitions", "set 'num.partitions' in kafka_config"),
+        ("kafka_auto_create_topics_enable", "declare topics in access_topics"),
+        ("kafka_home", "lists all settings"),
+        ("kafka_retention", "lists all settings"),
+        ("kafka_heep", "did you mean 'kafka_heap'?"),
+        ("kafka_heap_size", "did you mean 'kafka_heap'?"),
+    ],
+)
+def test_unknown_setting_gets_no_suggestion_that_only_shares_its_prefix(name, advice):
+    (line,) = find_unknown_keys({name: 1}, ROLES, (), "")
+    assert line.endswith(advice)
+    with pytest.raises(SettingsError) as caught:
+        KafkaSettings.load({name: 1})
+    assert line in str(caught.value)

@@ -240,6 +240,7 @@ ROLES = {
         ("zookeeper_id", 256, "less than or equal to 255"),
         ("zookeeper_purge_interval_hours", 0, "secrets that were deleted"),
         ("zookeeper_snap_retain_count", 2, "at least 3"),
+        ("audit_siem", "relp://siem.example.test.:6514", "without the final dot"),
         ("zookeeper_heap", "512", "followed by m or g"),
         ("zookeeper_heap", "1.5g", "a whole number followed by m or g, such as 1536m"),
         ("zookeeper_heap", "64m", "between"),

@@ -161,6 +161,11 @@ def test_rejected_secret_is_masked_whatever_its_length_and_content(value):
         "Could not validate the access token: JWT rejected due to invalid signature",
         "Failed to refresh token: java.net.ConnectException: Connection refused",
         "Unable to load credentials: Permission denied",
+        "Failed to refresh the token: connection to login.example.test timed out",
+        "Failed to refresh the token: connect to idp-1.example.test/192.0.2.7:443 failed",
+        "Failed to refresh the token: no response from 192.0.2.7:8443 after 5000ms",
+        "Failed to refresh the token: unable to reach https://idp.example.test/oauth2/token",
+        "Failed to refresh token: java.net.UnknownHostException: login.example.test",
     ],
 )
 def test_reason_for_a_failed_token_stays_in_logs_and_a_secret_in_it_is_masked(line):
@@ -175,6 +180,8 @@ def test_reason_for_a_failed_token_stays_in_logs_and_a_secret_in_it_is_masked(li
      "bad password: the kettle is on", "with credentials: a:kettle",
      "bad token: unable to reach https://bob:kettle-staple2024@idp/", "bad token: invalid QkettleZ",
      "bad token: no user kettle@example2024.com", "bad credentials: unknown bob:kettle",
+     "bad token: invalid kettle.horse.staple", "bad token: unable to reach idp.test/kettle4711",
+     "bad token: unable to reach https://idp.test/?kettle", "bad token: no reply to Qkettle.a.bc",
      "bad credentials: invalid password kettle2", "bad token: expired kettle-4bbb-1234567890ab"],
 )  # fmt: skip
 def test_secret_that_resembles_a_reason_is_masked_in_logs(line):
