@@ -112,6 +112,9 @@ def test_cipher_suites_match_the_protocols_and_have_forward_secrecy():
     assert both[f"{CLIENT}protocol"] == "TLSv1.3"
 
 
+LOGIN_LIMIT = "sasl.server.max.receive.size"
+
+
 def test_extra_listener_mirrors_the_client_listener_with_its_own_stores():
     own = build_store_paths(f"{BrokerLayout(COMMON.base_dir).tls}/partners", StoreType.PEM)
     of = host(
@@ -131,6 +134,18 @@ def test_extra_listener_mirrors_the_client_listener_with_its_own_stores():
     assert partners.pop("ssl.truststore.location") == own.truststore
     assert partners.items() < client.items()
     assert own.keystore in of.keystore_and_truststore_files
+
+
+@pytest.mark.parametrize(("declared", "limit"), [({}, 65536), ({LOGIN_LIMIT: 200_000}, 200_000)])
+def test_requests_before_a_sasl_login_are_limited(declared, limit):
+    of = host(
+        replace(PEM, added={"PARTNERS": PEM.client}),
+        kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
+        kafka_config=declared,
+    )
+    lines = file(of, "server.properties").content.decode().splitlines()
+    assert [it for it in lines if it.startswith(LOGIN_LIMIT)] == [f"{LOGIN_LIMIT}={limit}"]
+    assert LOGIN_LIMIT not in properties(host())  # so clusters without SASL need no restart
 
 
 @pytest.mark.parametrize(("auth", "shown"), [("scram", "none"), ("certificate+scram", "required")])
@@ -410,6 +425,26 @@ def test_cli_without_arguments_lists_the_tools(cli):
 def test_cli_puts_the_sudo_user_into_the_client_id(cli, person, name):
     said = cli.run("topics", "--list", SUDO_USER=person).stderr
     assert said.endswith(f"\nclient.id=cli-{name}\n")
+
+
+@pytest.mark.parametrize(
+    ("argument", "warns"),
+    [
+        ("listener.name.client.ssl.key.password=kettle", True),
+        ("SCRAM-SHA-512=[iterations=8192,password=kettle]", True),
+        ("--producer-property=sasl.jaas.config=kettle", True),
+        ("retention.ms=1,PLUGIN_API_KEY = kettle", True),
+        ("ssl.key.password=${dir:/srv:file}", False),
+        ("ssl.key.password", False),
+        ("print.key=true", False),
+        ("password-resets", False),
+    ],
+)
+def test_cli_warns_of_a_secret_in_its_arguments_and_still_runs(cli, argument, warns):
+    result = cli.run("configs", "--add-config", argument)
+    assert result.returncode == 42 and argument in result.stdout
+    assert ("--add-config-file /srv/strongbox/kafka/tmp/secret" in result.stderr) is warns
+    assert "kettle" not in result.stderr
 
 
 def test_cli_refuses_an_unknown_tool(cli):
