@@ -86,7 +86,7 @@ class ProcedureStep:
             "The same command finishes this step, and takes no further one",
         ]
         is_kept_here = host.name in self.brokers and goal < max(type(goal))  # else nothing follows
-        write = f"echo {self._key}={goal.name} >{FILE}.new && sync {FILE}.new"
+        write = f"echo {self._key}={goal.name} >{FILE}.new && sync -d {FILE}.new"
         _update_record(
             name="Record that the step has begun",
             command=f"umask 022 && mkdir -p /etc/strongbox && {write} && mv -fT {FILE}.new {FILE}"

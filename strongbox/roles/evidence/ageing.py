@@ -44,7 +44,7 @@ def list_ageing_warnings(
         if (line := find_line(version)) and today > line.end_of_life:
             warnings.append(
                 f"{abbreviate(hosts, 3)}: Kafka {version} is past its end of life (about "
-                f"{line.end_of_life:%Y-%m}, by strongbox's estimate), so expect no more fixes: see "
-                "`strongbox help upgrade-kafka`"
+                f"{line.end_of_life:%Y-%m}, by strongbox's estimate), so further fixes are "
+                "uncertain: see `strongbox help upgrade-kafka`"
             )
     return warnings

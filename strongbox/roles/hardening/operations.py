@@ -272,7 +272,7 @@ _CONTENT = "cut -d ' ' -f 2- | LC_ALL=C sort"
 def _build_checksum_list_command(folder: str) -> str:
     path = checksum_list_path(folder)
     return (
-        f"(umask 022; cd {folder} && {LISTING} >{path}.new && sync {path}.new && "
+        f"(umask 022; cd {folder} && {LISTING} >{path}.new && sync -d {path}.new && "
         f"mv -fT {path}.new {path})"
     )
 

@@ -161,7 +161,7 @@ def init_new_log_dirs(node: BrokerHost) -> Commands:
     script = (
         f"umask 077; for d in {' '.join(find_new_dirs(seen))}; do [ -s $d/{file} ] || {{ "
         f"grep -v ^directory.id= {seen.log_dirs[0]}/{file} >$d/{file}.new && "
-        f"sync $d/{file}.new && mv $d/{file}.new $d/{file}; }} || exit; done"
+        f"sync -d $d/{file}.new && mv $d/{file}.new $d/{file}; }} || exit; done"
     )
     yield StringCommand(
         f"setpriv --reuid={user} --regid={user} --clear-groups sh -c", QuoteString(script)

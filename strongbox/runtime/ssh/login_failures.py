@@ -8,6 +8,7 @@ import re
 # match counts.
 _FIXES = {
     r"needs SSH algorithms": "update that SSH server, or add those lines to the SSH configuration",
+    r"only post-quantum SSH": "allow a classical key exchange on that SSH server",
     r"Host key for .* (does not match|has changed)|IDENTIFICATION HAS CHANGED": (
         "if the host was rebuilt, verify its new SSH key, and replace the old one in known_hosts "
         "(ssh-keygen -R, then ssh-keyscan); otherwise someone may be intercepting the connection"

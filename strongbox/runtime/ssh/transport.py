@@ -37,6 +37,10 @@ _WITHOUT_SHA1 = (
     "needs SSH algorithms with SHA-1, which paramiko 5 has removed: update its SSH server, or "
     "install the paramiko of requirements.lock"
 )
+_ONLY_POST_QUANTUM = (
+    "offers only post-quantum SSH key exchange, which paramiko lacks: add ecdh-sha2-nistp384 to "
+    "the KexAlgorithms of its SSH server; on RHEL, use another crypto policy than FUTURE"
+)
 # paramiko's stubs leave out the members that are overridden here.
 _Transport: Any = Transport
 
@@ -164,6 +168,10 @@ class LimitedTransport(_Transport):  # type: ignore[misc]
             # The host may have the known key too, but not with an algorithm that is enabled.
             known = self._get_known_key_type()
             offer = {HOST_KEYS: [it for it in offer[HOST_KEYS] if _get_key_type(it) == known]}
+        exchanges = set(offer.get(KEX, ()))
+        is_post_quantum = any(name.startswith(("mlkem", "sntrup")) for name in exchanges)
+        if is_post_quantum and exchanges.isdisjoint(self._supported[KEX]):
+            return SSHException(f"{self.alias} {_ONLY_POST_QUANTUM}")
         if "ssh-rsa" not in self._supported[HOST_KEYS]:
             for option in (KEX, HOST_KEYS):
                 names = set(offer.get(option, ()))

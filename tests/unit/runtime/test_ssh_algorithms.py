@@ -375,3 +375,10 @@ def test_weak_algorithms_are_added_to_the_weaker_settings_of_connected_hosts(sit
         "ssh_config for the bastion outer = aes128-cbc: The operator's SSH configuration allows "
         "SHA-1, MD5 or CBC.",
     ]
+
+
+def test_host_with_only_post_quantum_key_exchange_is_refused_with_the_cause(site):
+    site.host.only = {"kex": ("mlkem768x25519-sha256",)}
+    with pytest.raises(paramiko.SSHException, match=r"only post-quantum .* FUTURE") as caught:
+        site.connect()
+    assert "classical key exchange" in advise_on_login_failure(str(caught.value))

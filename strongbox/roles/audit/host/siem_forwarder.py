@@ -41,8 +41,8 @@ _PARTIAL_CHAIN = 0x80000  # has no name in Python 3.9
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1, 60
 _MOST, _WINDOW = 500, 128
 _PLACES_SIZE = 4096
-# What a slow receiver's kernel may have acknowledged before it is read: Linux's usual tcp_rmem.
-_RECEIVE_BUFFER_BYTES = 6 << 20
+# What a slow receiver's kernel may have acknowledged before it is read: tcp_rmem since Linux 6.16.
+_RECEIVE_BUFFER_BYTES = 32 << 20
 _LONGEST_HEAD = 64
 # A RELP header: transaction number, command and length. Data follows unless the length is 0.
 _ANSWER = re.compile(rb"\d+ (\w+) (\d{1,6})([ \n])")

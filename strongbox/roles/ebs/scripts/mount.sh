@@ -29,7 +29,7 @@ then
     awk -v target="$target" -v link="/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_$serial" \
       '$2 == target && $1 ~ /^(UUID=|\/dev\/disk\/by-uuid\/)/ { $1 = link } { print }' \
       "$fstab" >"$fstab.strongbox-new"
-    sync "$fstab.strongbox-new"
+    sync -d "$fstab.strongbox-new"
     mv -fT "$fstab.strongbox-new" "$fstab"
     systemctl daemon-reload
   fi

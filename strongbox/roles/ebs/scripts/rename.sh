@@ -17,7 +17,7 @@ for file in "$root/etc/strongbox/volumes" "$root/etc/fstab" "$root"/etc/systemd/
   cp -p "$file" "$file.strongbox-new"  # for its owner and mode
   sed "s|$link$old|$link$serial|g; s|^ebs $target $(id "$old")\$|ebs $target $(id "$serial")|" \
     "$file" >"$file.strongbox-new"
-  sync "$file.strongbox-new"
+  sync -d "$file.strongbox-new"
   mv -fT "$file.strongbox-new" "$file"
 done
 rm -f "$root/etc/strongbox/ebs-unmounted.$old"

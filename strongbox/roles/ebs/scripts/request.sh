@@ -7,7 +7,7 @@ umask 077
 mkdir -p "$folder"
 if [ -n "$record" ]; then
   echo "$record" >"$folder/.new"
-  sync "$folder/.new"
+  sync -d "$folder/.new"
   mv -fT "$folder/.new" "$folder/$name"
 else
   rm -f "$folder/$name"

@@ -54,7 +54,7 @@ _SEAL = """\
 umask 022; mkdir -p /etc/strongbox; umask 077; new={path}.strongbox-new; rm -f "$new"
 printf %s "$given" | base64 -d | \
 systemd-creds encrypt --with-key={by} --tpm2-pcrs={pcrs} --name=identity - "$new" && \
-: >{record} && sync "$new" {record} && mv -fT "$new" {path} && echo {pcrs} >{record} || \
+: >{record} && sync -d "$new" {record} && mv -fT "$new" {path} && echo {pcrs} >{record} || \
 {{ rm -f "$new"; echo "$(uname -n): the host credential could not be sealed with '{by}' \
 (volumes_unlock_sealed_by): see above" >&2; exit 1; }}"""
 

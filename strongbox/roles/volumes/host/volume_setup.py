@@ -378,7 +378,7 @@ def make_filesystem_on_luks(
 
 def _run_mkfs(disk: Disk, kind: str, *options: str) -> None:
     disk.run_checked("creating its file system", f"mkfs.{kind}", "-q", *options, disk.path)
-    disk.run_checked("writing its file system", "sync", disk.path)
+    disk.run_checked("writing its file system", "sync", "-d", disk.path)
 
 
 def label_volume_as_provisioned(
@@ -396,7 +396,7 @@ def label_volume_as_provisioned(
             f"/dev/mapper/{mapping} holds no {kind} file system: inspect it with blkid, then run "
             "again"
         )
-    disk.run_checked("writing its file system", "sync", inner.path)
+    disk.run_checked("writing its file system", "sync", "-d", inner.path)
     disk.run_checked("labelling it", "cryptsetup", "config", "--label", label, "--", disk.path)
     log_step("finish", device, uuid, label, mapping, kind)
 
