@@ -297,7 +297,7 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
 
 
 def _warn_of_harmful_properties(cluster: Cluster) -> None:
-    configs = (broker.service.config for broker in cluster.brokers.values())
+    configs = (broker.kafka.config for broker in cluster.brokers.values() if broker.kafka)
     warnings = (line for config in configs for line in describe_harmful_properties(config))
     for line in dict.fromkeys(warnings):
         logger.warning(line)

@@ -707,8 +707,9 @@ class KafkaSettings(KafkaNodeSettings):
             return (
                 f"kafka_min_insync_replicas ({min_isr}) must be less than "
                 f"kafka_default_replication_factor ({factor}): otherwise no broker could ever "
-                "restart without refusing writes. Lower the first or raise the second; a cluster "
-                "of one broker needs 1 for both"
+                "restart without refusing writes. Lower the first or raise the second; a new "
+                "cluster of one broker needs 1 for both, and shrinking to one broker is not "
+                "supported"
             )
         if min_isr == 1 and not self.allow_acks_from_one_copy:
             return (
@@ -963,5 +964,10 @@ def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
         messages.append(
             f"kafka_default_replication_factor is {factor}, but there are only {len(hosts)} "
             "brokers, so Kafka's internal topics could not be created: add brokers, or lower it"
+            + (
+                " for a new cluster, as shrinking to one broker is not supported"
+                if len(hosts) == 1
+                else ""
+            )
         )
     return messages

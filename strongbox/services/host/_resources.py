@@ -14,7 +14,7 @@ RESOURCES_SCRIPT = """\
 systemd-detect-virt --container --quiet && echo container yes
 cat /proc/meminfo
 grep -qs '^[^ ]* /proc/meminfo fuse.lxcfs ' /proc/mounts && echo lxcfs yes
-grep -hs MemTotal /sys/devices/system/node/node*/meminfo
+cat /sys/devices/system/node/node*/meminfo | grep MemTotal
 echo "cores $(nproc)"
 for cgroup in /sys/fs/cgroup /sys/fs/cgroup/system.slice; do
   read -r limit <"$cgroup/memory.max" && echo "memory-limit $limit"

@@ -67,10 +67,10 @@ def test_syslog_records_progress_while_a_slow_receiver_keeps_the_queue_full(monk
     monkeypatch.setattr(siem_forwarder.fcntl, "ioctl", lambda *_: queued.to_bytes(4, sys.byteorder))
     connection = SimpleNamespace(sendall=len, settimeout=int, fileno=int, recv=receive_nothing)
     session, delivered = siem_forwarder.SyslogSession(connection, "kafka1"), []
-    for mib in range(1, 31):
+    for mib in range(1, 57):
         delivered += session.send_events([(("log", "file", mib), bytes(1 << 20))])
     # The last batch, the queue and the receiver's buffer are not delivered yet.
-    assert delivered[-1:] == [("log", "file", 22)] and len(session.young) == 8
+    assert delivered[-1:] == [("log", "file", 22)] and len(session.young) == 34
     assert [*session.send_events([]), *session.send_events([])] == [("log", "file", 23)]
     queued = 0
-    assert [*session.send_events([])][-1] == ("log", "file", 30)
+    assert [*session.send_events([])][-1] == ("log", "file", 56)
