@@ -226,7 +226,7 @@ def write_file_command(
         '&& [ "$(stat -c %s', new, f')" = {len(file.content)} ]',
         *steps,
         *(("&& chown", owner, new) if file.owner == "root" else ()),
-        "&& chmod", file.mode, new, "&& sync", new, "&& mv -fT", new, final,
+        "&& chmod", file.mode, new, "&& sync -d", new, "&& mv -fT", new, final,
         "|| { rm -f", new, QuoteString(converted), "; exit 1; }; }",
     )  # fmt: skip
     sent = base64.b64encode(file.content).decode()
@@ -687,7 +687,11 @@ def install_archive_commands(archive: Archive) -> Commands:
     upload = f"/tmp/strongbox-{secrets.token_hex(8)}"  # noqa: S108
     if archive.is_url:
         url = shlex.quote(archive.source)
-        fetch = f'{_CURL} -o "$work/archive" {url}'
+        # Through a pipe, as an AppArmor profile may refuse curl a file there, even an open one.
+        fetch = (
+            f'{{ {_CURL} {url} || : >"$work/failed"; }} | cat >"$work/archive"; '
+            'test ! -e "$work/failed"'
+        )
     else:
         yield FileUploadCommand(archive.source, upload)
         fetch = f'cp --no-preserve=all {upload} "$work/archive"; rm -f {upload}'

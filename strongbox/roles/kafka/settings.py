@@ -104,7 +104,7 @@ _CONFIG_REFUSED = (
     (rf"(?!{kafka_config_validation.LISTENER_LIMIT.pattern}$)listener\.name\..*",
      "set kafka_listeners"),
     (r"connections\.max\.reauth\.ms", "set kafka_reauth_s, in seconds"),
-    (r"(.*\.)?sasl\..*|security\..*|principal\.builder\.class",
+    (r"(?!sasl\.server\.max\.receive\.size$)(.*\.)?sasl\..*|security\..*|principal\.builder\.class",
      "strongbox manages authentication: set `auth` in kafka_listeners"),
     (r"authorizer\..*|allow\.everyone\.if\.no\.acl\.found|early\.start.*",
      "strongbox manages authorization, and denies by default: declare ACLs in access_acls"),
@@ -594,6 +594,17 @@ class KafkaSettings(KafkaNodeSettings):
 
     @classmethod
     @override
+    def _advise_on_property(cls, key: str) -> str:
+        name = key.removeprefix("kafka_")
+        advice = kafka_config_validation._advise_on_property_as_setting(
+            "broker", name, "kafka_config"
+        )
+        if advice or name == key:
+            return advice
+        return kafka_config_validation._find_reason(name.replace("_", "."), _CONFIG_REFUSED)
+
+    @classmethod
+    @override
     def load(cls, data: Mapping[str, Any], host: str = "") -> Self:
         """Build the settings. An error also lists the properties and classes that Kafka lacks.
 
@@ -696,8 +707,9 @@ class KafkaSettings(KafkaNodeSettings):
             return (
                 f"kafka_min_insync_replicas ({min_isr}) must be less than "
                 f"kafka_default_replication_factor ({factor}): otherwise no broker could ever "
-                "restart without refusing writes. Lower the first or raise the second; a cluster "
-                "of one broker needs 1 for both"
+                "restart without refusing writes. Lower the first or raise the second; a new "
+                "cluster of one broker needs 1 for both, and shrinking to one broker is not "
+                "supported"
             )
         if min_isr == 1 and not self.allow_acks_from_one_copy:
             return (
@@ -952,5 +964,10 @@ def problems(hosts: Mapping[str, KafkaSettings]) -> list[str]:
         messages.append(
             f"kafka_default_replication_factor is {factor}, but there are only {len(hosts)} "
             "brokers, so Kafka's internal topics could not be created: add brokers, or lower it"
+            + (
+                " for a new cluster, as shrinking to one broker is not supported"
+                if len(hosts) == 1
+                else ""
+            )
         )
     return messages
