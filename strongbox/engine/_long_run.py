@@ -1,4 +1,4 @@
-"""Lets urgent runs work while a run waits for data to be copied, and keeps that run connected."""
+"""Lets urgent runs work while a run waits for copied data or for a service to become ready."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import gevent
+from gevent.event import Event
+from gevent.lock import RLock
 from paramiko import SSHException
 from pyinfra import logger
 from pyinfra.api.exceptions import ConnectError
@@ -24,6 +26,8 @@ _RETRY_S = 5.0
 _UNREACHABLE_S = 3600
 _CONNECTION_ERRORS = (ConnectError, SSHException, EOFError, OSError, FrameError)
 _FIRST_REPORT_S, _LONGEST_SILENCE_S = 30.0, 900.0
+# Hosts that have only waited for this many looks in a row share the run's locks.
+_IDLE_LOOKS, _LOOK_INTERVAL_S = 60, 1.0
 
 
 @contextmanager
@@ -36,20 +40,103 @@ def admit_urgent_runs(host: Any) -> Iterator[None]:
     :param host: the one that the block works on. Others may be down at the end.
     :raises SessionError: if the run cannot continue.
     """
-    deploys = getattr(getattr(host.state, "strongbox_options", None), "deploys", ())
-    locked = _list_locked_hosts(host)
-    is_single_deploy = len(deploys) == 1 and all(it.name and not it.has_own_steps for it in deploys)
-    if host not in locked or not is_single_deploy:
+    if not _may_share_locks(host):
         yield
         return
+    _share_locks(host)
+    yield
+    for item in _list_locked_hosts(host):
+        _reclaim_lock(item, is_needed=item is host)
+
+
+class OutdatedPlanError(SessionError):
+    """Another run may have changed the hosts while this one waited."""
+
+
+@dataclass
+class _IdleHosts:
+    """The hosts of a run that are within `admit_urgent_runs_when_idle`.
+
+    :param interruption: why the run cannot continue, if so.
+    """
+
+    names: set[str] = field(default_factory=set)
+    is_shared: bool = False
+    interruption: str = ""
+    mutex: RLock = field(default_factory=RLock)
+
+
+@contextmanager
+def admit_urgent_runs_when_idle(host: Any) -> Iterator[None]:
+    """Share the run's locks with urgent runs once all its hosts have only waited for a minute.
+
+    The block must change nothing. The run has further steps, which were planned before. So it
+    continues only if no other run has come, and otherwise ends as an interrupted run does.
+
+    :raises OutdatedPlanError: after the block, if the run cannot continue.
+    """
+    if not _may_share_locks(host):
+        yield
+        return
+    idle = vars(host.state).setdefault("strongbox_idle_hosts", _IdleHosts())
+    idle.names.add(host.name)
+    has_ended = Event()
+    watcher = gevent.spawn(_share_locks_when_idle, host, idle, has_ended)
+    try:
+        yield
+    finally:
+        idle.names.discard(host.name)
+        has_ended.set()
+        watcher.join()
+    with idle.mutex:
+        if idle.is_shared:
+            idle.interruption, idle.is_shared = _resume_locks(host), False
+    if idle.interruption:
+        raise OutdatedPlanError(
+            f"{idle.interruption} during this wait, so the rest of the plan may be outdated: run "
+            "the same command again, which resumes"
+        )
+
+
+def _share_locks_when_idle(host: Any, idle: _IdleHosts, has_ended: Event) -> None:
+    looks = 0
+    while not has_ended.wait(_LOOK_INTERVAL_S):
+        with idle.mutex:
+            in_step = {item.name for item in host.inventory if item.executing_op_hash}
+            is_idle = in_step <= idle.names and not (idle.is_shared or idle.interruption)
+            looks = looks + 1 if is_idle else 0
+            if looks >= _IDLE_LOOKS:
+                idle.is_shared = True
+                _share_locks(host)
+
+
+def _resume_locks(host: Any) -> str:
+    """Take all the run's locks back, or else give up all and return the reason.
+
+    Without its lock, each host stops at the next barrier, even if pyinfra retries the step.
+    """
+    locked = _list_locked_hosts(host)
+    interruption = next(filter(None, map(run_session.resume_host_lock, locked)), "")
+    if interruption:
+        for item in locked:
+            item.connector.strongbox_lock_command.close()
+    return interruption
+
+
+def _may_share_locks(host: Any) -> bool:
+    """Return whether the host is locked by a run that consists of one of strongbox's deploys."""
+    options = getattr(getattr(host, "state", None), "strongbox_options", None)
+    deploys = getattr(options, "deploys", ())
+    is_single_deploy = len(deploys) == 1 and all(it.name and not it.has_own_steps for it in deploys)
+    return is_single_deploy and host in _list_locked_hosts(host)
+
+
+def _share_locks(host: Any) -> None:
     for handler in host.state.callback_handlers:
         if hasattr(handler, "before_sharing_locks"):
             handler.before_sharing_locks(host.state)
-    for item in locked:
+    for item in _list_locked_hosts(host):
         run_session.share_host_lock(item)
-    yield
-    for item in locked:
-        _reclaim_lock(item, is_needed=item is host)
 
 
 def reconnect_if_lost(host: Any) -> None:

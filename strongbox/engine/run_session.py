@@ -50,12 +50,14 @@ _MAX_LINE = 300
 # even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
 # which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
 # acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
-# channel is the version of a run that has changed the host, or "share".
+# channel is the version of a run that has changed the host, "share" or "resume".
 #
 # "share" makes LOCK a shared lock and frees TURN_LOCK. Only a holder with the argument "urgent" or
 # "reclaim" accepts a shared LOCK, so other runs stay excluded, and so do earlier releases. The
 # first line of LOCK.by describes the holder. Its last line is the latest run since the boot that
 # was not urgent, from which "reclaim" learns of a run that came between two connections.
+#
+# "resume" takes TURN_LOCK back, unless another run has had it meanwhile. The reply names that run.
 _HOLD_LOCK = (
     f"bash -c 'umask 077; by={LOCK}.by turn={TURN_LOCK}; exec 9>>{LOCK} 8>>$turn; "
     f'chmod 600 {LOCK}; IFS= read -r who; me="$who, held here by process $$"; alone=1; '
@@ -69,8 +71,10 @@ _HOLD_LOCK = (
     'elif [[ $alone ]]; then printf "%s\\n" "$me" "$last" >$by; fi; '
     f"echo held $$ $({_PRINT_HOST_INFO}); "
     f"while IFS= read -r -t {_BEAT_S} line || [ $? -gt 128 ]; do "
-    'if [[ $line = share ]]; then echo "$me; it is copying data, and can be interrupted and '
-    'resumed" >$by; flock --shared 9; flock -u 8; '
+    'if [[ $line = share ]]; then [[ $0 = urgent ]] || echo "$me; it is only waiting, and can be '
+    'interrupted and resumed" >$by; flock --shared 9; flock -u 8; '
+    'elif [[ $line = resume ]]; then if flock -w 1 8 && [[ $(cat $turn) = "$me" ]]; then '
+    '[[ $0 = urgent ]] || echo "$me" >$by; echo resumed; else echo "after $(cat $turn)"; exit; fi; '
     f"elif [[ $line ]]; then (umask 022; mkdir -p {Path(VERSION_FILE).parent}; "
     f'echo "$line" >{VERSION_FILE}); fi; '
     f"echo; done'"
@@ -312,6 +316,29 @@ def reclaim_host_lock(host: Any) -> None:
         shared.close()
 
 
+def resume_host_lock(host: Any) -> str:
+    """Exclude all other runs again from a host whose lock was shared, if none has been there.
+
+    :return: what has happened instead, or an empty string.
+    """
+    command = host.connector.strongbox_lock_command
+    command.seconds_left = UNANSWERED_S * 2
+    reply: bytes | None = b""
+    try:
+        command.send(b"resume\n")
+        while reply == b"":  # a heartbeat
+            reply = command.read_line()
+    except FrameError:
+        reply = None
+    if reply is None:
+        return f"this run has lost its lock on {host.name}"
+    if reply != b"resumed":
+        other = escape_unprintable(reply[:_MAX_LINE].decode(errors="replace"))
+        return f"another run has worked on {host.name} ({other.removeprefix('after ')})"
+    host.connector.strongbox_is_shared = False
+    return ""
+
+
 def _get_ssh_transport(host: Any) -> Any:
     """Return a host's paramiko transport, or None for the connectors @local and @fake."""
     client = getattr(host.connector, "client", None)
@@ -357,6 +384,7 @@ def _acquire_host_lock(host: Any, is_reclaimed: bool = False) -> None:
     first = _start_and_read_line(host, command, f"{host.connector.strongbox_run}\n")
     if held := re.fullmatch("held ([0-9]+) (.*)", first):
         host.connector.strongbox_lock = command.channel  # keep a reference, or paramiko closes it
+        host.connector.strongbox_lock_command = command
         host.connector.strongbox_holder = held[1]
         _store_os_and_strongbox_version(host, held[2])
         return

@@ -16,6 +16,7 @@ from pyinfra.api.util import print_host_combined_output
 from pyinfra.connectors.util import CommandOutput, OutputLine
 from typing_extensions import override
 
+from strongbox.engine._long_run import OutdatedPlanError, admit_urgent_runs_when_idle
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.wait_status import WaitCommand
 from strongbox.operator_io.mask_secrets import mask_text_secrets
@@ -92,11 +93,28 @@ class StartCommand(WaitCommand):
 
 
 class StartCallCommand(StartCommand, CallCommand):
-    """A `StartCommand` that makes a call instead of running a script."""
+    """A `StartCommand` that waits for the unit with a call, instead of running a script.
+
+    Log recovery and replication can take days, during which another host may need to be unlocked.
+    """
 
     def __init__(self, call: HostCall[None], *, condition: str, attempt: StartAttempt) -> None:
         CallCommand.__init__(self, call)
         self.condition, self.attempt = condition, attempt
+
+    @override
+    def execute(self, state: Any, host: Any, connector_arguments: Any) -> Any:
+        try:
+            with admit_urgent_runs_when_idle(host):
+                is_ready, output = super().execute(state, host, connector_arguments)
+        except OutdatedPlanError as error:
+            if is_ready:  # otherwise the failed start is the better reason to stop
+                message = f"{self.attempt.unit.removesuffix('.service')} is ready, but {error}"
+                output = CommandOutput([OutputLine("stderr", message)])
+                if state.print_output:
+                    print_host_combined_output(host, output)
+            return False, output
+        return is_ready, output
 
 
 def _report_first_crash(host: Any, attempt: StartAttempt) -> None:

@@ -1,18 +1,27 @@
 """Sharing a run's lock, which real processes hold over SSH."""
 
+import re
 import subprocess
+from functools import partial
 from itertools import count
 from pathlib import Path
+from time import monotonic
 from types import SimpleNamespace
 
+import gevent
 import pytest
+from pyinfra.connectors.util import CommandOutput
 
 from strongbox.engine import _long_run, run_options, run_session
 from strongbox.engine._long_run import Progress, admit_urgent_runs, may_urgent_run_be_active
 from strongbox.engine.deploy_needs import DeployNeeds
+from strongbox.engine.operations import is_host_lock_lost
 from strongbox.engine.run_options import RunOptions, SessionError
 from strongbox.roles.tls.host.run_lock import is_locked
+from strongbox.services.start_failure import StartCommand
+from strongbox.services.systemd_commands import start_unit_commands
 from strongbox.wiring._deployed_commit import _Recorder
+from tests.support.execution import speed
 from tests.support.execution.speed import until
 from tests.support.hosts.ssh_host import SshHost
 
@@ -25,6 +34,7 @@ def runs(tmp_path, monkeypatch):
         text = getattr(run_session, name).replace(run_session.LOCK, lock)
         monkeypatch.setattr(run_session, name, text)
     monkeypatch.setattr(_long_run, "_RETRY_S", 0.01)
+    monkeypatch.setattr(_long_run, "_LOOK_INTERVAL_S", 0.001)
 
     def connect():
         servers.append(SshHost(tmp_path / f"host{next(numbers)}"))
@@ -115,6 +125,88 @@ def test_commit_is_recorded_before_an_urgent_run_can_record_a_newer_one(runs):
         assert written == [move]
     recorder.operation_end(move.state, "")
     assert written == [move]
+
+
+def _wait_for_kafka(host, meanwhile, monkeypatch):
+    """Run the wait for a broker, which is ready once *meanwhile* has returned."""
+
+    def execute(*_):
+        with monkeypatch.context() as patched:
+            patched.setattr(speed, "time", SimpleNamespace(monotonic=monotonic, sleep=gevent.sleep))
+            meanwhile()
+        return True, CommandOutput([])
+
+    monkeypatch.setattr(StartCommand, "execute", execute)
+    _, wait = start_unit_commands("kafka", "start", "true", 60, "")
+    host.executing_op_hash = "start"
+    is_ready, output = wait.execute(host.state, host, {})
+    return is_ready, output.stderr
+
+
+@pytest.mark.parametrize("name", ["site", "unlock"])
+def test_wait_for_a_broker_admits_an_unlock_and_then_stops_the_run(runs, name, monkeypatch):
+    waiting = runs.begin(name)
+
+    def unlock():
+        until(lambda: not runs.is_changing(), "the shared lock")
+        with pytest.raises(SessionError, match=rf"holds the lock .*\({name} since"):
+            runs.begin("site")
+        _disconnect(runs.begin("unlock"))
+        until(lambda: not runs.is_changing(), "the end of the unlock")
+
+    is_ready, error = _wait_for_kafka(waiting, unlock, monkeypatch)
+    assert not is_ready and is_host_lock_lost(waiting)
+    assert re.match(r"kafka is ready, but another run .*\(unlock since .*command again", error)
+
+
+def test_run_continues_with_its_locks_if_nobody_came_during_its_waits(runs, monkeypatch):
+    site = runs.begin("site")
+    for _ in range(2):
+        share = partial(until, lambda: not runs.is_changing(), "the shared lock")
+        assert _wait_for_kafka(site, share, monkeypatch) == (True, "")
+        with pytest.raises(SessionError, match=r"holds the lock .*\(site since"):
+            runs.begin("unlock")
+
+
+def test_run_stops_after_a_wait_in_which_it_has_lost_a_lock(runs, monkeypatch):
+    site = runs.begin("site")
+
+    def lose_lock():
+        until(lambda: not runs.is_changing(), "the shared lock")
+        _disconnect(site)
+
+    is_ready, error = _wait_for_kafka(site, lose_lock, monkeypatch)
+    assert not is_ready and f"this run has lost its lock on {site.name}" in error
+
+
+def test_wait_admits_nobody_while_another_host_of_the_run_works(runs, monkeypatch):
+    site, looks = runs.begin("site"), count()
+
+    class Busy:
+        name, connector = "kafka2", None
+
+        @property
+        def executing_op_hash(self):
+            return next(looks) + 1
+
+    def try_unlock():
+        until(lambda: next(looks) > 3 * _long_run._IDLE_LOOKS, "several periods")
+        with pytest.raises(SessionError, match="holds the lock"):
+            runs.begin("unlock")
+
+    site.inventory.hosts["kafka2"] = Busy()
+    assert _wait_for_kafka(site, try_unlock, monkeypatch) == (True, "")
+
+
+def test_urgent_run_that_waits_does_not_displace_the_long_run(runs, monkeypatch):
+    move = runs.begin("move_partitions")
+    with admit_urgent_runs(move):
+        until(lambda: not runs.is_changing(), "the shared lock")
+        share = partial(until, lambda: not runs.is_changing(), "the shared lock")
+        unlock = runs.begin("unlock")
+        assert _wait_for_kafka(unlock, share, monkeypatch) == (True, "")
+        _disconnect(unlock)
+    assert runs.is_changing()
 
 
 def test_progress_has_the_remaining_time_and_few_lines_a_day():
