@@ -16,6 +16,7 @@ from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.fact_cache import add_to_next_prefetch
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.engine.run_session import begin_read_only_run
+from strongbox.roles.common._background_tasks import make_tasks_probe
 from strongbox.roles.common.key_isolation import make_key_access_probe
 from strongbox.roles.evidence import deploy
 from strongbox.roles.hardening.sudo_recordings import make_recordings_probe
@@ -37,7 +38,11 @@ def verify() -> None:
     unreachable = begin_read_only_run()
     current_cluster = get_cluster_in_current_phase(unreachable.keys())
     here = get_host_context(current_cluster, host.name)
-    add_to_next_prefetch(make_key_access_probe(list_forbidden_keys(here)), make_recordings_probe())
+    add_to_next_prefetch(
+        make_key_access_probe(list_forbidden_keys(here)),
+        make_recordings_probe(),
+        make_tasks_probe(),
+    )
     prefetch_revocation_state(current_cluster)
     warn_of_stale_folder(current_cluster, unreachable)
     locked = find_locked_hosts(here, unreachable)

@@ -55,6 +55,13 @@ FIRES = {
         2, {f"kafka_controller_kafkacontroller_activecontrollercount{{{OF}}}": "0x600"}
     ),
     "LogDirectoryOffline": (0, {f"kafka_log_logmanager_offlinelogdirectorycount{{{OF}}}": "1x600"}),
+    "BackgroundTaskStalled": (
+        1, {f'strongbox_task_success_age_seconds{{task="flush",{OF}}}': "601+60x600"}
+    ),
+    "TimerFailing": (  # it tries again every five minutes
+        30, {f'node_systemd_unit_state{{name="host-audit-keep.service",state="failed",{OF}}}':
+             "1 1 1 1 0 " * 20},
+    ),
     "AcknowledgedDataLost": (
         1, {f"kafka_controller_controllerstats_uncleanleaderelectionspersec_total{{{OF}}}":
             "0+1x600"},

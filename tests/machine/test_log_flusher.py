@@ -1,15 +1,21 @@
-"""A broker flushes changed partitions at a limited rate, and leaves flush.ms to Kafka."""
+"""A broker flushes changed partitions at a limited rate, leaves flush.ms to Kafka, and treats
+a failed flush as a failed disk.
+"""
 
 import itertools
 import re
 import subprocess
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from strongbox.roles.common._background_tasks import evaluate_tasks
+from strongbox.roles.common.host import _background_tasks
+from strongbox.roles.common.host._background_tasks import HostTasks
 from tests.machine.access_support import HEAP
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, WAIT_S, until
@@ -32,30 +38,50 @@ class _TracedBroker:
             cluster.create_topics(broker, [topic], topic_config={"flush.ms": str(interval)})
         self.config = cluster.client_config(broker, "INTERNAL", "ssl")
         self._producer, self._trace = Producer(self.config), folder / "trace"
+        self.process, self._cluster, self._folder = broker.process, cluster, broker.folder
+        self._tracer = None
+        self.trace("-e", "fsync,fdatasync")
+
+    def trace(self, *options):
+        """Trace the threads that flush, in place of any earlier trace."""
+        if self._tracer:
+            self._tracer.terminate()
+            self._tracer.wait()
         threads = [
             it.parent.name
-            for it in Path(f"/proc/{broker.process.pid}/task").glob("*/comm")
+            for it in Path(f"/proc/{self.process.pid}/task").glob("*/comm")
             if it.read_text().startswith(("strongbox-flush", "kafka-scheduler"))
         ]
-        tracer = subprocess.Popen(
-            ["strace", "-ttt", "-y", "-e", "fsync,fdatasync", "-o", self._trace,
-             "-p", ",".join(threads)],
+        self._tracer = tracer = subprocess.Popen(
+            ["strace", "-ttt", "-y", *options, "-o", self._trace, "-p", ",".join(threads)],
             stderr=subprocess.PIPE, text=True,
         )  # fmt: skip
-        cluster.enter_context(tracer)
-        cluster.callback(tracer.kill)
+        self._cluster.enter_context(tracer)
+        self._cluster.callback(tracer.kill)
         assert all("attached" in tracer.stderr.readline() for _ in threads)
 
-    def produce(self, *partitions):
+    def produce(self, *partitions, is_awaited=True):
         for name in partitions:
             topic, number = name.split("-")
             self._producer.produce(topic, b"order", partition=int(number))
-        assert self._producer.flush(WAIT_S) == 0
+        assert not is_awaited or self._producer.flush(WAIT_S) == 0
 
     def flushes(self, partition, call="f(?:data)?sync"):
         """Return the times at which the partition's records were flushed."""
         pattern = rf"([\d.]+) {call}\(\d+<.*/{partition}/\d+\.log>"
         return [*map(float, re.findall(pattern, self._trace.read_text()))]
+
+    def read_task(self, name="flush"):
+        """Return the task's state as the check service.tasks reads it."""
+        with patch.object(_background_tasks, "read_runtime_file", self._read_file):
+            return _background_tasks._read_thread("kafka", name)
+
+    def _read_file(self, _unit, name):
+        return (self._folder / name).read_text()
+
+    def read_metrics(self):
+        file = self._folder / "metrics"
+        return file.read_text() if file.exists() else ""
 
     def wait_for_a_whole_pass(self):
         done = len(self.flushes("marker-0"))
@@ -108,3 +134,33 @@ def test_flushing_goes_on_after_a_changed_topic_is_deleted(broker):
     before = len(broker.flushes("marker-0"))
     broker.wait_for_a_whole_pass()
     assert len(broker.flushes("marker-0")) == before + 2
+
+
+def test_each_thread_reports_its_last_success(broker):
+    names = ("flush", "stores", "uses")
+    series = [f'strongbox_task_success_age_seconds{{task="{name}"}}' for name in names]
+    until(lambda: all(it in broker.read_metrics() for it in series), "the metrics")
+    tasks = tuple(map(broker.read_task, names))
+    assert [(it.age_s >= 0, it.error) for it in tasks] == [(True, "")] * 3
+    assert evaluate_tasks(HostTasks(tasks)).wrong == []
+
+
+def test_a_segment_that_cannot_be_opened_is_reported_and_tried_again(broker):
+    segment = next(Path(f"/proc/{broker.process.pid}/cwd").glob("**/once-0/*.log")).resolve()
+    broker.trace("-P", segment, "-e", "inject=openat:error=EMFILE")
+    broker.produce("once-0")
+    until(lambda: "Too many open files" in broker.read_task().error, "the error")
+    broker.trace("-e", "fdatasync")
+    until(lambda: not broker.read_task().error, "a pass without an error")
+    assert broker.process.poll() is None
+
+
+def test_a_failed_flush_takes_the_log_directory_offline(broker):
+    """The broker has no other, and halts. So this test is the last."""
+    broker.trace("-e", "fdatasync", "-e", "inject=fdatasync:error=EIO")
+    broker.produce("once-0", is_awaited=False)
+    until(lambda: broker.process.poll() is not None, "the broker to halt")
+    (finding,) = evaluate_tasks(HostTasks((broker.read_task(),))).wrong
+    assert re.match(
+        "kafka: the periodic flush has failed .* is offline after .*Input/output error", finding
+    )

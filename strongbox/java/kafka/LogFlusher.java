@@ -25,8 +25,11 @@ import org.slf4j.LoggerFactory;
  * <p>Only the active segment's records are flushed. Kafka flushes a segment when it rolls, and
  * rebuilds the indexes after a crash. Partitions with their own flush.ms are left to Kafka.
  *
- * <p>Kafka has no API for its logs. They are only read, and by reflection, as their classes are in
- * different packages in Kafka 3 and 4.
+ * <p>A failed flush takes the log directory offline, as one of Kafka's own does. Trying again would
+ * prove nothing, as the kernel may have dropped the pages that it could not write.
+ *
+ * <p>Kafka has no API for its logs. They are read by reflection, as their classes are in different
+ * packages in Kafka 3 and 4.
  */
 final class LogFlusher {
     private static final Logger LOG = LoggerFactory.getLogger(LogFlusher.class);
@@ -36,6 +39,9 @@ final class LogFlusher {
     private final long flushIntervalNs;
     private final Map<Object, Object> flushedOffsetByLog = new WeakHashMap<>();
     private final Map<String, Method> getters = new HashMap<>();
+    private final BackgroundTask task = BackgroundTask.named("flush");
+    private boolean hasPassFailed;
+    private boolean hasFormerPassFailed;
     private long lastWarningNs = System.nanoTime() - WARNING_INTERVAL_NS;
 
     private LogFlusher(int flushesPerSecond) {
@@ -56,12 +62,18 @@ final class LogFlusher {
             Object manager = findLogManager();
             while (true) {
                 long start = System.nanoTime();
+                hasFormerPassFailed = hasPassFailed;
+                hasPassFailed = false;
                 for (Object log : listLogs(manager)) {
                     flushIfChanged(log);
                 }
+                if (!hasPassFailed) {
+                    task.recordSuccess();
+                }
                 sleepUntil(start + SECOND_NS);
             }
-        } catch (ReflectiveOperationException | InterruptedException | RuntimeException failed) {
+        } catch (ReflectiveOperationException | InterruptedException | RuntimeException | Error failed) {
+            task.recordFailure("its thread has stopped: " + failed);
             LOG.error(
                     "The periodic flush has stopped, so a power cut can lose more records: set"
                             + " log.flush.interval.ms in kafka_config to use Kafka's own",
@@ -81,18 +93,38 @@ final class LogFlusher {
             File segment = (File) get(get(get(log, "activeSegment"), "log"), "file");
             // The kernel reports a write error once per open file, and Kafka must see it too.
             try (FileChannel channel = FileChannel.open(segment.toPath())) {
-                channel.force(false);
+                forceOrTakeOffline(channel, log);
             }
             flushedOffsetByLog.put(log, end);
+            // A pass over many partitions on a slow disk takes minutes, and is no stall.
+            if (!hasPassFailed && !hasFormerPassFailed) {
+                task.recordSuccess();
+            }
         } catch (NoSuchFileException | InvocationTargetException gone) {
             return; // the partition is being deleted, truncated or moved
         } catch (IOException failed) {
+            // The file cannot be opened, as for lack of descriptors. That says nothing of the disk.
+            hasPassFailed = true;
+            task.recordError(failed.toString());
             if (start - lastWarningNs >= WARNING_INTERVAL_NS) {
                 lastWarningNs = start;
                 LOG.warn("Cannot flush {}: {}", log, failed.toString());
             }
         }
         sleepUntil(start + flushIntervalNs);
+    }
+
+    private void forceOrTakeOffline(FileChannel segment, Object log) throws ReflectiveOperationException {
+        try {
+            segment.force(false);
+        } catch (IOException failed) {
+            String directory = (String) get(log, "parentDir");
+            task.recordFailure("the log directory " + directory + " is offline after " + failed);
+            Object failures = get(log, "logDirFailureChannel");
+            failures.getClass()
+                    .getMethod("maybeAddOfflineLogDir", String.class, String.class, IOException.class)
+                    .invoke(failures, directory, "Error while flushing " + log, failed);
+        }
     }
 
     private static boolean hasOwnInterval(Object config) throws ReflectiveOperationException {

@@ -1,4 +1,4 @@
-"""The checks of a service's accounts, access to keys, and disk space."""
+"""The checks of a service's accounts, access to keys, disk space and background tasks."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ from strongbox.compliance.check_types import (
     PassEvidence,
     define_check,
 )
+from strongbox.engine.fact_cache import get_cached_or_query
+from strongbox.engine.operations import require_fact
+from strongbox.roles.common._background_tasks import evaluate_tasks, make_tasks_probe
 from strongbox.roles.common.key_isolation import ForbiddenKeys, check_key_isolation
 from strongbox.roles.common.service_accounts import check_accounts, read_accounts
 from strongbox.services.lifecycle import ServiceLifecycle
@@ -59,3 +62,13 @@ def check_service_accounts(it: CheckInput) -> CheckResult:
 )  # fmt: skip
 def check_keys_isolated(it: CheckInput) -> CheckResult:
     return check_key_isolation(it.name, it.list_forbidden_keys())
+
+
+@define_check(
+    "service.tasks",
+    "Background tasks, such as the periodic flush and the reload of revocations, keep succeeding",
+    "CM-6",
+)
+def check_background_tasks(it: CheckInput) -> CheckResult:
+    found = get_cached_or_query(make_tasks_probe(), it.name)
+    return evaluate_tasks(require_fact(found, "the state of the background tasks"))

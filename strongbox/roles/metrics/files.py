@@ -131,6 +131,7 @@ def exporter_command(host: MetricsHost) -> str:
     """Return the shell command that runs node_exporter. Further options can be appended."""
     collectors = ("cpu", "diskstats", "filesystem", "loadavg", "meminfo", "netdev", "time")
     units = "|".join(f"{name}[.]service" for name in (host.service, *host.running_further))
+    units += "|host-(audit-keep|metrics-look).+"  # for the alert TimerFailing
     directory = _LABELLED if host.further else host.textfile_directory
     return " ".join((
         # Before version 1.5, as in Ubuntu 22.04, the option has another name.

@@ -28,6 +28,7 @@ def test_former_role_classes_declare_the_same_files_and_packages_as_the_current_
     added_since = {
         "service.login",
         "service.isolation",
+        "service.tasks",
         "host.recordings",
         "reports.valid",
         "stores.revoked",

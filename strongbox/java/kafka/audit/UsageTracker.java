@@ -78,13 +78,14 @@ final class UsageTracker {
 
     private final ScheduledExecutorService scheduler =
             Executors.newSingleThreadScheduledExecutor(
-                    task -> {
-                        Thread thread = new Thread(task, "strongbox-uses");
+                    runnable -> {
+                        Thread thread = new Thread(runnable, "strongbox-uses");
                         thread.setDaemon(true);
                         return thread;
                     });
     private final AtomicLong completeSince = new AtomicLong(now());
     private volatile boolean isDirty = true;
+    private final BackgroundTask task = BackgroundTask.named("uses");
     private Path file;
     private boolean enforcesAcls;
     private Audit audit;
@@ -377,6 +378,7 @@ final class UsageTracker {
     private synchronized void write() {
         try {
             if (!isDirty) {
+                task.recordSuccess();
                 return;
             }
             isDirty = false;
@@ -398,8 +400,10 @@ final class UsageTracker {
             merged.forEach((event, last) -> lines.add(last + " " + encodeFields(event)));
             Files.write(temporary, lines);
             Files.move(temporary, file, StandardCopyOption.ATOMIC_MOVE);
+            task.recordSuccess();
         } catch (IOException | RuntimeException error) {
             isDirty = true;
+            task.recordError(error.toString());
             LOG.warn("could not write who uses this server: {}", error.toString());
         }
     }

@@ -169,6 +169,10 @@ public final class Metrics implements MetricsReporter {
 
         void write(Path file) {
             collect(Map.of(), this::addCertificates);
+            for (BackgroundTask task : BackgroundTask.all()) {
+                var labels = Map.of("task", task.name);
+                add("strongbox_task_success_age_seconds", labels, task.secondsSinceSuccess());
+            }
             collect(Map.of(), () -> JvmMetrics.addMemory(this));
             collect(Map.of(), () -> JvmMetrics.addPauses(this));
             collect(Map.of(), () -> JvmMetrics.addDescriptors(this));

@@ -138,6 +138,7 @@ public class RenewedTls implements SslEngineFactory {
 
     private static void watchFiles() {
         Map<String, String> published = new HashMap<>();
+        BackgroundTask task = BackgroundTask.named("stores");
         while (true) {
             try {
                 Thread.sleep(POLL_INTERVAL_MS);
@@ -146,8 +147,10 @@ public class RenewedTls implements SslEngineFactory {
                 publish("stores", reloadAll(), published);
                 publish("certificates-in-use", CertificatesInUse.render(revoked), published);
                 publish("revocations", revoked.digest, published);
+                task.recordSuccess();
             } catch (Throwable failed) {
                 // The state files are not updated, so a deploy waits for them and reports that.
+                task.recordError(failed.toString());
             }
         }
     }

@@ -64,6 +64,21 @@ groups:
     annotations:
       summary: 'The broker on {{ $labels.instance }} has {{ $value }} offline log directories'
       description: A disk has failed, and its partitions have lost a replica. To replace the disk, see `strongbox help volumes`.
+  - alert: BackgroundTaskStalled
+    expr: strongbox_task_success_age_seconds{job="kafka-strongbox"} > 600
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: 'The task {{ $labels.task }} of {{ $labels.service }} on {{ $labels.instance }} has not succeeded for {{ $value | humanizeDuration }}'
+      description: Without flush, a power cut loses more records. Without stores, new certificates and revocations do not take effect. Without uses, ACLs that are in use seem unused. Run deploys/verify.py, whose check service.tasks names the cause.
+  - alert: TimerFailing
+    # A unit is not in the state failed while it tries again.
+    expr: avg_over_time(node_systemd_unit_state{name=~"host-(audit-keep|metrics-look).*service",state="failed",job="kafka-strongbox"}[15m]) > 0.5 or node_systemd_unit_state{name="host-metrics-look.timer",state="active",job="kafka-strongbox"} == 0
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.name }} on {{ $labels.instance }} keeps failing, or is stopped'
+      description: Without host-audit-keep, old audit events are not deleted. Without host-metrics-look, CertificateDue uses outdated dates. Find the cause with journalctl on the host.
   - alert: AcknowledgedDataLost
     expr: increase(kafka_controller_controllerstats_uncleanleaderelectionspersec_total{job="kafka-strongbox"}[10m]) > 0
     labels: {severity: critical}

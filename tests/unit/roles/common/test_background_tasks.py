@@ -1,0 +1,88 @@
+"""The check service.tasks, from the files and unit properties of a simulated host."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from strongbox.roles.common._background_tasks import evaluate_tasks
+from strongbox.roles.common.host import _background_tasks
+
+_NOW = 100_000
+_FURTHER = "host-audit-keep@kafka-controller"
+
+
+@pytest.fixture
+def host(monkeypatch, tmp_path):
+    """A broker whose services were started a day ago, and whose tasks have just succeeded."""
+    files = {("kafka", f"task-{name}"): f"{_NOW} running \n" for name in ("flush", "stores")}
+    files |= {
+        (unit, "succeeded"): f"{_NOW}.00 7.00\n"
+        for unit in ("host-audit-keep", _FURTHER, "host-metrics-look")
+    }
+    started = dict.fromkeys(("kafka", "host-audit", "host-metrics"), _NOW - 86_400)
+
+    def read_properties(unit, *_):
+        return {
+            "ActiveState": "active" if unit in started else "inactive",
+            "ActiveEnterTimestampMonotonic": str(started.get(unit, 0) * 10**6),
+            "Wants": f"{_FURTHER}.service",
+        }
+
+    (tmp_path / "uptime").write_text(f"{_NOW}.50 7.00\n")
+    for name, value in {
+        "read_unit_properties": read_properties,
+        "read_runtime_file": lambda *key: files.get(key, ""),
+        "time": SimpleNamespace(monotonic=lambda: _NOW),
+        "Path": lambda path: tmp_path / Path(path).name,
+    }.items():
+        monkeypatch.setattr(_background_tasks, name, value)
+    return SimpleNamespace(files=files, started=started)
+
+
+def check():
+    return evaluate_tasks(_background_tasks.probe_background_tasks())
+
+
+def test_tasks_that_succeed_pass(host):
+    result = check()
+    assert (result.wrong, result.unclear, result.seen.count) == ([], [], 5)
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "finding"),
+    [
+        (("kafka", "task-flush"), f"{_NOW} failed its thread has stopped",
+         "kafka: the periodic flush has failed (its thread has stopped)"),
+        (("kafka", "task-flush"), f"{_NOW - 660} running ",
+         "kafka: the periodic flush has not succeeded for 11 minutes"),
+        (("kafka", "task-uses"), f"{_NOW - 660} running disk full",
+         "kafka: the record of used ACLs has not succeeded for 11 minutes (disk full)"),
+        ((_FURTHER, "succeeded"), f"{_NOW - 1860}.00 7.00",
+         f"{_FURTHER}: the retention of audit logs has not succeeded for 31 minutes"),
+        (("host-metrics-look", "succeeded"), "",
+         "host-metrics-look: the export of certificate expiry has not succeeded for 1440 minutes"),
+    ],
+)  # fmt: skip
+def test_a_failed_or_stalled_task_is_a_finding(host, file, text, finding):
+    host.files[file] = text
+    (line,) = check().wrong
+    assert line.startswith(f"{finding}: ")
+
+
+def test_a_recent_error_or_a_timer_that_has_just_begun_is_no_finding(host):
+    host.files["kafka", "task-stores"] = f"{_NOW - 300} running unreadable"
+    del host.files["host-metrics-look", "succeeded"]
+    host.started["host-metrics"] = _NOW - 900
+    assert check().wrong == []
+
+
+def test_a_service_that_reports_no_task_is_unknown(host):
+    host.started["kafka-connect"] = 0
+    (line,) = check().unclear
+    assert line.startswith("kafka-connect reports no background task")
+
+
+def test_a_host_without_running_services_does_not_pass(host):
+    host.started.clear()
+    assert not check().seen
