@@ -219,8 +219,8 @@ def renew(
     bundles. Commit ca/ and ca-trust/ afterwards, also after a failure.
 
     --all and --due skip revoked clients, and refuse a record that the trust anchor does not list.
-    Until `strongbox ca sign` has listed those of an earlier release, --due still renews their
-    certificates when they are due. A bundle that fails does not stop the others, and the exit code
+    Until `strongbox ca sign` has listed those of an earlier release, they count only as far as
+    their certificates prove them. A bundle that fails does not stop the others, and the exit code
     is 1.
 
     \b
@@ -364,17 +364,34 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
             click.echo(f"{item.principal}: is revoked, so it is not renewed")
         elif refusal := _find_refusal(item, issuer):
             failures.append(f"{item.principal}: {refusal}")
-        elif not issuer.records.is_listed(item):
-            unlisted.append(item.bundle_name)
-        else:
+        elif issuer.records.is_listed(item) or _grants_nothing_new(item, cluster, issuer.now):
             selected.append(item)
+        else:
+            unlisted.append(item.bundle_name)
     if unlisted:
         failures.append(
             f"{abbreviate(unlisted)}: not renewed, as {issuer.records.anchor} does not list the "
-            f"records of an earlier release yet: run `{SIGN}` once, check its list, and run this "
-            "again"
+            "records of an earlier release yet, and these have no valid certificate of the "
+            f"recorded lifetime: run `{SIGN}` once, check its list, and run this again"
         )
     _renew_each(cluster, inventory, selected, options, failures)
+
+
+def _grants_nothing_new(item: ClientIdentity, cluster: Cluster, now: datetime.datetime) -> bool:
+    """Return whether the renewal of an unlisted record is safe even if the record is forged.
+
+    Either the inventory says that its bundle has no certificate, or the CA's signature shows that
+    the client has a valid one, of the same lifetime. `_find_refusal` has verified that signature.
+    """
+    if not item.has_certificate:
+        listeners = cluster.kafka.client_listeners if cluster.kafka else ()
+        without_certificate = {
+            it.name for it in listeners if not it.certificate or (it.issuers and not it.login)
+        }
+        return not item.operator and item.listener in without_certificate
+    expiry = item.certificate.not_valid_after_utc
+    lifetime = expiry - item.certificate.not_valid_before_utc
+    return now < expiry and (item.told.days or 0) <= lifetime.days
 
 
 def _renew_due(

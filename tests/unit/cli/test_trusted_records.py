@@ -161,15 +161,41 @@ def test_earlier_releases_record_is_believed_only_as_far_as_its_certificate(deli
     assert not RECORDS.is_complete
 
 
-def test_all_renews_an_earlier_releases_records_only_after_their_review(delivered):
-    as_earlier_release()
+def test_all_renews_an_earlier_releases_valid_certificates(delivered):
     run(delivered, "clients", "issue", "shop")
-    said = run(delivered, "clients", "renew", "--all", code=1)
-    assert "1 bundle renewed" in said and "admin@operators: not renewed" in said
-    assert "run `strongbox ca sign -i cluster.py` once" in said
+    as_earlier_release()
+    assert "2 bundles renewed" in run(delivered, "clients", "renew", "--all")
+    assert not RECORDS.is_complete
+
+
+@pytest.mark.parametrize("doubt", ["expired", "longer lifetime", "no certificate"])
+def test_all_renews_an_unproven_record_only_after_its_review(delivered, monkeypatch, doubt):
+    as_earlier_release()
+    if doubt == "expired":
+        let_days_pass(monkeypatch, 31)
+    elif doubt == "longer lifetime":
+        edit("days: 30", "days: 825")
+    else:  # as a bundle for SCRAM has it
+        (record,) = issued_client_certs.load_issued_cert_records(CA)
+        forged = replace(record, certificate=record.trusts[0])
+        issued_client_certs.save_issued_cert_record(CA, forged)
+    refuses(delivered, "admin@operators: not renewed", ["--all"])
+    refuses(delivered, "run `strongbox ca sign -i cluster.py` once", ["--all"])
     assert "run this again with -y" in run(delivered, "ca", "sign", code=1)  # there is no input
     assert "+ the record of admin@operators" in run(delivered, *SIGN)
-    assert "2 bundles renewed" in run(delivered, "clients", "renew", "--all")
+    assert "1 bundle renewed" in run(delivered, "clients", "renew", "--all")
+
+
+def test_all_renews_an_earlier_releases_bundle_without_a_certificate(site):
+    (password := Path("password")).touch(0o600)
+    password.write_text("a long enough password for SCRAM")
+    site.write(
+        kafka_listeners={"PARTNERS": {"port": 9096, "auth": "scram"}},
+        kafka_users={"shop": {"sha512_file": str(password)}},
+    )
+    run(site, "clients", "issue", "shop", "--listener", "PARTNERS")
+    as_earlier_release()
+    assert "1 bundle renewed" in run(site, "clients", "renew", "--all")
 
 
 def test_record_is_listed_in_the_declared_trust_folder(site):
