@@ -63,6 +63,7 @@ class KnownGap:
     :param settings: the keys of the settings that close it.
     :param title: a few words for an auditor, without names of settings or commands.
     :param ruled_out_by: the record of `wiring._cluster_origin` with which it does not apply.
+    :param asked_with: the ID of the gap whose question in `strongbox readiness` covers this one.
     """
 
     id: str
@@ -75,6 +76,12 @@ class KnownGap:
     settings: tuple[str, ...] = ()
     title: str = ""
     ruled_out_by: str = ""
+    asked_with: str = ""
+
+    @property
+    def accepted_as(self) -> tuple[str, ...]:
+        """The names in ``evidence_accepted`` of which each accepts it."""
+        return tuple(filter(None, (self.id, *self.settings, self.asked_with)))
 
     @property
     def help_command(self) -> str:

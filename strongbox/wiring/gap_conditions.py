@@ -14,6 +14,11 @@ from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io import git
 from strongbox.roles.kafka.settings import ClientListener
 from strongbox.roles.tls.pki import trust_anchor
+from strongbox.roles.tls.pki.cluster_cas import (
+    CertificateAuthority,
+    RotationStage,
+    load_cluster_cas,
+)
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 
 
@@ -92,6 +97,33 @@ def _has_cas(cluster: Cluster) -> bool:
     return cluster.ca_folder.is_dir() and any(cluster.ca_folder.iterdir())
 
 
+def list_cas_outside_key_service(cluster: Cluster) -> list[CertificateAuthority]:
+    """Return the CAs in use for which the trust anchor lists no key in a key service.
+
+    Whoever can write to ``ca/`` can add a key reference there, or mark a CA as retired.
+    """
+    if not any(cluster.ca_folder.glob("*.crt")):
+        return []
+    anchor = trust_anchor.read_anchor(_locate_anchor(cluster), skip_damage=True)
+    entries = anchor.entries if anchor else frozenset()
+    trusted = {entry.split()[1] for entry in entries if entry.startswith("trusted ")}
+    return [
+        ca
+        for ca in load_cluster_cas(
+            cluster.any_host.tls.authority_dir, cluster.name
+        ).all_generations()
+        if (ca.stage is not RotationStage.RETIRED or ca.id in trusted)
+        and not (ca.reference and trust_anchor.format_key_entry(ca.id, ca.reference) in entries)
+    ]
+
+
+def _has_ca_key_files(cluster: Cluster) -> bool:
+    settings = [node.tls for node in cluster.service_nodes]
+    if any(not it.ca_key_service or it.ca_old_key_files for it in settings):
+        return True
+    return bool(list_cas_outside_key_service(cluster))
+
+
 def _lacks_anchor(cluster: Cluster) -> bool:
     return _has_cas(cluster) and not _has_anchor(cluster)
 
@@ -164,10 +196,7 @@ AWS_WITHOUT_TPM = _on_a_host(
 )
 
 # Certificates
-CA_KEY_FILES = _on_a_host(
-    "The CA keys are files",
-    lambda node: not node.tls.ca_key_service or node.tls.ca_old_key_files,
-)
+CA_KEY_FILES = _when("The CA keys are files", _has_ca_key_files)
 CA_KEY_SERVICE = _on_a_host(
     "The CA keys are in a key service", lambda node: node.tls.ca_key_service
 )
@@ -189,6 +218,7 @@ NO_GIT = _when(
 
 # Services and listeners
 ZOOKEEPER = _when("The cluster uses ZooKeeper", lambda cluster: cluster.has_zookeeper)
+KRAFT_ONLY = _when("The cluster has no ZooKeeper", lambda cluster: not cluster.has_zookeeper)
 TAKEOVER = _when("A takeover is in progress", lambda cluster: cluster.joins is not None)
 MIGRATION_OR_TAKEOVER = _when(
     "A migration to KRaft or a takeover is in progress",

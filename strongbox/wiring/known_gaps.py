@@ -990,6 +990,7 @@ _GAPS = (
         fix="Rotate the keys as the manual describes, and then delete the recordings.",
         page="hardening.md#recover-from-recorded-sudo-sessions",
         ruled_out_by=FIRST_RELEASE,
+        asked_with="skipped-upgrade-steps",
     ),
     KnownGap(
         "former-sidecar-keys",
@@ -1004,6 +1005,7 @@ _GAPS = (
         fix="Replace their certificates, and rotate the `cluster` CA.",
         page="upgrade-strongbox.md#upgrade-the-certificates-of-node_exporter",
         ruled_out_by=FIRST_RELEASE,
+        asked_with="skipped-upgrade-steps",
     ),
     KnownGap(
         "skipped-upgrade-steps",
@@ -1021,7 +1023,7 @@ _GAPS = (
         "adopted-record-limit",
         Severity.LOW,
         GapKind.CLOSABLE,
-        when.unknown("Topics were taken over from Kafka 4.4"),
+        when.unknown("Topics were taken over from Kafka 4.4", when.KRAFT_ONLY),
         title="Migrated topics can bypass a size limit",
         statement="A topic's own setting can override the limit on the size of decompressed "
         "records.",

@@ -16,6 +16,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
+from strongbox.compliance._acceptance import REASON_PLACEHOLDER as REASON_PLACEHOLDER
+from strongbox.compliance._acceptance import find_acceptance_problem
 from strongbox.compliance.crypto_assets import KeyKind
 from strongbox.compliance.cryptoperiods import DATES_SETTING, is_in_future, today_utc
 from strongbox.compliance.gap_types import GapKind, Risk, Severity
@@ -30,18 +32,16 @@ from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError, KeyContext
 from strongbox.roles.evidence.model import parse_setting_name
 from strongbox.roles.messages.evidence import topics_allowing_plaintext
-from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
-from strongbox.roles.tls.pki.trust_anchor import locate_anchor, read_scram_salt
+from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
+from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.wiring import _signers
-from strongbox.wiring._cluster_origin import FIRST_RELEASE, read_origin
+from strongbox.wiring._cluster_origin import FIRST_RELEASE, NO_TAKEOVER
 from strongbox.wiring.former_hosts import describe_unrevoked_hosts
-from strongbox.wiring.gap_conditions import list_own_receivers
+from strongbox.wiring.gap_conditions import list_cas_outside_key_service, list_own_receivers
 from strongbox.wiring.known_gaps import find_risks, list_known_gaps
 from strongbox.wiring.setting_places import Paste, SettingPlaces
 from strongbox.wiring.verification_inputs import list_weaker_settings
 
-#: Stands for the reason in the printed example of an acceptance, and is none.
-REASON_PLACEHOLDER = "WHY"
 _REPLICAS = 3
 _RANKS = {Severity.HIGH: 10, Severity.MEDIUM: 50, Severity.LOW: 80}
 _WEAKER_RANK = 5
@@ -49,7 +49,6 @@ _RENEWAL = "scheduled-renewal"
 _FORMER_HOSTS = "former-hosts"
 #: The ID of the one question that stands for all known gaps that earlier releases leave.
 EARLIER_RELEASES = "skipped-upgrade-steps"
-_GAPS_OF_EARLIER_RELEASES = ("keys-in-sudo-recordings", "former-sidecar-keys", EARLIER_RELEASES)
 #: The ID of the question that a folder outside Git gets.
 FOLDER_IN_GIT = "folder-in-git"
 #: Up to this rank, an open item risks the data or an outage.
@@ -145,6 +144,10 @@ def assess_readiness(
     :raises SettingsError: if ``evidence_accepted`` has a misspelt ID.
     """
     _validate_accepted_ids(cluster)
+    risks = [risk for risk in find_risks(cluster) if risk.gap.kind is GapKind.CLOSABLE]
+    if not _has_cas(cluster):  # `ca init` is going to record these
+        origin = {FIRST_RELEASE} if cluster.joins else {FIRST_RELEASE, NO_TAKEOVER}
+        risks = [risk for risk in risks if risk.gap.ruled_out_by not in origin]
     items = [
         _assess_redundancy(cluster, places),
         *_assess_key_holders(cluster, places),
@@ -153,16 +156,13 @@ def assess_readiness(
         *_assess_former_hosts(cluster),
         *_ask_about_version_control(),
         *_list_questions(cluster),
-        *_ask_about_earlier_releases(cluster),
+        *_ask_about_earlier_releases(risks),
     ]
     for setting in list_recommended_settings():
         items += _assess_setting(cluster, places, setting)
     items += _list_weaker_items(cluster, places)
-    skipped = {*_GAPS_OF_EARLIER_RELEASES}
-    if cluster.has_zookeeper or not (cluster.joins or _has_cas(cluster)):
-        skipped.add("adopted-record-limit")  # no topic can come from Kafka 4.4
-    for risk in find_risks(cluster):
-        if risk.gap.kind is GapKind.CLOSABLE and risk.gap.id not in skipped:
+    for risk in risks:
+        if EARLIER_RELEASES not in risk.gap.accepted_as:
             _add_risk(items, risk)
     return sorted((_apply_acceptance(cluster, it) for it in items), key=lambda it: it.rank)
 
@@ -423,7 +423,13 @@ def _refine_ca_keys(found: _Assessment) -> None:
         return
     cas = load_cluster_cas(tls.authority_dir, cluster.name)
     files = [ca for ca in cas.all_generations() if not ca.reference]
-    in_use = [ca.id for ca in files if ca.stage is not RotationStage.RETIRED]
+    in_use = list_cas_outside_key_service(cluster)
+    if unlisted := [ca.key_path.name for ca in in_use if ca.reference]:
+        found.problems.append(f"the trust anchor does not list {abbreviate(unlisted)}")
+        found.after.append(
+            f"Find out who changed {cas.folder}, and restore it and the anchor from one commit."
+        )
+        return
     if not in_use:
         if left := [ca for ca in files if ca.key_path.exists()]:
             names = abbreviate([ca.id for ca in left])
@@ -434,7 +440,7 @@ def _refine_ca_keys(found: _Assessment) -> None:
             found.problems.append("tls_ca_old_key_files is still set")
             found.after.append(f"Remove tls_ca_old_key_files from {place}.")
         return
-    found.problems.append(f"the keys of {abbreviate(in_use)} are files")
+    found.problems.append(f"the keys of {abbreviate([ca.id for ca in in_use])} are files")
     if not tls.ca_old_key_files:
         found.after += found.places.plan("tls_ca_old_key_files", True, found.hosts)
     if any(cas.is_rotating(name) and it[-1].reference for name, it in cas.generations.items()):
@@ -675,20 +681,19 @@ def _ask_about_version_control() -> Iterator[Item]:
         )  # fmt: skip
 
 
-def _ask_about_earlier_releases(cluster: Cluster) -> Iterator[Item]:
-    if not _has_cas(cluster) or FIRST_RELEASE in read_origin(cluster):
-        return
-    # Some releases before that record created a salt with the CAs, and are recent enough. For
-    # SCRAM, operators also add one by hand.
-    has_scram = bool(cluster.kafka and cluster.kafka.scram_listeners)
-    if not has_scram and read_scram_salt(_locate_anchor(cluster)):
+def _ask_about_earlier_releases(risks: Sequence[Risk]) -> Iterator[Item]:
+    gaps = [risk.gap.id for risk in risks if EARLIER_RELEASES in risk.gap.accepted_as]
+    if not gaps:
         return
     yield Item(
         EARLIER_RELEASES, _RANKS[Severity.HIGH],
         "Did strongbox 2027.1.1.70124 or earlier deploy this cluster?",
         "An upgrade alone does not repair all defects, such as keys in sudo's recordings.",
-        "upgrade-strongbox", State.QUESTION, gaps=_GAPS_OF_EARLIER_RELEASES,
-        steps=["If so, follow the security fixes and the steps for that version."],
+        "upgrade-strongbox", State.QUESTION, gaps=gaps,
+        steps=[
+            "If so, follow the security fixes and the steps for that version.",
+            "Then, or if not, accept this item with your answer. Reports open with it until then.",
+        ],
     )  # fmt: skip
 
 
@@ -764,9 +769,13 @@ def _apply_acceptance(cluster: Cluster, item: Item) -> Item:
     if item.state is State.DONE or not names or not accepted.keys() >= {*names}:
         return item
     for risk in (accepted[name] for name in names):
-        if risk.has_expired(today_utc()):
-            return replace(item, problems=[*item.problems, f"accepted only until {risk.until}"])
-        if risk.reason.strip() in ("", REASON_PLACEHOLDER):
-            return replace(item, problems=[*item.problems, "evidence_accepted gives no reason"])
+        if problem := find_acceptance_problem(risk.reason, risk.until, today_utc()):
+            has_expired = risk.has_expired(today_utc())
+            line = (
+                f"accepted only until {risk.until}"
+                if has_expired
+                else f"evidence_accepted {problem}"
+            )
+            return replace(item, problems=[*item.problems, line])
     risk = accepted[names[0]]
     return replace(item, state=State.ACCEPTED, reason=risk.reason, until=risk.until)

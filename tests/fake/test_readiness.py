@@ -24,7 +24,7 @@ from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.tls.key_services.ca_key_reference import KeyReference
 from strongbox.roles.tls.pki import trust_anchor
 from strongbox.roles.tls.pki.certificate_profiles import CaName
-from strongbox.roles.tls.pki.cluster_cas import RotationStage
+from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
@@ -269,6 +269,12 @@ def test_ca_keys_count_as_moved_only_after_the_rotation(folder):
     (problem,) = folder.items()["tls_ca_key_service"]["problems"]
     assert "cluster-g1" in problem and "are files" in problem
 
+    for key in folder.path.glob("ca/payments/*.key.age"):  # as a writer of ca/ could
+        key.with_suffix(".json").write_bytes(KeyReference("aws_kms", "0" * 16).encode_json())
+        key.unlink()
+    (problem,) = folder.items()["tls_ca_key_service"]["problems"]
+    assert problem.startswith("the trust anchor does not list cluster-g1.key.json")
+
 
 def test_move_of_ca_keys_is_not_begun_again_while_it_runs_or_after_it(folder):
     (cas := folder.path / "ca/payments").mkdir(parents=True)
@@ -282,6 +288,9 @@ def test_move_of_ca_keys_is_not_begun_again_while_it_runs_or_after_it(folder):
             (cas / f"{name}-g2.key.json").write_bytes(
                 KeyReference("aws_kms", "0" * 16).encode_json()
             )
+        generations = load_cluster_cas(str(cas.parent), cas.name).all_generations()
+        entries = [entry for ca in generations for entry in trust_anchor.make_ca_entries(ca)]
+        trust_anchor.write_anchor(folder.path / "ca-trust/payments", entries)
 
     set_stages(RotationStage.ISSUING, RotationStage.OFFERED)
     steps = folder.items()["tls_ca_key_service"]["steps"]
@@ -362,10 +371,8 @@ def test_one_question_about_earlier_releases_is_asked_only_if_one_may_have_deplo
     assert not re.search("92111d4e|8726355", json.dumps(items))
     ended(folder.run("readiness"), 2, "? skipped-upgrade-steps", "Did strongbox 2027.1.1.70124")
 
-    trust_anchor.create_scram_salt(folder.path / "ca-trust/payments")  # as `ca init` does
-    assert not folder.items().keys() & earlier
-    # With SCRAM, the manual has operators add the salt to older folders.
-    folder.add(kafka_listeners={"SASL": {"port": 9097, "auth": "scram"}})
+    # Older folders get a salt too, by hand or with new CAs. So reports do not believe one either.
+    trust_anchor.create_scram_salt(folder.path / "ca-trust/payments")
     assert "skipped-upgrade-steps" in folder.items()
     first = ["2027.2.1.5+g0123456"]
     trust_anchor.write_list(folder.path / "ca-trust/payments", "origin", "first-release", first)

@@ -18,6 +18,7 @@ from rich.table import Table
 from rich.text import Text
 
 from strongbox import version
+from strongbox.compliance._acceptance import find_acceptance_problem
 from strongbox.compliance.check_types import AUDIT_RESET_PREFIX
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.gap_types import GapKind, Risk, RiskGroup, Severity
@@ -518,14 +519,22 @@ class VerificationReport:
         """Return why and until when the operator accepts a risk, by its ID or by a setting that
         closes it; empty if they do not.
         """
-        names = [name for name in (risk.gap.id, *risk.gap.settings) if name in self.accepted]
+        names = [name for name in risk.gap.accepted_as if name in self.accepted]
         if not names:
             return ""
-        acceptance = self.accepted[names[0]]
-        until = acceptance.get("until")
-        if until and until < self.time.date().isoformat():
-            return f"Acceptance expired on {until}: {acceptance['reason']}"
-        return f"Accepted{f' until {until}' if until else ''}: {acceptance['reason']}"
+        reason, until = self.accepted[names[0]]["reason"], self.accepted[names[0]].get("until", "")
+        if problem := find_acceptance_problem(reason, until, self.time.date()):
+            return f"Acceptance {problem}: {reason}"
+        return f"Accepted{f' until {until}' if until else ''}: {reason}"
+
+    def _is_accepted(self, risk: Risk) -> bool:
+        return self.describe_acceptance(risk).startswith("Accepted")
+
+    @property
+    def _opening_risks(self) -> list[Risk]:
+        """The high risks, except those that are only assumed and that the operator has answered."""
+        high = self.select_risks(Severity.HIGH)
+        return [risk for risk in high if risk.is_certain or not self._is_accepted(risk)]
 
     def group_evidence(self, outcome: CheckOutcome) -> list[EvidenceLine]:
         """Return the evidence for one outcome, with identical text merged across hosts

@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -21,7 +22,10 @@ def folder(site):  # noqa: F811
 
 
 def inherited_risks(folder):
-    return INHERITED & {it.gap.id for it in find_risks(folder.cluster("cluster.py"))}
+    cluster = folder.cluster("cluster.py")
+    assert "adopted-record-limit" not in {it.gap.id for it in find_risks(cluster)}
+    with patch.object(type(cluster), "has_zookeeper", False):  # Kafka 4.4's topics need KRaft
+        return INHERITED & {it.gap.id for it in find_risks(cluster)}
 
 
 def create_cas(folder):

@@ -54,6 +54,16 @@ def test_high_risks_and_no_others_are_on_the_first_screen(few):
     assert '<b class="bad">2</b>risks to act on' in rest
 
 
+@pytest.mark.parametrize("name", ["keys-in-sudo-recordings", "skipped-upgrade-steps"])
+@pytest.mark.parametrize(("reason", "is_answered"), [("built in 2027", True), ("WHY", False)])
+def test_question_that_readiness_accepts_leaves_the_first_screen(few, name, reason, is_answered):
+    accepted = {key: {"reason": reason} for key in (name, "stolen-root-disk")}
+    header, _, rest = replace(few, accepted=accepted).as_html("").partition("</header>")
+    assert ("keys-in-sudo-recordings" in header) is not is_answered
+    assert ("High risk, accepted:" in header) is is_answered and "stolen-root-disk" in header
+    assert rest.count(f": {reason}</div>") == 2
+
+
 def test_questions_and_general_limits_are_collapsed_after_the_risks_to_act_on(few):
     parts = few.as_html("").split('<details class="more-risks">')
     assert [re.findall(r'<li id="([\w-]+)"', it) for it in parts] == [
