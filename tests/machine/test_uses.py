@@ -148,3 +148,14 @@ def test_record_stays_complete_with_more_clients_than_it_can_list(ours, tmp_path
         assert {(it.who, it.name) for it in filter_application_usage(uses, ())} == {
             ("monthly", "bills"), ("shop", "orders"), ("ANONYMOUS", "late"),
         }  # fmt: skip
+
+
+def test_secret_in_a_client_id_is_masked_also_in_an_earlier_record(ours, tmp_path):
+    file = tmp_path / "uses"
+    file.write_text("5\n6 monthly CLIENT 192.0.2.7 job%2Cpassword%3Dkettle0  READ TOPIC bills\n")
+    with _recorder(ours, tmp_path / "audit", 10_000_000) as process:
+        _say(process, *(f"shop app,password=kettle{it} Fetch READ orders" for it in (1, 2)))
+        _say(process, "shop strongbox:alice@example.com:site Fetch READ orders")
+    clients = sorted(it.client for it in parse_usage_log(file.read_text().splitlines()).uses)
+    assert clients[:2] == ["app,password=********", "job,password=********"]
+    assert [it.partition(":")[0] for it in clients[2:]] == ["strongbox"]

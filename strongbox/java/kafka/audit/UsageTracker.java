@@ -53,7 +53,7 @@ import org.slf4j.LoggerFactory;
  *
  * <p>The file has one line for each client and permission, with URL-encoded fields: epoch seconds,
  * principal, listener, address, client ID, library, operation, resource type and resource name. The
- * first line has the time since which the record is complete.
+ * first line has the time since which the record is complete. Client IDs are redacted.
  *
  * <p>Entries that do not fit are merged with those of the principal's other clients. The record
  * becomes incomplete only when the merged entries do not fit either.
@@ -395,10 +395,7 @@ final class UsageTracker {
                     temporary,
                     PosixFilePermissions.asFileAttribute(
                             PosixFilePermissions.fromString("rw-------")));
-            List<String> lines = new ArrayList<>(List.of(String.valueOf(completeSince)));
-            lastUsed.forEach((event, last) -> lines.add(last + " " + encodeFields(event)));
-            merged.forEach((event, last) -> lines.add(last + " " + encodeFields(event)));
-            Files.write(temporary, lines);
+            Files.write(temporary, formatLines());
             Files.move(temporary, file, StandardCopyOption.ATOMIC_MOVE);
             task.recordSuccess();
         } catch (IOException | RuntimeException error) {
@@ -408,12 +405,27 @@ final class UsageTracker {
         }
     }
 
-    private static String encodeFields(AccessEvent event) {
+    /** Returns the file's lines. Entries that differ only in a masked secret share one. */
+    private List<String> formatLines() {
+        List<String> lines = new ArrayList<>(List.of(String.valueOf(completeSince)));
+        Map<String, String> maskedIds = new HashMap<>();
+        Map<String, Long> times = new HashMap<>();
+        BiConsumer<AccessEvent, AtomicLong> add = (event, last) -> {
+            String clientId = maskedIds.computeIfAbsent(event.clientId(), AuditText::redacted);
+            times.merge(encodeFields(event, clientId), last.get(), Math::max);
+        };
+        lastUsed.forEach(add);
+        merged.forEach(add);
+        times.forEach((fields, time) -> lines.add(time + " " + fields));
+        return lines;
+    }
+
+    private static String encodeFields(AccessEvent event, String clientId) {
         return Stream.of(
                         event.principal(),
                         event.listener(),
                         event.address(),
-                        event.clientId(),
+                        clientId,
                         event.library(),
                         event.operation(),
                         event.resourceType(),
