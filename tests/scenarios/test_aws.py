@@ -106,7 +106,7 @@ def test_reboot_mounts_the_copy_and_starts_kafka(cluster, instances):
 def test_unencrypted_volume_and_its_snapshots_are_deleted(cluster, aws):
     assert cluster.state["plain"] in list_resources(aws, "Volume")
     assert len(list_resources(aws, "Snapshot")) == 2
-    cluster.deploy("ebs_reencrypt", ebs_delete_old=cluster.state["plain"])
+    cluster.plan_and_deploy("ebs_reencrypt", ebs_delete_old=cluster.state["plain"])
     assert list_resources(aws, "Volume").keys() == {*cluster.state["volumes"].values()}
     assert list_resources(aws, "Snapshot") == {}
 

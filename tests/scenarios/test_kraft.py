@@ -286,7 +286,7 @@ def test_renew_the_chain_and_rotate_the_cas(cluster):
     cluster.strongbox("clients", "renew", "--all")
     cluster.strongbox("metrics", "--renew")
     with cluster.loses_nothing():
-        cluster.deploy("rotate_certs")
+        cluster.plan_and_deploy("rotate_certs")
     stages = [ca["stage"] for ca in json.loads(cluster.strongbox("ca", "show", "--json"))]
     assert stages.count("issuing") == 2 and {*stages} == {"retired", "issuing"}
     assert former.isdisjoint(support.trusted_cas(cluster))
