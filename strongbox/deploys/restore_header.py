@@ -8,6 +8,7 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
+from strongbox.runtime._membership_steps import check_members_for_unlock
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import volumes_by_host
 
@@ -15,4 +16,6 @@ NEEDS = DeployNeeds(find_target=lambda cluster: cluster.any_host.volumes.restore
 
 
 def restore_header() -> None:
-    keys.restore_selected_luks_header(volumes_by_host(begin_deploy()))
+    cluster = begin_deploy()
+    check_members_for_unlock(cluster)
+    keys.restore_selected_luks_header(volumes_by_host(cluster))

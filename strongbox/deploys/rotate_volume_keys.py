@@ -11,6 +11,7 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
+from strongbox.runtime._membership_steps import check_members_for_unlock
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import volumes_by_host
 
@@ -18,4 +19,6 @@ NEEDS = DeployNeeds(all_hosts="the host's old keys would stay valid, and no late
 
 
 def rotate_volume_keys() -> None:
-    keys.rotate_keyslot_keys(volumes_by_host(begin_deploy()))
+    cluster = begin_deploy()
+    check_members_for_unlock(cluster)
+    keys.rotate_keyslot_keys(volumes_by_host(cluster))

@@ -10,7 +10,10 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import is_host_in_limit, once_per_run, warn_of_destructive_change
+from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.skipped_hosts import find_reasons_not_to_skip
+from strongbox.operator_io.text import abbreviate
 from strongbox.wiring import get_host_context
 from strongbox.wiring._membership import (
     Membership,
@@ -24,6 +27,7 @@ from strongbox.wiring._membership import (
 from strongbox.wiring._membership_evidence import (
     classify_by_revocations,
     classify_in_run,
+    list_hosts_that_revoke,
     read_removed_subjects,
 )
 from strongbox.wiring.stale_folder import CONFIRM
@@ -61,7 +65,7 @@ def _report_for_site(cluster: Cluster, standings: list[Standing]) -> None:
 
 
 def check_members_for_unlock(cluster: Cluster) -> None:
-    """Refuse to give a revoked host its disk keys."""
+    """Refuse to give a revoked host its disk keys. Call it in each deploy that sends any."""
     _refuse_revoked_hosts(cluster, Membership.REVOKED)
     # The volumes of a host that returns must be open before deploys/site.py can admit it.
     if inventory.get_override_data().get(CONFIRM) != cluster.name:  # type: ignore[no-untyped-call]
@@ -91,13 +95,17 @@ def check_members_for_renewal(cluster: Cluster) -> tuple[dict[str, str], set[str
         once_per_run(line, partial(fail_at_end, line))
     revoked = select(standings, Membership.REVOKED, Membership.REDECLARED)
     drained = _advise_on_drained_brokers(cluster, standings)
-    return {it.name: _describe(it) for it in revoked}, drained
+    return {it.name: _describe_revoked(cluster, it) for it in revoked}, drained
 
 
 def _advise_on_drained_brokers(cluster: Cluster, standings: list[Standing]) -> set[str]:
     drained = _select_in_run(cluster, standings, Membership.DRAINED)
     for item in drained:
-        add_next_step(_describe(item))
+        line = _describe(item)
+        if item.may_have_replicas:
+            once_per_run(line, partial(fail_at_end, f"left out: {line}"))
+        else:
+            add_next_step(line)
     return {it.name for it in drained}
 
 
@@ -115,10 +123,23 @@ def _select_in_run(
     return [it for it in select(standings, *classes) if _is_in_run(cluster, it.name)]
 
 
+def _describe_revoked(cluster: Cluster, host: Standing) -> str:
+    """Name the witnesses of a revocation that the folder lacks, as root on one can invent it."""
+    if host.membership is not Membership.REVOKED:
+        return _describe(host)
+    witnesses = list_hosts_that_revoke(cluster, host.hostname)
+    return f"{_describe(host)} (it is listed on {abbreviate(witnesses)})"
+
+
 def _refuse_revoked_hosts(cluster: Cluster, *classes: Membership) -> None:
-    if revoked := _select_in_run(cluster, classify_by_revocations(cluster), *classes):
-        skipped = ",".join(sorted({*cluster.excluded_down_hosts, *(it.name for it in revoked)}))
-        _refuse([*map(_describe, revoked), f"To go on without it, add --data skip_hosts={skipped}"])
+    revoked = _select_in_run(cluster, classify_by_revocations(cluster), *classes)
+    if not revoked:
+        return
+    lines = [_describe_revoked(cluster, it) for it in revoked]
+    skipped = sorted({*cluster.excluded_down_hosts, *(it.name for it in revoked)})
+    if not find_reasons_not_to_skip(cluster, get_run_options().deploys, skipped):
+        lines.append(f"To go on without it, add --data skip_hosts={','.join(skipped)}")
+    _refuse(lines)
 
 
 def _refuse_revoked_subjects(cluster: Cluster) -> None:

@@ -238,7 +238,12 @@ def _revoke(cluster: Cluster, due: list[Departure]) -> Commands:
         # Whether a replaced host still uses its certificates shows only after the restarts.
         may_be_postponed = not (state.is_executing or item.is_removed)
         changes.append(
-            Change(f"revoke {item}", is_destructive=True, is_cluster_wide=True, depends_on_run=may_be_postponed)
+            Change(
+                f"revoke {item}",
+                is_destructive=True,
+                is_cluster_wide=True,
+                depends_on_run=may_be_postponed,
+            )
         )
     _report_changes(changes)
     yield FunctionCommand(_revoke_all, (cluster, [it.hostname for it in due]), {})

@@ -81,6 +81,7 @@ class Standing:
     :param hostname: empty for an undeclared broker that is down, of which Kafka has only the ID.
     :param name: its name in the inventory, if it has one.
     :param broker_id: set for a broker that Kafka has, and the inventory lacks.
+    :param may_have_replicas: it seems drained, but Kafka's metadata is unknown.
     """
 
     membership: Membership
@@ -89,6 +90,7 @@ class Standing:
     broker_id: int | None = None
     is_live: bool = False
     has_replicas: bool = False
+    may_have_replicas: bool = False
 
 
 def classify_hosts(evidence: Evidence) -> list[Standing]:
@@ -96,10 +98,13 @@ def classify_hosts(evidence: Evidence) -> list[Standing]:
     declared = {it.hostname for it in evidence.inventory}
     absent = {name: it for name, it in evidence.certified.items() if name not in declared}
     undeclared = _classify_undeclared_brokers(evidence, absent)
-    standings = [
-        Standing(_classify_declared(evidence, it), it.hostname, it.name)
-        for it in evidence.inventory
-    ]
+    standings = []
+    for host in evidence.inventory:
+        membership = _classify_declared(evidence, host)
+        is_unsure = membership is Membership.DRAINED and evidence.brokers is None
+        standings.append(
+            Standing(membership, host.hostname, host.name, may_have_replicas=is_unsure)
+        )
     known = declared | {it.former_hostname for it in evidence.inventory}
     is_foreign = known.isdisjoint(evidence.certified)
     has_down_broker = any(not it.is_live for it in undeclared)
@@ -189,9 +194,15 @@ def explain_foreign_hosts(hosts: Sequence[Standing]) -> tuple[str, str]:
 
 def explain_declared_host(host: Standing) -> tuple[str, str]:
     """Return the problem and its fix, for a host of the inventory that is not a member."""
+    if host.may_have_replicas:
+        return (
+            "its broker is disabled, and Kafka could not be asked whether it holds replicas",
+            "once the other brokers serve, run pyinfra INVENTORY deploys/unlock.py, which starts "
+            "it only if it holds any",
+        )
     if host.membership is Membership.DRAINED:
         return (
-            "is being removed: its broker is disabled, and is not known to hold replicas",
+            "is being removed: its broker is disabled, and holds no replicas",
             "save its audit log and erase its disks ('Remove a broker' in `strongbox help "
             f"scaling`), remove it from the inventory, and only then run {_SITE}, which would "
             "otherwise bring it back",

@@ -114,17 +114,33 @@ def _is_switched_off(state: ServiceState) -> bool:
 
 def read_removed_subjects(cluster: Cluster) -> set[str]:
     """Return `RevocationPlan.removed` as the hosts of a deploy had it at the start."""
+    return once_per_run(
+        "removed subjects", lambda: _find_removed_subjects(cluster, _read_revocations(cluster))
+    )
 
-    def read() -> set[str]:
-        scope = replace(build_revocation_scope(cluster), crls={})
-        seen: dict[str, HostRevocations] = {}
-        for name in sorted({*scope.hosts} - get_run_options().absent):
-            probe = make_keystores_probe(get_host_context(cluster, name).certificates)
-            if report := _query(probe, name):
-                seen[name] = report.revocations
-        return plan_revocations(scope, seen, get_renewal_reference_time()).removed
 
-    return once_per_run("removed subjects", read)
+def list_hosts_that_revoke(cluster: Cluster, hostname: str) -> list[str]:
+    """Return the hosts that enforce a revocation of that host which this folder lacks."""
+    names = []
+    for name, revocations in _read_revocations(cluster).items():
+        removed = _find_removed_subjects(cluster, {name: revocations})
+        if hostname in revoked_hosts.select_whole_hosts(cluster.name, removed):
+            names.append(name)
+    return names
+
+
+def _read_revocations(cluster: Cluster) -> dict[str, HostRevocations]:
+    by_host = {}
+    for name in sorted({*build_revocation_scope(cluster).hosts} - get_run_options().absent):
+        probe = make_keystores_probe(get_host_context(cluster, name).certificates)
+        if report := _query(probe, name):
+            by_host[name] = report.revocations
+    return by_host
+
+
+def _find_removed_subjects(cluster: Cluster, by_host: Mapping[str, HostRevocations]) -> set[str]:
+    scope = replace(build_revocation_scope(cluster), crls={})
+    return plan_revocations(scope, by_host, get_renewal_reference_time()).removed
 
 
 def classify_by_revocations(cluster: Cluster) -> list[Standing]:

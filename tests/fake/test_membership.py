@@ -205,6 +205,11 @@ def test_each_command_treats_each_class_of_host(cluster, run, prepare, command):
         (_revoked, ["whole site"], _GONE),
         (_foreign, ["whole site"], "no host of this inventory"),
         (_revoked, ["renewal", "--data", "rotate=leaf"], _GONE),
+        (_revoked, ["try_keys"], _GONE),
+        (_revoked, ["rotate_volume_keys"], _GONE),
+        (_revoked, ["reencrypt_volumes"], _GONE),
+        (_revoked, ["restore_header"], _GONE),
+        (_revoked, ["patch_hosts"], _GONE),
         (_redeclared, ["renewal", "--data", "rotate=ca"], _GONE),
         (_revoked, ["unlock", "--data", f"custody_stale_confirm={CLUSTER}"], _GONE),
         (_revoked, ["unlock", "--data", f"volumes_snapshot_confirm={CLUSTER}"], _GONE),
@@ -274,3 +279,21 @@ def test_new_broker_is_not_taken_for_a_drained_one(cluster, run):
     cluster.differences["kafka3"]["service"]["has_data"] = False
     assert json.loads(run("status").stdout)["findings"][0]["id"] == "service.absent"
     assert "being removed" not in ended(run("site"), 0)
+
+
+def test_disabled_broker_is_not_called_drained_while_kafka_is_down(cluster, run):
+    _disabled_member(cluster)
+    for name in ("kafka1", "kafka2"):
+        cluster.differences[name]["service"] = {"running": False}
+    cluster.live = {}
+    assert "erase" not in run("status").stdout
+    assert "erase" not in ended(run("unlock"), 1, "left out: @fake/kafka3", _STARTS)
+
+
+def test_host_that_alone_claims_a_revocation_is_named_and_can_be_skipped(cluster, run):
+    _revoked(cluster)
+    cluster.record()
+    claim = json.loads(cluster._stores("@fake/kafka1")[0])["answer"]
+    cluster.revocations, cluster.differences["kafka1"]["stores"] = (), claim
+    ended(run("unlock"), 1, _GONE, "(it is listed on @fake/kafka1)")
+    ended(run("unlock", "--data", "skip_hosts=@fake/kafka1"), 0, _STARTS)

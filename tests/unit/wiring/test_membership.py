@@ -61,4 +61,4 @@ def test_each_step_from_two_brokers_to_one_is_refused_as_unsupported(brokers, fa
 def test_example_unit_pulls_and_renews_also_if_that_fails():
     unit = (PROJECT / "docs/examples/strongbox-renew.service").read_text()
     (pull,) = (line for line in unit.splitlines() if line.startswith("ExecStartPre=-"))
-    assert "git pull --autostash" in pull
+    assert pull.endswith("git pull --ff-only")  # a failed --autostash would leave conflicts
