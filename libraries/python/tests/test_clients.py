@@ -174,3 +174,25 @@ def test_clients_cluster_id_resolver_reaches_the_inner_serializer(writer: Encryp
         EncryptingSerializer(writer, inner).set_cluster_id_resolver("sync")
         AsyncEncryptingSerializer(writer, inner).set_async_cluster_id_resolver("async")
     assert seen == ["sync", "async"]
+
+
+def test_tasks_whose_serializer_reuses_a_buffer_each_send_their_own_message(
+    writer: Encryptor, reader: Decryptor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    buffer = bytearray()
+
+    def render(message: bytes, _: Any) -> bytearray:
+        buffer[:] = message
+        return buffer
+
+    async def to_late_thread(function: Any, *arguments: Any) -> Any:
+        await asyncio.sleep(0)
+        return function(*arguments)
+
+    async def send_both() -> Any:
+        serialize = AsyncEncryptingSerializer(writer, render)
+        return await asyncio.gather(serialize(b"one", _context()), serialize(b"two", _context()))
+
+    monkeypatch.setattr(asyncio, "to_thread", to_late_thread)
+    values = asyncio.run(send_both())
+    assert [reader.decrypt(value, "orders") for value in values] == [b"one", b"two"]

@@ -11,7 +11,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from strongbox_messages import _inner_serde, forks, secret_file
-from strongbox_messages._arguments import Buffer, Properties, check_inner, check_topic, to_settings
+from strongbox_messages._arguments import (
+    Buffer,
+    Properties,
+    check_inner,
+    check_topic,
+    to_bytes,
+    to_settings,
+)
 from strongbox_messages._serialization import AsyncEncryptingSerializer, EncryptingSerializer
 from strongbox_messages._topic_encryptor import TopicEncryptor
 from strongbox_messages.custody import build
@@ -69,7 +76,8 @@ class Encryptor:
         encryptor = self._for_topic(topic)
         if value is None or encryptor.has_current_session():
             return encryptor.encrypt(value)
-        return await asyncio.to_thread(encryptor.encrypt, value)
+        # Copied first: another task may reuse the buffer before the thread reads it.
+        return await asyncio.to_thread(encryptor.encrypt, to_bytes(value))
 
     def for_topic(
         self, topic: str, inner: Callable[[Any], bytes | None] | None = None
