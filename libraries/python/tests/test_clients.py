@@ -196,3 +196,16 @@ def test_tasks_whose_serializer_reuses_a_buffer_each_send_their_own_message(
     monkeypatch.setattr(asyncio, "to_thread", to_late_thread)
     values = asyncio.run(send_both())
     assert [reader.decrypt(value, "orders") for value in values] == [b"one", b"two"]
+
+
+def test_synchronous_deserializer_returns_an_awaitable_message_unchanged(
+    writer: Encryptor, reader: Decryptor
+) -> None:
+    class Model:
+        def __await__(self) -> Any:
+            return _decode(b"awaited", None).__await__()
+
+    value, model = writer.encrypt(b"order", "orders"), Model()
+    assert reader.deserializer(lambda *_: model)(value, _context()) is model
+    deserialize = AsyncDecryptingDeserializer(reader, lambda *_: model)
+    assert asyncio.run(deserialize(value, _context())) == "awaited"

@@ -7,6 +7,7 @@ replaced by one with only facts that do not come from the message.
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -66,17 +67,22 @@ def deserialize(
     message: bytes,
     context: Any,
     advise: Callable[[], str] = str,
+    is_awaited: bool = False,
 ) -> Any:
     """Return what a deserializer makes of a decrypted message, or a coroutine that returns it.
 
     :param advise: returns text to append to an error.
+    :param is_awaited: whether the caller is asynchronous. Otherwise only coroutines and futures
+        count as pending, as a finished message can be awaitable too, such as the model of an ORM.
     """
     try:
         value = inner(message, context)
     except Exception as error:
         failure = _without_plaintext(error, topic, "deserializer", advise())
     else:
-        if inspect.isawaitable(value):
+        if inspect.isawaitable(value) and (
+            is_awaited or inspect.iscoroutine(value) or asyncio.isfuture(value)
+        ):
             return _await_value(value, topic, _is_null(message), advise)
         if value is not None or _is_null(message):
             return value

@@ -145,7 +145,7 @@ class _Deserializer(_Wrapper):
             raise StoppedError(str(error)) from None
         return topic
 
-    def _call_inner(self, message: bytes | None, context: Any) -> Any:
+    def _call_inner(self, message: bytes | None, context: Any, is_awaited: bool = False) -> Any:
         """Deserialize a message, with only the record headers that the settings list."""
         if message is None or self._inner is None:
             return message
@@ -156,7 +156,9 @@ class _Deserializer(_Wrapper):
         context.headers = [(name, value) for name, value in headers if name in topic.headers]
         advise = partial(_describe_removed_headers, headers, topic)
         try:
-            return _inner_serde.deserialize(self._inner, context.topic, message, context, advise)
+            return _inner_serde.deserialize(
+                self._inner, context.topic, message, context, advise, is_awaited
+            )
         finally:
             del message  # error trackers record local variables
 
@@ -198,7 +200,9 @@ class AsyncDecryptingDeserializer(_Deserializer):
     async def __call__(self, value: Any, context: Any = None) -> Any:
         """Return the message, or None for a tombstone."""
         topic = self._check_topic(context)
-        result = self._call_inner(await self._decryptor.decrypt_async(value, topic), context)
+        result = self._call_inner(
+            await self._decryptor.decrypt_async(value, topic), context, is_awaited=True
+        )
         return await result if inspect.iscoroutine(result) else result
 
 
