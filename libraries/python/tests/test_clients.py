@@ -114,6 +114,7 @@ def test_asynchronous_serializers_are_awaited_also_for_a_tombstone(
 ) -> None:
     pairs = [
         (writer.serializer(_encode), reader.deserializer(_decode)),
+        (EncryptingSerializer(writer, _encode), DecryptingDeserializer(reader, _decode)),
         (
             AsyncEncryptingSerializer(writer, StringSerializer()),
             AsyncDecryptingDeserializer(reader, StringDeserializer()),

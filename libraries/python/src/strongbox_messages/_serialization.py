@@ -31,6 +31,7 @@ class _Wrapper:
     def __init__(self, inner: Inner | None) -> None:
         check_inner(inner, "value", "context")
         self._inner = inner
+        self._is_inner_async = _inner_serde.is_async(inner)
         self._has_warned_of_keys = False
 
     def set_cluster_id_resolver(self, resolver: object) -> None:
@@ -96,6 +97,8 @@ class EncryptingSerializer(_Serializer):
                 value = _inner_serde.serialize(self._inner, topic, value, context)
                 if inspect.iscoroutine(value):
                     return self._encrypt_awaited(value, topic)
+            elif self._is_inner_async:  # the caller awaits a tombstone too
+                return self._encryptor.encrypt_async(value, topic)
             return self._encryptor.encrypt(value, topic)
         finally:
             del value  # error trackers record local variables
@@ -182,6 +185,8 @@ class DecryptingDeserializer(_Deserializer):
         `StoppedError` for a topic that the settings do not cover.
         """
         topic = self._check_topic(context)
+        if value is None and self._is_inner_async:  # the caller awaits a tombstone too
+            return self._decryptor.decrypt_async(None, topic)
         return self._call_inner(self._decryptor.decrypt(value, topic), context)
 
 
