@@ -82,7 +82,8 @@ def test_inner_deserializers_failure_names_the_removed_headers(
         deserialize(value, SerializationContext("orders", MessageField.VALUE, headers))
     assert str(raised.value).endswith(
         r"headers '__value_schema_id', 'a\nb' were removed before the call: if the deserializer "
-        "needs one, list it in strongbox.headers.orders"
+        "needs one, list it in strongbox.headers.orders, unless it chooses a class to load, as "
+        "brokers can forge headers"
     )
     assert CANARY not in str(raised.value)
     with pytest.raises(ValueError) as raised:

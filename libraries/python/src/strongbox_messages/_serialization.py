@@ -218,5 +218,6 @@ def _describe_removed_headers(headers: list[tuple[str, Any]], topic: TopicDecryp
     names = ", ".join(ascii(name[:_MAX_HEADER_NAME]) for name in removed[:_MAX_NAMED_HEADERS])
     return (
         f". The record headers {names} were removed before the call: if the deserializer needs "
-        f"one, list it in strongbox.headers.{topic.origin}"
+        f"one, list it in strongbox.headers.{topic.origin}, unless it chooses a class to load, "
+        "as brokers can forge headers"
     )

@@ -139,7 +139,8 @@ public class Decryptor {
         }
         return String.format(
                 ". The record headers %s were removed before the call: if the deserializer needs "
-                        + "one, list it in %s%s",
+                        + "one, list it in %s%s, unless it chooses a class to load, as brokers "
+                        + "can forge headers",
                 names, PropertyNames.TOPIC_HEADERS, settings.renamed.getOrDefault(topic, topic));
     }
 

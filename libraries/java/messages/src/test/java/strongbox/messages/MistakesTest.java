@@ -45,7 +45,8 @@ class MistakesTest {
         Headers headers = new RecordHeaders().add("schema\n", null).add("trace", null);
         String expected =
                 "headers 'schema?' were removed before the call: if the deserializer needs one, "
-                        + "list it in strongbox.headers.orders";
+                        + "list it in strongbox.headers.orders, unless it chooses a class to load, "
+                        + "as brokers can forge headers";
         DecryptingDeserializer<Object> failing = new DecryptingDeserializer<>();
         DecryptingDeserializer<Object> silent = new DecryptingDeserializer<>((topic, data) -> null);
         EncryptingConverter converter = new EncryptingConverter();
