@@ -43,7 +43,8 @@ def check_age_identity(file: str, content: bytes, properties: str) -> str:
                 f"add the identity of one of its recipients ({recipients}) to that file, or ask "
                 "the cluster's operator to list yours in messages_age_recipients",
             )
-    return f"the age identity opens {', '.join(f'age:{key}' for key in recipients_by_key)}"
+    keys = ", ".join(f"age:{key}" for key in recipients_by_key)
+    return f"the age identity is a current recipient of {keys}"
 
 
 def _parse_identities(file: str, content: bytes) -> list[bytes]:
@@ -63,7 +64,7 @@ def _parse_identities(file: str, content: bytes) -> list[bytes]:
 def _decode_bech32(text: str, prefix: str) -> bytes:
     """Return the 32 bytes of an age key (BIP 173); empty if the text is not a valid one."""
     match = re.fullmatch(f"{prefix}1([{_BECH32_ALPHABET}]{{58}})", text.lower())
-    if not match:
+    if not match or text not in (text.lower(), text.upper()):
         return b""
     digits = [_BECH32_ALPHABET.index(letter) for letter in match[1]]
     expanded = [ord(it) >> 5 for it in prefix] + [0] + [ord(it) & 31 for it in prefix]

@@ -34,7 +34,7 @@ from typing import TypeVar, cast
 from strongbox.protocol.connection import PARTIAL_CHAIN, exchange_frame, in_memory_pem_path
 from strongbox.protocol.kafka_api import HEARTBEAT, ProtocolError, metadata_request, parse_metadata
 from strongbox.protocol.scram import REFUSED, sasl_handshake, scram_login
-from strongbox.roles.clients.standalone._age_identity import check_age_identity
+from strongbox.roles.clients.standalone._age_identity import RECIPIENTS_COMMENT, check_age_identity
 from strongbox.roles.clients.standalone.check_key_exchange import (
     check_client_hybrid_support,
     python_lacks_hybrid_error,
@@ -193,7 +193,10 @@ def check_message_encryption_files(path: Path) -> str:
             if "ca.file" not in name and is_world_accessible(value):
                 what = f"everybody on this machine can read {value}"
                 raise ClientSetupError(what, f"chmod o= '{value}'")
-    if file := settings.get("strongbox.age.identity.file"):
+    file = settings.get("strongbox.age.identity.file")
+    if not file and RECIPIENTS_COMMENT.encode() in data:
+        return "its files exist; the age identity was NOT compared: set strongbox.age.identity.file"
+    if file:
         content = read_file_or_suggest_fix(Path(file))
         return f"its files exist; {check_age_identity(file, content, data.decode('utf-8-sig'))}"
     return "its files exist"

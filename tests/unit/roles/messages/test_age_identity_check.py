@@ -31,7 +31,7 @@ def test_check_py_reports_whether_the_age_identity_opens_the_topics(site, monkey
         assert not re.search(r"AGE-SECRET-KEY-1\w", output)
         return re.search(r"(?m)^.*messages.properties.*$", output)[0]
 
-    right, opens = identity.read_text(), "the age identity opens age:orders"
+    right, opens = identity.read_text(), "the age identity is a current recipient of age:orders"
     assert result().startswith("ok") and result().endswith(opens)
     age.create_identity(site.folder / "other.age")
     other = (site.folder / "other.age").read_text()
@@ -39,7 +39,8 @@ def test_check_py_reports_whether_the_age_identity_opens_the_topics(site, monkey
     assert re.match("FAIL.*cannot decrypt records of the key age:orders", result())
     identity.write_text((other + right).replace("\n", "\r\n"), "utf-16")
     assert result().endswith(opens)
-    for damaged in ("", right[:-2] + "QP"[right[-2] == "Q"], "age1" + "q" * 58):
+    mixed_case = right.replace("AGE-SECRET-KEY", "Age-Secret-Key")
+    for damaged in ("", right[:-2] + "QP"[right[-2] == "Q"], "age1" + "q" * 58, mixed_case):
         identity.write_text(damaged)
         assert re.match("FAIL.*is not a valid age identity", result())
 
@@ -52,5 +53,8 @@ def test_check_py_reports_whether_the_age_identity_opens_the_topics(site, monkey
     monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.asymmetric.x25519", None)
     assert result().endswith(opens)
     settings = bundle / "messages.properties"
-    settings.write_text(re.sub("(?m)^#.*", "", settings.read_text()))
+    issued = settings.read_text()
+    settings.write_text(re.sub("(?m)^strongbox.age.identity.file.*", "", issued))
+    assert "NOT compared: set strongbox.age.identity.file" in result()
+    settings.write_text(re.sub("(?m)^#.*", "", issued))
     assert "NOT compared, as the file names no recipients" in result()
