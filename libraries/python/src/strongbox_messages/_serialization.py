@@ -173,7 +173,11 @@ class DecryptingDeserializer(_Deserializer):
 
         decryptor = Decryptor("messages.properties")
         deserializer = DecryptingDeserializer(decryptor, StringDeserializer())
+        config["enable.auto.offset.store"] = False
         consumer = DeserializingConsumer({**config, "value.deserializer": deserializer})
+
+    Call ``consumer.store_offsets(record)`` after processing. By default the client stores an offset
+    before decryption, so each `StoppedError` can skip a good record.
 
     :param inner: turns ``(bytes, context)`` into a message; omit it to get bytes. It never sees a
         tombstone (None), and only the record headers in ``strongbox.headers``, as brokers can
@@ -198,6 +202,9 @@ class AsyncDecryptingDeserializer(_Deserializer):
         avro = await AsyncAvroDeserializer(registry)
         deserializer = AsyncDecryptingDeserializer(Decryptor("messages.properties"), avro)
         consumer = await AsyncDeserializingConsumer({**config, "value.deserializer": deserializer})
+
+    Store offsets as for `DecryptingDeserializer`. Read with ``poll``: one refused record makes
+    ``consume`` lose its whole batch.
 
     :param inner: may be synchronous or asynchronous.
     """
