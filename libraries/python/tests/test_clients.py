@@ -114,6 +114,7 @@ def test_asynchronous_serializers_are_awaited_also_for_a_tombstone(
 ) -> None:
     pairs = [
         (writer.serializer(_encode), reader.deserializer(_decode)),
+        (EncryptingSerializer(writer, _encode), DecryptingDeserializer(reader, _decode)),
         (
             AsyncEncryptingSerializer(writer, StringSerializer()),
             AsyncDecryptingDeserializer(reader, StringDeserializer()),
@@ -174,3 +175,38 @@ def test_clients_cluster_id_resolver_reaches_the_inner_serializer(writer: Encryp
         EncryptingSerializer(writer, inner).set_cluster_id_resolver("sync")
         AsyncEncryptingSerializer(writer, inner).set_async_cluster_id_resolver("async")
     assert seen == ["sync", "async"]
+
+
+def test_tasks_whose_serializer_reuses_a_buffer_each_send_their_own_message(
+    writer: Encryptor, reader: Decryptor, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    buffer = bytearray()
+
+    def render(message: bytes, _: Any) -> bytearray:
+        buffer[:] = message
+        return buffer
+
+    async def to_late_thread(function: Any, *arguments: Any) -> Any:
+        await asyncio.sleep(0)
+        return function(*arguments)
+
+    async def send_both() -> Any:
+        serialize = AsyncEncryptingSerializer(writer, render)
+        return await asyncio.gather(serialize(b"one", _context()), serialize(b"two", _context()))
+
+    monkeypatch.setattr(asyncio, "to_thread", to_late_thread)
+    values = asyncio.run(send_both())
+    assert [reader.decrypt(value, "orders") for value in values] == [b"one", b"two"]
+
+
+def test_synchronous_deserializer_returns_an_awaitable_message_unchanged(
+    writer: Encryptor, reader: Decryptor
+) -> None:
+    class Model:
+        def __await__(self) -> Any:
+            return _decode(b"awaited", None).__await__()
+
+    value, model = writer.encrypt(b"order", "orders"), Model()
+    assert reader.deserializer(lambda *_: model)(value, _context()) is model
+    deserialize = AsyncDecryptingDeserializer(reader, lambda *_: model)
+    assert asyncio.run(deserialize(value, _context())) == "awaited"

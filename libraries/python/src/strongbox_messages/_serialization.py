@@ -31,6 +31,7 @@ class _Wrapper:
     def __init__(self, inner: Inner | None) -> None:
         check_inner(inner, "value", "context")
         self._inner = inner
+        self._is_inner_async = _inner_serde.is_async(inner)
         self._has_warned_of_keys = False
 
     def set_cluster_id_resolver(self, resolver: object) -> None:
@@ -96,6 +97,8 @@ class EncryptingSerializer(_Serializer):
                 value = _inner_serde.serialize(self._inner, topic, value, context)
                 if inspect.iscoroutine(value):
                     return self._encrypt_awaited(value, topic)
+            elif self._is_inner_async:  # the caller awaits a tombstone too
+                return self._encryptor.encrypt_async(value, topic)
             return self._encryptor.encrypt(value, topic)
         finally:
             del value  # error trackers record local variables
@@ -145,7 +148,7 @@ class _Deserializer(_Wrapper):
             raise StoppedError(str(error)) from None
         return topic
 
-    def _call_inner(self, message: bytes | None, context: Any) -> Any:
+    def _call_inner(self, message: bytes | None, context: Any, is_awaited: bool = False) -> Any:
         """Deserialize a message, with only the record headers that the settings list."""
         if message is None or self._inner is None:
             return message
@@ -156,7 +159,9 @@ class _Deserializer(_Wrapper):
         context.headers = [(name, value) for name, value in headers if name in topic.headers]
         advise = partial(_describe_removed_headers, headers, topic)
         try:
-            return _inner_serde.deserialize(self._inner, context.topic, message, context, advise)
+            return _inner_serde.deserialize(
+                self._inner, context.topic, message, context, advise, is_awaited
+            )
         finally:
             del message  # error trackers record local variables
 
@@ -168,7 +173,11 @@ class DecryptingDeserializer(_Deserializer):
 
         decryptor = Decryptor("messages.properties")
         deserializer = DecryptingDeserializer(decryptor, StringDeserializer())
+        config["enable.auto.offset.store"] = False
         consumer = DeserializingConsumer({**config, "value.deserializer": deserializer})
+
+    Call ``consumer.store_offsets(record)`` after processing. By default the client stores an offset
+    before decryption, so each `StoppedError` can skip a good record.
 
     :param inner: turns ``(bytes, context)`` into a message; omit it to get bytes. It never sees a
         tombstone (None), and only the record headers in ``strongbox.headers``, as brokers can
@@ -180,6 +189,8 @@ class DecryptingDeserializer(_Deserializer):
         `StoppedError` for a topic that the settings do not cover.
         """
         topic = self._check_topic(context)
+        if value is None and self._is_inner_async:  # the caller awaits a tombstone too
+            return self._decryptor.decrypt_async(None, topic)
         return self._call_inner(self._decryptor.decrypt(value, topic), context)
 
 
@@ -192,13 +203,18 @@ class AsyncDecryptingDeserializer(_Deserializer):
         deserializer = AsyncDecryptingDeserializer(Decryptor("messages.properties"), avro)
         consumer = await AsyncDeserializingConsumer({**config, "value.deserializer": deserializer})
 
+    Store offsets as for `DecryptingDeserializer`. Read with ``poll``: one refused record makes
+    ``consume`` lose its whole batch.
+
     :param inner: may be synchronous or asynchronous.
     """
 
     async def __call__(self, value: Any, context: Any = None) -> Any:
         """Return the message, or None for a tombstone."""
         topic = self._check_topic(context)
-        result = self._call_inner(await self._decryptor.decrypt_async(value, topic), context)
+        result = self._call_inner(
+            await self._decryptor.decrypt_async(value, topic), context, is_awaited=True
+        )
         return await result if inspect.iscoroutine(result) else result
 
 
@@ -209,5 +225,6 @@ def _describe_removed_headers(headers: list[tuple[str, Any]], topic: TopicDecryp
     names = ", ".join(ascii(name[:_MAX_HEADER_NAME]) for name in removed[:_MAX_NAMED_HEADERS])
     return (
         f". The record headers {names} were removed before the call: if the deserializer needs "
-        f"one, list it in strongbox.headers.{topic.origin}"
+        f"one, list it in strongbox.headers.{topic.origin}, unless it chooses a class to load, "
+        "as brokers can forge headers"
     )
