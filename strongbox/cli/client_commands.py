@@ -45,6 +45,7 @@ from strongbox.roles.clients.delivery import (
 )
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.tls.crypto_assets import find_record_problem
+from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.tls.pki.issued_client_certs import (
     OWN_KEY,
@@ -364,34 +365,48 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
             click.echo(f"{item.principal}: is revoked, so it is not renewed")
         elif refusal := _find_refusal(item, issuer):
             failures.append(f"{item.principal}: {refusal}")
-        elif issuer.records.is_listed(item) or _grants_nothing_new(item, cluster, issuer.now):
+        elif issuer.records.is_listed(item) or _grants_nothing_new(
+            item, cluster, issuer, options["days"]
+        ):
             selected.append(item)
         else:
             unlisted.append(item.bundle_name)
     if unlisted:
         failures.append(
             f"{abbreviate(unlisted)}: not renewed, as {issuer.records.anchor} does not list the "
-            "records of an earlier release yet, and these have no valid certificate of the "
-            f"recorded lifetime: run `{SIGN}` once, check its list, and run this again"
+            "records of an earlier release yet, and these have no valid certificate of the same "
+            f"kind and lifetime: run `{SIGN}` once, check its list, and run this again"
         )
     _renew_each(cluster, inventory, selected, options, failures)
 
 
-def _grants_nothing_new(item: ClientIdentity, cluster: Cluster, now: datetime.datetime) -> bool:
+def _grants_nothing_new(
+    item: ClientIdentity, cluster: Cluster, issuer: ClientCertIssuer, given_days: int | None
+) -> bool:
     """Return whether the renewal of an unlisted record is safe even if the record is forged.
 
     Either the inventory says that its bundle has no certificate, or the CA's signature shows that
-    the client has a valid one, of the same lifetime. `_find_refusal` has verified that signature.
+    the client has a valid one, of the same subject and lifetime. `_find_refusal` has verified that
+    signature.
+
+    :param given_days: the lifetime that the operator chose, which replaces the record's.
     """
+    listeners = cluster.kafka.client_listeners if cluster.kafka else ()
     if not item.has_certificate:
-        listeners = cluster.kafka.client_listeners if cluster.kafka else ()
         without_certificate = {
             it.name for it in listeners if not it.certificate or (it.issuers and not it.login)
         }
         return not item.operator and item.listener in without_certificate
+    # A host's certificate is public, and comes from the same CA as an operator's.
+    has_login = any(it.login for it in listeners if it.name == item.listener)
+    of_application = certificate_profiles.user if has_login else certificate_profiles.client
+    make_spec = certificate_profiles.operator if item.operator else of_application
+    if item.certificate.subject != make_spec(cluster.name, item.name).subject:
+        return False
     expiry = item.certificate.not_valid_after_utc
     lifetime = expiry - item.certificate.not_valid_before_utc
-    return now < expiry and (item.told.days or 0) <= lifetime.days
+    is_no_longer = (item.told.days or issuer.lifetime.days) <= lifetime.days
+    return issuer.now < expiry and (bool(given_days) or is_no_longer)
 
 
 def _renew_due(

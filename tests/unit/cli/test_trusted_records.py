@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.cli.common import load_cluster_for_cli
 from strongbox.roles.clients import delivery
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
+from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, revoked_certificates
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from tests.unit.ca_directory import load, snapshot
 from tests.unit.cli.client_support import site as site
@@ -168,13 +169,36 @@ def test_all_renews_an_earlier_releases_valid_certificates(delivered):
     assert not RECORDS.is_complete
 
 
-@pytest.mark.parametrize("doubt", ["expired", "longer lifetime", "no certificate"])
+def test_all_takes_no_hosts_certificate_for_an_operators(delivered):
+    as_earlier_release()
+    (record,) = issued_client_certs.load_issued_cert_records(CA)
+    settings = load_cluster_for_cli("cluster.py").any_host.tls
+    issuer = ClientCertIssuer.from_settings(settings, "payments")
+    of_broker = issuer.issue(certificate_profiles.broker_internal("payments", "admin"))
+    issued_client_certs.save_issued_cert_record(
+        CA, replace(record, certificate=of_broker.certificate)
+    )
+    refuses(delivered, "admin@operators: not renewed", ["--all"])
+
+
+def test_all_takes_a_given_lifetime_in_place_of_an_unproven_one(delivered):
+    as_earlier_release()
+    edit("days: 30", "days: 825")
+    assert "1 bundle renewed" in run(delivered, "clients", "renew", "--all", "--days", "40")
+    assert "days: 40\n" in RECORD.read_text()
+
+
+@pytest.mark.parametrize(
+    "doubt", ["expired", "longer lifetime", "default lifetime", "no certificate"]
+)
 def test_all_renews_an_unproven_record_only_after_its_review(delivered, monkeypatch, doubt):
     as_earlier_release()
     if doubt == "expired":
         let_days_pass(monkeypatch, 31)
     elif doubt == "longer lifetime":
         edit("days: 30", "days: 825")
+    elif doubt == "default lifetime":
+        edit("days: 30\n", "")
     else:  # as a bundle for SCRAM has it
         (record,) = issued_client_certs.load_issued_cert_records(CA)
         forged = replace(record, certificate=record.trusts[0])
@@ -186,11 +210,12 @@ def test_all_renews_an_unproven_record_only_after_its_review(delivered, monkeypa
     assert "1 bundle renewed" in run(delivered, "clients", "renew", "--all")
 
 
-def test_all_renews_an_earlier_releases_bundle_without_a_certificate(site):
+@pytest.mark.parametrize("auth", ["scram", "certificate+scram"])
+def test_all_renews_an_earlier_releases_bundle_with_a_password(site, auth):
     (password := Path("password")).touch(0o600)
     password.write_text("a long enough password for SCRAM")
     site.write(
-        kafka_listeners={"PARTNERS": {"port": 9096, "auth": "scram"}},
+        kafka_listeners={"PARTNERS": {"port": 9096, "auth": auth}},
         kafka_users={"shop": {"sha512_file": str(password)}},
     )
     run(site, "clients", "issue", "shop", "--listener", "PARTNERS")
