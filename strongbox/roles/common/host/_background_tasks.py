@@ -31,7 +31,7 @@ class TaskState:
 
 @dataclass(frozen=True)
 class HostTasks:
-    """:param without_report: the running services that report no thread."""
+    """:param without_report: the running services that report no task."""
 
     tasks: tuple[TaskState, ...] = ()
     without_report: tuple[str, ...] = ()
@@ -47,7 +47,11 @@ def probe_background_tasks() -> HostTasks:
             if not threads:
                 without_report.append(unit)
     for service, unit in _PERIODIC_UNITS.items():
-        tasks += _read_periodic_units(service, unit)
+        states = _read_periodic_units(service, unit)
+        if states and _is_of_earlier_release(unit):
+            without_report.append(service)
+        else:
+            tasks += states
     return HostTasks(tuple(tasks), tuple(without_report))
 
 
@@ -72,6 +76,12 @@ def _read_periodic_units(service: str, unit: str) -> list[TaskState]:
         TaskState(name, "", int(min(running_s, _read_success_age(name))))
         for name in (unit, *instances)
     ]
+
+
+def _is_of_earlier_release(unit: str) -> bool:
+    """Return whether a timer's unit is installed, but lacks the command that records a success."""
+    found = read_unit_properties(unit, "ExecStart", "ExecStartPost")
+    return bool(found.get("ExecStart")) and not found.get("ExecStartPost")
 
 
 def _read_success_age(unit: str) -> float:

@@ -21,12 +21,15 @@ def host(monkeypatch, tmp_path):
         for unit in ("host-audit-keep", _FURTHER, "host-metrics-look")
     }
     started = dict.fromkeys(("kafka", "host-audit", "host-metrics"), _NOW - 86_400)
+    outdated = set()
 
     def read_properties(unit, *_):
         return {
             "ActiveState": "active" if unit in started else "inactive",
             "ActiveEnterTimestampMonotonic": str(started.get(unit, 0) * 10**6),
             "Wants": f"{_FURTHER}.service",
+            "ExecStart": "{ path=/usr/bin/python3 }",
+            **({} if unit in outdated else {"ExecStartPost": "{ path=/bin/sh }"}),
         }
 
     (tmp_path / "uptime").write_text(f"{_NOW}.50 7.00\n")
@@ -37,7 +40,7 @@ def host(monkeypatch, tmp_path):
         "Path": lambda path: tmp_path / Path(path).name,
     }.items():
         monkeypatch.setattr(_background_tasks, name, value)
-    return SimpleNamespace(files=files, started=started)
+    return SimpleNamespace(files=files, started=started, outdated=outdated)
 
 
 def check():
@@ -81,6 +84,14 @@ def test_a_service_that_reports_no_task_is_unknown(host):
     host.started["kafka-connect"] = 0
     (line,) = check().unclear
     assert line.startswith("kafka-connect reports no background task")
+
+
+def test_a_timer_of_an_earlier_release_is_unknown(host):
+    del host.files["host-metrics-look", "succeeded"]
+    host.outdated.add("host-metrics-look")
+    result = check()
+    (line,) = result.unclear
+    assert not result.wrong and line.startswith("host-metrics reports no background task")
 
 
 def test_a_host_without_running_services_does_not_pass(host):
