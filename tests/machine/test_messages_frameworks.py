@@ -170,6 +170,11 @@ def test_examples_of_the_readmes_send_a_record_from_python_to_java(java, broker,
     (folder / "ReadOrders.java").write_text(example("java"))
     run_for_output(sys.executable, "-c", example("python"), cwd=folder)
     assert "hello" in run_for_output(*java, "ReadOrders.java", cwd=folder).splitlines()
+    (folder / "ReadOrders.java").write_text(example("java").replace("Seconds(60)", "Seconds(0)"))
+    empty = subprocess.run(
+        [*java, "ReadOrders.java"], cwd=folder, capture_output=True, text=True, check=False
+    )
+    assert empty.returncode == 1 and "no new record" in empty.stderr
 
 
 def test_spring_sends_bad_records_to_dead_letter_topics_without_leaking_plaintext(run, folder):

@@ -82,6 +82,15 @@ def test_example_without_a_cluster_encrypts_and_decrypts(answers: dict[str, str]
 
 
 def test_readme_example_runs(answers: dict[str, str]) -> None:
+    lines = Path("messages.properties").read_text().splitlines(keepends=True)
+    # As in real bundles, each file lacks the settings of the other role.
+    for bundle, omitted in (
+        ("payments", r"writers\.|age\.identity"),
+        ("billing", r"writer\b|age\.rec"),
+    ):
+        Path(bundle).mkdir()
+        kept = [line for line in lines if not re.match(rf"strongbox\.({omitted})", line)]
+        Path(bundle, "messages.properties").write_text("".join(kept))
     printed: list[Any] = []
     _run('properties").decrypt(', printed.append)
     assert printed == [b"hello"]

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from confluent_kafka.serialization import MessageField, SerializationContext, StringSerializer
-from conftest import Properties
+from conftest import Properties, Service
 
 from strongbox_messages import (
     DecryptingDeserializer,
@@ -18,6 +18,7 @@ from strongbox_messages import (
     Decryptor,
     EncryptingSerializer,
     Encryptor,
+    KeyUnavailableError,
     SettingsError,
     load_properties,
 )
@@ -48,6 +49,11 @@ WRONG_ARGUMENTS: list[tuple[Callable[[Any, Any], Any], str]] = [
     (lambda w, r: r.deserializer()(b"", "orders"), "context must name the topic"),
     (lambda w, r: EncryptingSerializer(StringSerializer()), "encryptor must be an Encryptor"),
     (lambda w, r: DecryptingDeserializer(w), "decryptor must be a Decryptor, not Encryptor"),
+    (lambda w, r: EncryptingSerializer(type(w)), "not the class Encryptor: write"),
+    (lambda w, r: DecryptingDeserializer(type(r)), "not the class Decryptor: write"),
+    (lambda w, r: w(CANARY, CONTEXT), r"not callable: .*EncryptingSerializer\(encryptor"),
+    (lambda w, r: r(CANARY, CONTEXT), r"not callable: .*DecryptingDeserializer\(decryptor"),
+    (lambda w, r: EncryptingSerializer(w, w), "inner must be a callable.*not Encryptor"),
 ]
 
 
@@ -118,3 +124,50 @@ def test_use_for_record_keys_is_warned_of_once(
         assert serialize(b"key", SerializationContext("orders", MessageField.KEY))
     (warning,) = caplog.messages
     assert "partitioning and compaction will break" in warning
+
+
+def test_settings_of_the_other_role_are_named(properties: Properties) -> None:
+    def without(*names: str) -> Properties:
+        return {name: value for name, value in properties.items() if name not in names}
+
+    with pytest.raises(SettingsError, match="these are a reader's settings"):
+        Encryptor(without("strongbox.writer", "strongbox.writer.key.file"))
+    with pytest.raises(SettingsError, match="these are a writer's settings"):
+        Decryptor(without("strongbox.writers.orders", "strongbox.age.identity.file"))
+
+
+@pytest.mark.parametrize("create", [Encryptor, Decryptor])
+@pytest.mark.parametrize(
+    "names",
+    ["bootstrap.servers", "strongbox.settings.file value.serializer", "spring.kafka.client-id"],
+)
+def test_connection_settings_get_the_name_of_the_right_file(create: Any, names: str) -> None:
+    with pytest.raises(SettingsError, match=r"use the client bundle's messages\.properties"):
+        create(dict.fromkeys(names.split(), "x"))
+
+
+@pytest.mark.parametrize(
+    ("declared", "on_write", "on_read"),
+    [("orders", SettingsError, SettingsError), ("Erika*", KeyUnavailableError, DecryptionError)],
+)
+def test_invalid_topic_is_not_quoted(
+    properties: Properties, declared: str, on_write: type[Exception], on_read: type[Exception]
+) -> None:
+    for family in ("strongbox.keys.", "strongbox.writers."):
+        properties[family + declared] = properties[family + "orders"]
+    for call, kind in (
+        (Encryptor(properties).encrypt, on_write),
+        (Decryptor(properties).decrypt, on_read),
+    ):
+        with pytest.raises(kind, match=r"not a valid topic name|invalid name") as raised:
+            call(b"orders", CANARY)
+        assert CANARY not in str(raised.value)
+
+
+def test_with_closes_an_encryptor_and_a_decryptor(properties: Properties, service: Service) -> None:
+    with Encryptor(properties) as encryptor, Decryptor(properties) as decryptor:
+        encrypt = encryptor.for_topic("orders")
+        assert [decryptor.decrypt(encrypt(b"x"), "orders") for _ in range(2)] == [b"x", b"x"]
+        assert service.made == 1 and not decryptor._closing.is_set()
+    assert decryptor._closing.is_set()
+    assert encrypt(b"x") and service.made == 2

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from strongbox_messages import _inner_serde
-from strongbox_messages._arguments import check_inner
+from strongbox_messages._arguments import check_inner, check_instance
 from strongbox_messages._topic_decryptor import TopicDecryptor
 from strongbox_messages.errors import SettingsError, StoppedError
 
@@ -65,11 +65,8 @@ class _Wrapper:
 
 class _Serializer(_Wrapper):
     def __init__(self, encryptor: Encryptor, inner: Inner | None = None) -> None:
-        if not hasattr(encryptor, "encrypt_async"):
-            raise TypeError(
-                f"encryptor must be an Encryptor, not {type(encryptor).__name__}: write "
-                f'{type(self).__name__}(Encryptor("messages.properties"), inner)'
-            )
+        example = f'{type(self).__name__}(Encryptor("messages.properties"), inner)'
+        check_instance(encryptor, "encrypt_async", "encryptor must be an Encryptor", example)
         super().__init__(inner)
         self._encryptor = encryptor
 
@@ -131,11 +128,8 @@ class AsyncEncryptingSerializer(_Serializer):
 
 class _Deserializer(_Wrapper):
     def __init__(self, decryptor: Decryptor, inner: Inner | None = None) -> None:
-        if not hasattr(decryptor, "decrypt_async"):
-            raise TypeError(
-                f"decryptor must be a Decryptor, not {type(decryptor).__name__}: write "
-                f'{type(self).__name__}(Decryptor("messages.properties"), inner)'
-            )
+        example = f'{type(self).__name__}(Decryptor("messages.properties"), inner)'
+        check_instance(decryptor, "decrypt_async", "decryptor must be a Decryptor", example)
         super().__init__(inner)
         self._decryptor = decryptor
 

@@ -111,6 +111,10 @@ class TopicEncryptor:
                 new.next_request_at = old.next_request_at
                 self._session = new
 
+    def end_session(self) -> None:
+        with self._lock:
+            self._session = None
+
     def after_fork(self) -> None:
         self._lock = RLock()
         self.reset()

@@ -7,7 +7,16 @@ from threading import Event
 from typing import Any, overload
 
 from strongbox_messages import _inner_serde, forks
-from strongbox_messages._arguments import Buffer, Properties, check_topic, to_settings
+from strongbox_messages._arguments import (
+    INVALID_TOPIC,
+    Buffer,
+    NotCallable,
+    Properties,
+    check_topic,
+    is_topic_name,
+    quotable_topic,
+    to_settings,
+)
 from strongbox_messages._serialization import AsyncDecryptingDeserializer, DecryptingDeserializer
 from strongbox_messages._topic_decryptor import TopicDecryptor
 from strongbox_messages.by_topic import ALL
@@ -15,7 +24,7 @@ from strongbox_messages.custody import build
 from strongbox_messages.errors import SettingsError
 
 
-class Decryptor:
+class Decryptor(NotCallable):
     """Decrypts the records that a consumer has read, and refuses those that it must not trust.
 
     Example::
@@ -31,9 +40,20 @@ class Decryptor:
     :raises SettingsError: when a setting is missing or invalid.
     """
 
+    _call_advice = (
+        "give confluent-kafka DecryptingDeserializer(decryptor, inner), or call "
+        "decryptor.decrypt(value, topic)"
+    )
+
     def __init__(self, properties: Properties) -> None:
         self._settings = settings = to_settings(properties)
         if not any(settings.writers.values()):
+            if settings.writer and not settings.age_identity_file:
+                raise SettingsError(
+                    "strongbox.writers.TOPIC is missing: these are a writer's settings, which "
+                    "cannot decrypt: use a reader's messages.properties, or ask the cluster's "
+                    "operator to add this application to the topic's readers"
+                )
             raise SettingsError(
                 "strongbox.writers.TOPIC is missing: list the producers whose records this "
                 "reader accepts, as NAME:PUBLICKEY"
@@ -119,6 +139,12 @@ class Decryptor:
         """End every wait for a key service, now and later; each raises `StoppedError`."""
         self._closing.set()
 
+    def __enter__(self) -> Decryptor:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
     def after_fork(self) -> None:
         """Replace the parent's locks in a child process. The library calls this by itself."""
         self._closing = Event()
@@ -133,11 +159,12 @@ class Decryptor:
         origin = settings.renamed.get(topic, topic)
         declared = settings.declaration(origin)
         if not declared.writers:
-            raise SettingsError(settings.why_not("writers", origin))
+            why = settings.why_not("writers", origin) if is_topic_name(topic) else INVALID_TOPIC
+            raise SettingsError(why)
         decryptor = TopicDecryptor(
             domain=settings.domain,
-            topic=topic,
-            origin=origin,
+            topic=quotable_topic(topic),  # a pattern can match an invalid name
+            origin=quotable_topic(origin),
             declared=declared,
             skipped=settings.skipped,
             providers=self._providers,

@@ -190,8 +190,13 @@ load = load_properties  # its former name
 
 def parse(properties: Mapping[str, str]) -> Settings:
     """Return the parsed settings; raise `SettingsError` for an unknown or invalid one."""
+    if not any(map(_is_known, properties)) and not all(n.startswith(_PREFIX) for n in properties):
+        raise SettingsError(
+            "these are not encryption settings: use the client bundle's messages.properties, and "
+            "give the connection's settings to the Kafka client"
+        )
     for name, value in properties.items():
-        if name not in _PLAIN and not any(_named(name, family) for family in _FAMILIES):
+        if not _is_known(name):
             near = difflib.get_close_matches(name, [*_PLAIN, *_in_families(name)], 1)
             hint = f": did you mean {near[0]}?" if near else ": remove it"
             raise SettingsError(f"there is no setting {name}{hint}")
@@ -258,6 +263,10 @@ def parse(properties: Mapping[str, str]) -> Settings:
         vault_secret_id_file=_path(properties, "strongbox.vault.secret.id.file"),
         vault_approle=properties.get("strongbox.vault.approle", "approle"),
     )
+
+
+def _is_known(name: str) -> bool:
+    return name in _PLAIN or any(_named(name, family) for family in _FAMILIES)
 
 
 def _named(name: str, family: str) -> bool:

@@ -12,10 +12,14 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from strongbox_messages import _inner_serde, forks, secret_file
 from strongbox_messages._arguments import (
+    INVALID_TOPIC,
     Buffer,
+    NotCallable,
     Properties,
     check_inner,
     check_topic,
+    is_topic_name,
+    quotable_topic,
     to_bytes,
     to_settings,
 )
@@ -26,7 +30,7 @@ from strongbox_messages.errors import SettingsError
 from strongbox_messages.settings import Key, Settings
 
 
-class Encryptor:
+class Encryptor(NotCallable):
     """Encrypts messages with the keys of their topics, for a producer to send.
 
     Example::
@@ -40,6 +44,11 @@ class Encryptor:
         ``strongbox.*`` settings.
     :raises SettingsError: when a setting is missing or invalid.
     """
+
+    _call_advice = (
+        "give confluent-kafka EncryptingSerializer(encryptor, inner), and aiokafka "
+        "encryptor.for_topic(topic)"
+    )
 
     def __init__(self, properties: Properties) -> None:
         self._settings = to_settings(properties)
@@ -119,6 +128,17 @@ class Encryptor:
         for encryptor in self._topics.copy().values():
             encryptor.reset()
 
+    def close(self) -> None:
+        """Drop the cached data keys. This is optional; a later message requests a new one."""
+        for encryptor in self._topics.copy().values():
+            encryptor.end_session()
+
+    def __enter__(self) -> Encryptor:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
     def after_fork(self) -> None:
         """Begin new sessions in a child process. The library calls this by itself."""
         for encryptor in self._topics.values():
@@ -135,10 +155,12 @@ class Encryptor:
                 if keys
                 else self._settings.why_not("keys", topic)
             )
+            if not is_topic_name(topic):
+                why = INVALID_TOPIC
             raise SettingsError(f"{why}: the record was not sent, as it cannot be encrypted")
         encryptor = TopicEncryptor(
             domain=self._settings.domain,
-            topic=topic,
+            topic=quotable_topic(topic),  # a pattern can match an invalid name
             writer=self._settings.writer,
             signer=self._signer,
             key=keys[0],
@@ -152,6 +174,13 @@ class Encryptor:
 
 
 def _load_signing_key(settings: Settings) -> ec.EllipticCurvePrivateKey:
+    reads = any(settings.writers.values()) or settings.age_identity_file
+    if reads and not settings.writer and not settings.writer_key_file:
+        raise SettingsError(
+            "strongbox.writer is missing: these are a reader's settings, which cannot encrypt: use "
+            "a writer's messages.properties, or ask the cluster's operator to add this application "
+            "to the topic's writers"
+        )
     if not settings.writer or not settings.writer_key_file:
         missing = "strongbox.writer.key.file" if settings.writer else "strongbox.writer"
         raise SettingsError(

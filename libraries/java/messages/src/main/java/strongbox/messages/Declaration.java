@@ -44,8 +44,11 @@ final class Declaration {
     }
 
     private String describeMissing(String family, String name) {
+        if (!TopicNames.isValid(topic)) {
+            return TopicNames.INVALID;
+        }
         return name == null
-                ? family + topic + " is missing"
+                ? family + topic + " is missing (set it, or check the topic's name)"
                 : "topic " + topic + " is excluded by " + family + name + " = " + Settings.NONE;
     }
 

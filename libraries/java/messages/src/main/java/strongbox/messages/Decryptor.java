@@ -28,6 +28,11 @@ import strongbox.messages.custody.Custodian;
  * unavailable, decryption waits without a limit; interrupt the thread to end that.
  */
 public class Decryptor {
+    static final String WRITERS_SETTINGS =
+            "these are a writer's settings, which cannot decrypt: use a reader's "
+                    + "messages.properties, or ask the cluster's operator to add this application "
+                    + "to the topic's readers";
+
     private static final int MAX_NAMED_HEADERS = 10; // in an error; the names come from a broker
     private static final int MAX_HEADER_NAME = 64;
     // Of the subclass, so that both names return the same instance.
@@ -62,10 +67,15 @@ public class Decryptor {
 
     private static List<KeyName> acceptedKeys(Settings settings) {
         if (!settings.readsAnyTopic()) {
-            throw new ConfigException(
-                    PropertyNames.WRITERS
-                            + "TOPIC is missing: list the producers whose records this reader "
-                            + "accepts, as NAME:PUBLICKEY");
+            boolean onlyWrites =
+                    settings.all.containsKey(PropertyNames.WRITER)
+                            && !settings.all.containsKey(PropertyNames.AGE_IDENTITY_FILE);
+            String advice =
+                    onlyWrites
+                            ? WRITERS_SETTINGS
+                            : "list the producers whose records this reader accepts, as "
+                                    + "NAME:PUBLICKEY";
+            throw new ConfigException(PropertyNames.WRITERS + "TOPIC is missing: " + advice);
         }
         settings.renamed.forEach(
                 (mirror, origin) -> {
@@ -141,7 +151,9 @@ public class Decryptor {
                 ". The record headers %s were removed before the call: if the deserializer needs "
                         + "one, list it in %s%s, unless it chooses a class to load, as brokers "
                         + "can forge headers",
-                names, PropertyNames.TOPIC_HEADERS, settings.renamed.getOrDefault(topic, topic));
+                names,
+                PropertyNames.TOPIC_HEADERS,
+                TopicNames.quotable(settings.renamed.getOrDefault(topic, topic)));
     }
 
     /** Returns how many plaintext records {@code strongbox.clear.until} let through, by topic. */
@@ -163,8 +175,8 @@ public class Decryptor {
             throw new StoppedError(config.declared.whyNotRead());
         }
         config.domain = settings.domain;
-        config.topic = topic;
-        config.origin = origin;
+        config.topic = TopicNames.quotable(topic); // a pattern can match an invalid name
+        config.origin = TopicNames.quotable(origin);
         config.skipped = settings.skipped;
         config.providers = providers;
         return new TopicDecryptor(config, clock);

@@ -91,7 +91,8 @@ public final class EncryptingConverter implements Converter, Closeable {
     private byte[] encrypt(String topic, Object value, Supplier<byte[]> convert) {
         InnerSerde.requireConfigured(inner, this);
         if (encryptor == null) {
-            throw new StoppedError(PropertyNames.WRITER + " is missing");
+            throw new StoppedError(
+                    PropertyNames.WRITER + " is missing: " + Encryptor.READERS_SETTINGS);
         }
         byte[] message = InnerFailure.guard(topic, inner, convert);
         if (value != null) {
@@ -103,7 +104,8 @@ public final class EncryptingConverter implements Converter, Closeable {
     private byte[] decrypt(String topic, byte[] value) {
         InnerSerde.requireConfigured(inner, this);
         if (decryptor == null) {
-            throw new StoppedError(PropertyNames.WRITERS + topic + " is missing");
+            String setting = PropertyNames.WRITERS + TopicNames.quotable(topic);
+            throw new StoppedError(setting + " is missing: " + Decryptor.WRITERS_SETTINGS);
         }
         return decryptor.decrypt(value, topic, lifecycle.waiter());
     }

@@ -25,6 +25,11 @@ import strongbox.messages.custody.Custodian;
  * <p>With Kafka's own producer, use {@link EncryptingSerializer}.
  */
 public class Encryptor {
+    static final String READERS_SETTINGS =
+            "these are a reader's settings, which cannot encrypt: use a writer's "
+                    + "messages.properties, or ask the cluster's operator to add this application "
+                    + "to the topic's writers";
+
     private static final Logger LOG = LoggerFactory.getLogger(Encryptor.class);
     // Of the subclass, so that both names return the same instance.
     private static final InstanceCache<Writer> INSTANCES = new InstanceCache<>(Writer::new);
@@ -71,6 +76,11 @@ public class Encryptor {
     }
 
     private static List<KeyName> keysForWriting(Settings settings) {
+        Map<String, String> all = settings.all;
+        boolean reads = settings.readsAnyTopic() || all.containsKey(AGE_IDENTITY_FILE);
+        if (reads && !all.containsKey(WRITER) && !all.containsKey(WRITER_KEY_FILE)) {
+            throw new ConfigException(WRITER + " is missing: " + READERS_SETTINGS);
+        }
         return settings.keys.topics().stream()
                 .flatMap(topic -> settings.keys.of(topic).stream().limit(1))
                 .filter(key -> mayWrite(key, settings))
@@ -142,7 +152,7 @@ public class Encryptor {
         }
         TopicEncryptor.Config config = new TopicEncryptor.Config();
         config.domain = settings.domain;
-        config.topic = topic;
+        config.topic = TopicNames.quotable(topic); // a pattern can match an invalid name
         config.writer = name;
         config.signer = signer;
         config.key = keys.get(0);

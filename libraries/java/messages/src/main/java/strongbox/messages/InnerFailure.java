@@ -164,6 +164,6 @@ final class InnerFailure {
     }
 
     private static String describe(String topic, Object inner) {
-        return "topic " + topic + ": " + inner.getClass().getName();
+        return "topic " + TopicNames.quotable(topic) + ": " + inner.getClass().getName();
     }
 }

@@ -67,6 +67,12 @@ final class Settings {
      */
     Settings(Map<?, ?> properties) {
         all = collectSettings(properties);
+        if (all.isEmpty()) {
+            throw new ConfigException(
+                    DOMAIN
+                            + " is missing: set strongbox.settings.file to the client bundle's "
+                            + "messages.properties, as its client-messages.properties does");
+        }
         domain = requireName(all, DOMAIN);
         keys = parseByTopic(KEYS, Settings::parseKeys);
         writers = parseByTopic(WRITERS, Settings::parseWriters);

@@ -45,7 +45,7 @@ final class SettingsFile {
                         lineNumber,
                         setting
                                 + " is not allowed in strongbox.settings.file: move it to the "
-                                + "client's properties");
+                                + "client's properties, or name the bundle's messages.properties");
             }
             if (settings.put(setting, line.substring(equals + 1).strip()) != null) {
                 throw configError(

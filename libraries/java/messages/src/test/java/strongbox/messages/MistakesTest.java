@@ -5,11 +5,16 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.IOException;
+import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.HashMap;
 import java.util.Map;
+import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.header.internals.RecordHeaders;
 import org.apache.kafka.common.serialization.IntegerDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 import org.apache.kafka.connect.json.JsonConverter;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -32,7 +37,12 @@ class MistakesTest {
     }
 
     private static void assertNames(String expected, Executable call) {
-        String message = assertThrows(RuntimeException.class, call).getMessage();
+        assertNames(RuntimeException.class, expected, call);
+    }
+
+    private static void assertNames(
+            Class<? extends Throwable> type, String expected, Executable call) {
+        String message = assertThrows(type, call).getMessage();
         assertTrue(message.contains(expected), message);
         assertFalse(message.contains(CANARY), message);
     }
@@ -65,6 +75,50 @@ class MistakesTest {
         assertNames(
                 "java.lang.String: check that strongbox.serializer names",
                 () -> serializer.serialize("orders", CANARY));
+    }
+
+    @Test
+    void invalidTopicIsNotQuoted() {
+        String invalid = "not a valid topic name";
+        EncryptingSerializer<String> strings = new EncryptingSerializer<>(new StringSerializer());
+        EncryptingSerializer<String> failing = new EncryptingSerializer<>();
+        strings.configure(properties, false);
+        failing.configure(properties, false);
+        assertNames(ConfigException.class, invalid, () -> strings.serialize(CANARY, "orders"));
+        assertNames("topic (invalid name)", () -> failing.serialize(CANARY, "orders"));
+        assertNames(
+                StoppedError.class, invalid, () -> Decryptor.of(properties).decrypt(value, CANARY));
+
+        properties.put("strongbox.keys.Erika*", properties.get("strongbox.keys.orders"));
+        properties.put("strongbox.writers.Erika*", properties.get("strongbox.writers.orders"));
+        assertNames("(invalid name)", () -> Encryptor.of(properties).encrypt(value, CANARY));
+        assertNames("(invalid name)", () -> Decryptor.of(properties).decrypt(value, CANARY));
+    }
+
+    @Test
+    void settingsOfTheOtherRoleAreNamed() {
+        Map<String, Object> reader = new HashMap<>(properties);
+        reader.remove("strongbox.writer");
+        reader.remove("strongbox.writer.key.file");
+        properties.remove("strongbox.writers.orders");
+        assertNames(ConfigException.class, "a reader's settings", () -> Encryptor.of(reader));
+        assertNames(ConfigException.class, "a writer's settings", () -> Decryptor.of(properties));
+    }
+
+    @Test
+    void connectionSettingsGetTheNameOfTheRightFile() throws IOException {
+        Path file = Files.writeString(folder.resolve("client.properties"), "bootstrap.servers=a:1");
+        String expected = "bundle's messages.properties";
+        assertNames(expected, () -> Encryptor.of(Map.of("bootstrap.servers", "a:1")));
+        assertNames(
+                expected, () -> Encryptor.of(Map.of("strongbox.settings.file", file.toString())));
+    }
+
+    @Test
+    void missingTopicOrFileGetsItsFix() {
+        assertNames("check the topic's name", () -> Encryptor.of(properties).encrypt(value, "o"));
+        properties.put("strongbox.writer.key.file", folder.resolve("absent").toString());
+        assertNames("does not exist: put the file there", () -> Encryptor.of(properties));
     }
 
     @Test

@@ -225,7 +225,9 @@ class ReaderTest {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         StoppedError error =
                 assertThrows(StoppedError.class, () -> reader().decrypt(value, "invoices"));
-        assertEquals("strongbox.writers.invoices is missing", error.getMessage());
+        assertEquals(
+                "strongbox.writers.invoices is missing (set it, or check the topic's name)",
+                error.getMessage());
     }
 
     @Test

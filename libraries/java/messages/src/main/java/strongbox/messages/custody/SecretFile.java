@@ -31,7 +31,12 @@ public final class SecretFile {
             }
             data = file.readNBytes(MAX_BYTES + 1);
         } catch (NoSuchFileException e) {
-            throw new ConfigException(description + " " + path + " does not exist");
+            throw new ConfigException(
+                    description
+                            + " "
+                            + path
+                            + " does not exist: put the file there, or correct its path in the "
+                            + "settings");
         } catch (IOException e) {
             throw new ConfigException(
                     description + " " + path + " cannot be read: check its owner and permissions");
