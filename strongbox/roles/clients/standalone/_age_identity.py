@@ -9,6 +9,7 @@ import re
 import subprocess
 from contextlib import suppress
 
+from strongbox.roles.clients.standalone._not_checked import NotChecked
 from strongbox.roles.clients.standalone.oauth import ClientSetupError
 
 #: Begins a comment in a reader's settings, as in ``# recipients of age:orders: age1…,age1…``.
@@ -29,13 +30,15 @@ def check_age_identity(file: str, content: bytes, properties: str) -> str:
     comment = rf"(?m)^{RECIPIENTS_COMMENT}(\S+): (\S+)"
     recipients_by_key = dict(re.findall(comment, properties))
     if not recipients_by_key:
-        return (
+        return NotChecked(
             "the age identity was NOT compared, as the file names no recipients: ask the cluster's "
             "operator for a new one (`strongbox messages settings NAME`)"
         )
     public_keys = {_derive_public_key(identity) for identity in identities}
     if b"" in public_keys:
-        return "the age identity was NOT compared: install openssl, or Python's cryptography"
+        return NotChecked(
+            "the age identity was NOT compared: install openssl, or Python's cryptography"
+        )
     for key, recipients in recipients_by_key.items():
         if not public_keys & {_decode_bech32(text, "age") for text in recipients.split(",")}:
             raise ClientSetupError(

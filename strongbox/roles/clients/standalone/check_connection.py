@@ -35,6 +35,7 @@ from strongbox.protocol.connection import PARTIAL_CHAIN, exchange_frame, in_memo
 from strongbox.protocol.kafka_api import HEARTBEAT, ProtocolError, metadata_request, parse_metadata
 from strongbox.protocol.scram import REFUSED, sasl_handshake, scram_login
 from strongbox.roles.clients.standalone._age_identity import RECIPIENTS_COMMENT, check_age_identity
+from strongbox.roles.clients.standalone._not_checked import NotChecked
 from strongbox.roles.clients.standalone.check_key_exchange import (
     check_client_hybrid_support,
     python_lacks_hybrid_error,
@@ -195,11 +196,29 @@ def check_message_encryption_files(path: Path) -> str:
                 raise ClientSetupError(what, f"chmod o= '{value}'")
     file = settings.get("strongbox.age.identity.file")
     if not file and RECIPIENTS_COMMENT.encode() in data:
-        return "its files exist; the age identity was NOT compared: set strongbox.age.identity.file"
+        return NotChecked(
+            "its files exist; the age identity was NOT compared: set strongbox.age.identity.file"
+        )
     if file:
         content = read_file_or_suggest_fix(Path(file))
-        return f"its files exist; {check_age_identity(file, content, data.decode('utf-8-sig'))}"
+        result = check_age_identity(file, content, data.decode("utf-8-sig"))
+        summary = f"its files exist; {result}"
+        return NotChecked(summary) if isinstance(result, NotChecked) else summary
     return "its files exist"
+
+
+def _note_unencrypted_topic(path: Path, topic: str) -> None:
+    """Print a note if the valid ``messages.properties`` at *path* has no keys for a topic."""
+    settings = parse_librdkafka_properties(path.read_bytes().decode("utf-8-sig"))
+    origin = settings.get(f"strongbox.renamed.{topic}", topic)
+    # As in the libraries, the topic's own name wins, and then the longest pattern.
+    names = [origin, *(f"{origin[:end]}*" for end in range(len(origin), 0, -1))]
+    keys = next(filter(None, (settings.get(f"strongbox.keys.{name}") for name in names)), "none")
+    if keys == "none":
+        print(
+            f"note  topic {topic} is not one that {path.name} encrypts or decrypts\n"
+            f"      unless it is a plaintext topic, check its name, or {_OPERATOR}"
+        )
 
 
 def load_configured_pem(settings: Mapping[str, str], name: str) -> str:
@@ -742,7 +761,7 @@ def check_group_access(talk: Callable[[bytes], bytes], group: str, allow: Callab
 
 
 def run_and_print_check(what: str, look: Callable[[], Found], remedy: str = "") -> Found | None:
-    """Run the check *look*, print ``ok`` or ``FAIL``, and return its result, or None if it failed.
+    """Run the check *look*, print ``ok``, ``note`` or ``FAIL``, and return its result, or None.
 
     :param remedy: printed in place of the problem's own remedy.
     """
@@ -751,7 +770,8 @@ def run_and_print_check(what: str, look: Callable[[], Found], remedy: str = "") 
     except ClientSetupError as problem:
         print(f"FAIL  {what}: {problem.args[0]}\n      {remedy or problem.args[1]}")
         return None
-    print(f"ok    {what}" + (f": {result}" if isinstance(result, str) else ""))
+    label = "note" if isinstance(result, NotChecked) else "ok"
+    print(f"{label:6}{what}" + (f": {result}" if isinstance(result, str) else ""))
     return result
 
 
@@ -806,6 +826,8 @@ def main() -> int:
         results.append(
             run_and_print_check(str(messages), partial(check_message_encryption_files, messages))
         )
+        if args.topic and results[-1] is not None:
+            _note_unencrypted_topic(messages, args.topic)
 
     def addresses(server: str) -> list[str]:
         answer = send_authenticated_request(settings, context, server, metadata_request([]))

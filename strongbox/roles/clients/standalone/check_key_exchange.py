@@ -16,6 +16,7 @@ from strongbox.protocol.tls_hello import (
     HYBRID_GROUPS,
     probe_key_exchange_group,
 )
+from strongbox.roles.clients.standalone._not_checked import NotChecked
 from strongbox.roles.clients.standalone.oauth import ClientSetupError
 from strongbox.services.host.hybrid_support_probe import program_offers_hybrid_kex
 
@@ -54,11 +55,13 @@ def python_lacks_hybrid_error() -> ClientSetupError:
 def check_client_hybrid_support(is_java: bool) -> str:
     """Say whether the client's own TLS library, which is not Python's, has hybrid key exchange."""
     if not is_java:
-        return f"the listener {_HYBRID_ONLY}: librdkafka needs OpenSSL 3.5 or later (not tested)"
+        return NotChecked(
+            f"the listener {_HYBRID_ONLY}: librdkafka needs OpenSSL 3.5 or later (not tested)"
+        )
     keytool = shutil.which("keytool")
     offers = program_offers_hybrid_kex(keytool, "-printcert", "-sslserver") if keytool else None
     if offers is None:
-        return (
+        return NotChecked(
             f"the listener {_HYBRID_ONLY}: the client needs a Java that has it, such as 25.0.5 "
             "(not tested, as PATH has no working keytool)"
         )

@@ -4,10 +4,13 @@ import ast
 import os
 import re
 import sys
+from functools import partial
 
 import pytest
 from strongbox_messages.custody import age
 
+from strongbox.roles.clients.standalone.check_connection import run_and_print_check
+from strongbox.roles.clients.standalone.check_key_exchange import check_client_hybrid_support
 from tests.unit.roles.clients.check_connection_support import check
 from tests.unit.roles.messages.bundles_support import site
 
@@ -49,12 +52,37 @@ def test_check_py_reports_whether_the_age_identity_opens_the_topics(site, monkey
         patch.setenv("PATH", os.devnull)  # no openssl
         assert result().endswith(opens)
         patch.setitem(sys.modules, "cryptography.hazmat.primitives.asymmetric.x25519", None)
-        assert "NOT compared: install openssl" in result()
+        assert re.match("note  .*NOT compared: install openssl", result())
     monkeypatch.setitem(sys.modules, "cryptography.hazmat.primitives.asymmetric.x25519", None)
     assert result().endswith(opens)
     settings = bundle / "messages.properties"
     issued = settings.read_text()
     settings.write_text(re.sub("(?m)^strongbox.age.identity.file.*", "", issued))
-    assert "NOT compared: set strongbox.age.identity.file" in result()
+    assert re.match("note  .*NOT compared: set strongbox.age.identity.file", result())
     settings.write_text(re.sub("(?m)^#.*", "", issued))
-    assert "NOT compared, as the file names no recipients" in result()
+    assert re.match("note  .*NOT compared, as the file names no recipients", result())
+
+
+def test_check_py_notes_a_topic_that_is_not_encrypted(site):
+    site.client("payments")
+    bundle = site.folder / "clients/payments"
+    client, settings = bundle / "client.properties", bundle / "messages.properties"
+    client.write_text(
+        re.sub(r"(?m)^(bootstrap.servers=).*", r"\g<1>127.0.0.1:1", client.read_text())
+    )
+    settings.write_text(
+        f"{settings.read_text()}strongbox.keys.shop-* = age:orders\n"
+        "strongbox.keys.shop-open* = none\nstrongbox.renamed.dc1.orders = orders\n"
+    )
+    for topic in ("orders", "shop-carts", "dc1.orders", "order", "shop-open-1"):
+        _, output = check(bundle, "--topic", topic)
+        is_noted = f"note  topic {topic} is not one that messages.properties encrypts" in output
+        assert is_noted == (topic in ("order", "shop-open-1"))
+        assert re.findall(r"(?m)^FAIL  (\S+):", output) == ["127.0.0.1:1"]
+
+
+def test_key_exchange_that_was_not_tested_is_not_printed_as_ok(monkeypatch, capsys):
+    monkeypatch.setenv("PATH", os.devnull)  # no keytool
+    for is_java in (True, False):
+        assert run_and_print_check("key exchange", partial(check_client_hybrid_support, is_java))
+        assert re.match("note  key exchange: .*not tested", capsys.readouterr().out)
