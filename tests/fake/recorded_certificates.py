@@ -119,15 +119,14 @@ class Recorded:
             if made is None:
                 there[base] = StoreReport()
                 continue
-            trusted = self.authorities.generations[of.spec.authority][0].certificate
+            cas = self.authorities.generations[of.spec.authority]
+            trusted = "".join(_pem(item.certificate) for item in cas)
             paths = keystores.build_store_paths(base, keystores.StoreType.PEM)
             files |= dict.fromkeys((paths.keystore, paths.truststore), own)
             public = made.key.public_key().public_bytes(
                 Encoding.PEM, PublicFormat.SubjectPublicKeyInfo
             )
-            there[base] = StoreReport(
-                True, _pem(made.certificate), public.decode(), True, _pem(trusted)
-            )
+            there[base] = StoreReport(True, _pem(made.certificate), public.decode(), True, trusted)
         report = HostStoresReport(there, files, [*there])
         if self.revocations:
             report = replace(report, revocations=HostRevocations(self.revocations))
