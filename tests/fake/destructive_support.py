@@ -299,6 +299,10 @@ class DestructiveSite(Site):
         self._issue_from_new_ca(1, 400, 2 * YEAR)
         return self._write_deploy(_RECOVER, "rotate=recover")
 
+    def retired_zookeeper_ca_in_recovery(self):
+        self.retired_zookeeper_ca()
+        return self.replaced_expired_ca()
+
     def readmitted_host(self):
         cas = self.hosts.authorities
         anchor = trust_anchor.locate_anchor(cas.folder, None)

@@ -66,6 +66,9 @@ KINDS = {
     "replaced_expired_ca": Kind(
         "_check_and_print_recovery_plan", "replaces CA clients", "clients-g1.retired"
     ),
+    "retired_zookeeper_ca_in_recovery": Kind(
+        "_check_and_print_recovery_plan", "zookeeper CA is retired", "zookeeper-g1.retired", 2
+    ),
     "readmitted_host": Kind("_report_for_site", "admits a host of that name", "do-the-work"),
     "finalised_migration": Kind("migrate_to_kraft", "finalises the migration", "do-the-work"),
     "finalised_takeover": Kind("adopt", "after this run, ", "do-the-work"),
