@@ -61,13 +61,13 @@ KINDS = {
     "removed_voters": Kind("remove_voters", "remove 91 from the voters", "remove_from_voters"),
     "retired_ca": Kind("_announce_ca_retirement", "retires CA clients g1", "clients-g1.retired"),
     "retired_zookeeper_ca": Kind(
-        "_build_and_print_plan", "zookeeper CA is retired", "zookeeper-g1.retired"
+        "_announce_unused_cas", "zookeeper CA is retired", "zookeeper-g1.retired"
     ),
     "replaced_expired_ca": Kind(
         "_check_and_print_recovery_plan", "replaces CA clients", "clients-g1.retired"
     ),
     "retired_zookeeper_ca_in_recovery": Kind(
-        "_check_and_print_recovery_plan", "zookeeper CA is retired", "zookeeper-g1.retired", 2
+        "_announce_unused_cas", "zookeeper CA is retired", "zookeeper-g1.retired", 2
     ),
     "readmitted_host": Kind("_report_for_site", "admits a host of that name", "do-the-work"),
     "finalised_migration": Kind("migrate_to_kraft", "finalises the migration", "do-the-work"),

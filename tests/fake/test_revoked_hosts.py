@@ -360,7 +360,9 @@ def _remove_workers(cluster, *names):
     return [cluster.leaves.pop(key) for key in [*cluster.leaves] if key[0] in gone]
 
 
-def test_run_revokes_a_removed_worker_unless_it_is_dry_partial_or_outdated(cluster, site, pyinfra):
+def test_run_revokes_a_removed_worker_unless_it_is_dry_partial_or_outdated(
+    cluster, site, pyinfra, tmp_path
+):
     site("--dry")
     assert not certified_hosts.load_certified_hosts(cluster.anchor)
     assert "that was removed before" in site()  # no list shows such a host
@@ -371,10 +373,13 @@ def test_run_revokes_a_removed_worker_unless_it_is_dry_partial_or_outdated(clust
     assert "removed host w2.fake.test (destructive)" in plan and ", 1 destructive" in plan
     assert "--host w2.fake.test" in site("-y", "--limit", "@fake/kafka1")
     assert "--host w2.fake.test" in site("-y", "--data", f"custody_stale_confirm={CLUSTER}")
+    other = ("-y", "--data", f"common_approve={'a' * 20}")
+    ended(pyinfra(cluster.inventory, str(tmp_path / "steps.py"), *other), 1, "not the approved")
     assert not cluster.list_entries()
     readiness = pyinfra(cluster.inventory, before=("-m", "strongbox", "readiness", "-i"))
     ended(readiness, 2, "Revoke the hosts that have left")
-    assert "may still work" in site("-y", "--parallel", "1")  # a recorded host confirms nothing
+    approved = ("-y", "--data", re.search(r"common_approve=\w+", plan)[0])
+    assert "may still work" in site(*approved, "--parallel", "1")  # no recorded host confirms
     assert all(map(cluster.is_revoked, stolen))
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert not _describe_unrevoked(cluster)

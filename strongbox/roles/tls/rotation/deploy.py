@@ -18,7 +18,7 @@ from pyinfra import host, logger, state
 from pyinfra.api.exceptions import PyinfraError
 
 from strongbox.engine.next_steps import add_next_step, fail_at_end
-from strongbox.engine.operations import barrier, once_per_run, warn_of_destructive_change
+from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import is_folder_outdated
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls._outdated_folder import describe_change_beyond_renewal
@@ -53,7 +53,7 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas, RotationStage
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.rotation import operations, plan_table
-from strongbox.roles.tls.rotation.operations import _announce_ca_retirement, run_on_operator_machine
+from strongbox.roles.tls.rotation.operations import run_on_operator_machine
 from strongbox.roles.tls.rotation.participants import (
     RotationHosts,
     build_ca_rotation_states,
@@ -308,8 +308,7 @@ def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
     plan_table.print_rotation_plan(
         decisions, authorities, announces, forecasts, fleet.settings.recent_certs_skipped_note
     )
-    if list_unused_ca_generations(fleet):
-        warn_of_destructive_change("no host uses ZooKeeper, so the zookeeper CA is retired")
+    operations._announce_unused_cas(list_unused_ca_generations(fleet))
     _warn_of_retirements(forecasts)
     _open_ca_keys(fleet, authorities, announces, forecasts)
     return _list_changed_hosts(fleet, decisions, announces, forecasts)
@@ -319,7 +318,7 @@ def _warn_of_retirements(forecasts: Mapping[CaName, CaRotationForecast]) -> None
     for name, forecast in forecasts.items():
         for number, stage in (it for step in forecast.advances.values() for it in step.items()):
             if stage is RotationStage.RETIRED:
-                _announce_ca_retirement(name, number)
+                operations._announce_ca_retirement(name, number)
 
 
 def _require_installed_stores(name: str, item: HostCertificates) -> None:

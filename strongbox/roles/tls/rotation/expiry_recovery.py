@@ -26,7 +26,12 @@ from strongbox.roles.tls.operations import write_key_and_trust_stores
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.pki.name_constraints import describe_forbidden_names
 from strongbox.roles.tls.rotation.deploy import recover_expired_cas, run_once_on_operator_machine
-from strongbox.roles.tls.rotation.participants import RotationHosts, load_cas_and_clients
+from strongbox.roles.tls.rotation.operations import _announce_unused_cas
+from strongbox.roles.tls.rotation.participants import (
+    RotationHosts,
+    list_unused_ca_generations,
+    load_cas_and_clients,
+)
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import update_trust_anchor
 
@@ -88,6 +93,7 @@ def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bo
     click.echo("\n".join(["", *lines]), err=True)
     for name in sorted(expired):
         warn_of_destructive_change(f"this run replaces CA {name}")
+    _announce_unused_cas(list_unused_ca_generations(fleet))
     preload_ca_private_keys(fleet.first, ca_names - expired)
 
 

@@ -92,8 +92,14 @@ def replace_expired_cas(load: Load, settings: TlsSettings) -> None:
                 )
 
 
+def _announce_unused_cas(unused: Sequence[CertificateAuthority]) -> None:
+    if unused:
+        warn_of_destructive_change("no host uses ZooKeeper, so the zookeeper CA is retired")
+
+
 def retire_unused_cas(unused: Sequence[CertificateAuthority], settings: TlsSettings) -> None:
     """Retire CA generations that no host uses, without a successor."""
+    _announce_unused_cas(unused)
     for item in unused:
         retired = ca_lifecycle.set_rotation_stage(item, RotationStage.RETIRED)
         host.log(f"CA {item.name} g{item.generation} was retired")
