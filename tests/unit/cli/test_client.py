@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import sys
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -476,7 +477,13 @@ def test_former_client_command_asks_before_issuing_to_a_name_like_a_subcommand(
     site, monkeypatch, answer, issued
 ):
     ours, theirs = os.openpty()
-    os.write(ours, answer)
+    os.write(ours, b"y\n")  # before the question, so it does not count
+
+    def answer_question(_prompt):
+        os.write(ours, answer)
+        return sys.stdin.readline().strip()
+
+    monkeypatch.setattr("click.termui.visible_prompt_func", answer_question)
     monkeypatch.setenv("STRONGBOX_CA_PASSPHRASE", "correct horse battery staple")
     with os.fdopen(ours, "rb"), os.fdopen(theirs) as terminal, monkeypatch.context() as patch:
         patch.setattr("sys.stdin", terminal)
