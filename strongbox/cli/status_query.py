@@ -309,7 +309,10 @@ def _list_uncommitted_state(cluster: Cluster) -> dict[str, list[str]]:
     anchor = locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)
     backups = sorted({Path(node.custody.records_dir) for node in cluster.nodes.values()})
     by_root: dict[str, list[str]] = {}
-    for folder in list_uncommitted([cluster.ca_folder, anchor, *backups]):
+    folders = list_uncommitted([cluster.ca_folder, anchor, *backups])
+    if anchor in folders:  # it lists hosts, which other clones would take for removed ones
+        folders += list_uncommitted([Path("inventories")])
+    for folder in folders:
         root, path = find_work_tree(folder), folder.resolve()
         if root == find_work_tree(Path()):
             by_root.setdefault("", []).append(os.path.relpath(path))

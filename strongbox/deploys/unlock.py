@@ -103,7 +103,7 @@ def unlock(*, reports_missed_work: bool = True) -> None:
     )
     if host_site.workers:
         connect.start_stopped_workers(host_site.workers, host_site.had_locked_volume)
-    if reports_missed_work and host.name not in drained:
+    if reports_missed_work and not drained:  # its advice, site.py, would undo a removal
         advise_on_missed_work(name="Compare with the declaration", here=host_site)
     require_services_checked(name="Check that the services were waited for")
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import difflib
 import itertools
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
@@ -513,8 +513,7 @@ def _cross_host_problems(cluster: Cluster) -> list[str]:
     for setting, named in cluster.hosts_named_by_run_settings.items():
         candidates = cluster.brokers if setting == "move_off" else cluster.nodes
         for name in sorted({*named} - candidates.keys()):
-            close = difflib.get_close_matches(name, list(candidates), n=1)
-            hint = f": did you mean {close[0]!r}?" if close else ""
+            hint = _suggest_host(name, candidates)
             what = "host" if candidates is cluster.nodes else "broker"
             problems.append(f"{setting}: there is no {what} {name!r}{hint}")
     problems += [
@@ -743,3 +742,13 @@ def _duplicate_address_problems(hosts: Mapping[str, CommonSettings]) -> list[str
         for item in settings.addresses
         if owner.setdefault(item, name) != name
     ]
+
+
+def _suggest_host(name: str, candidates: Iterable[str]) -> str:
+    """Return a hint for a misspelt host. One that differs only in its number is another host."""
+    close = difflib.get_close_matches(name, list(candidates), n=1)
+    if not close:
+        return ""
+    if re.sub(r"\d+", "0", close[0]) == re.sub(r"\d+", "0", name):
+        return ": correct its number, or put it back into the inventory"
+    return f": did you mean {close[0]!r}?"

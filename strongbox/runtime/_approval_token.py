@@ -34,7 +34,10 @@ def print_or_check_token() -> None:
     token = _approval.compute_token(cluster.name, destructive)
     if options.approved_tokens is not None:
         if destructive and token not in options.approved_tokens:
-            problem = "nothing was changed, as these destructive changes are not the approved ones"
+            problem = (
+                "nothing was changed, as the plan's destructive changes, taken together, are not "
+                "the approved ones"
+            )
             raise PyinfraError(_format_refusal(problem, destructive))
         _approval.bind_to_plan(_refuse_unplanned)
     elif destructive and options.dry:

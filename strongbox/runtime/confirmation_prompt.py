@@ -23,7 +23,7 @@ from strongbox.operator_io.confirmation import (
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.runtime.terminal import print_message
 
-_ENDED = "the run ended there"
+_ENDED = "the run ended without making this or any later change"
 
 
 def prompt_for_confirmation() -> str:

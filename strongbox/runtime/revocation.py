@@ -400,7 +400,7 @@ def _require_no_other_user(
             raise _StillUsedError(
                 f"{use.address} is connected with certificate {use.serial} of {use.subject}, which "
                 "this folder declares nowhere: run `git pull`, or stop it. If it is an intruder, "
-                f"add --force. {UNCHANGED}"
+                f"add --force to `strongbox revoke`. {UNCHANGED}"
             )
 
 
@@ -461,7 +461,10 @@ def _require_departed(
                 f"see `strongbox status INVENTORY` or, if it has left, add --force. {UNCHANGED}"
             ) from None
 
-    fix = f"run `git pull`, or finish its removal. If it is an intruder, add --force. {UNCHANGED}"
+    fix = (
+        "run `git pull`, or finish its removal. If it is an intruder, add --force to `strongbox "
+        f"revoke`. {UNCHANGED}"
+    )
     if cluster.brokers and all(it.common.hostname != hostname for it in cluster.brokers.values()):
         members = ask(cluster.brokers, lambda it: make_members_probe(it.broker), "brokers")
         standings = classify_hosts(build_evidence(cluster, brokers=members))

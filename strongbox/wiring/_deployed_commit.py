@@ -23,6 +23,7 @@ from pyinfra.api.state import BaseStateCallback
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import make_properties_probe, once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.run_session import hosts_changed_by_operation
@@ -193,6 +194,7 @@ def record_commit(clone: Clone, names: Collection[str], is_forced: bool = False)
 class _Recorder(BaseStateCallback):
     def __init__(self, clone: Clone, names: Collection[str], is_forced: bool) -> None:
         self._names = names
+        self._has_binding_edits = clone.has_edits and bool(clone.head.edits_bind)
         self._record, self._is_forced, self._is_done = clone.format_record(), is_forced, False
 
     def operation_end(self, of: Any, operation: str) -> None:  # type: ignore[override]
@@ -206,6 +208,8 @@ class _Recorder(BaseStateCallback):
 
     def _write_all(self, of: Any) -> None:
         self._is_done = True
+        if self._has_binding_edits:
+            add_next_step("commit the inventory and settings that this run has applied")
         hosts = [it for it in of.active_hosts if of.is_host_in_limit(it) and it.name in self._names]
         Pool(of.config.PARALLEL or None).map(self._write, hosts)
 

@@ -297,3 +297,27 @@ def test_host_that_alone_claims_a_revocation_is_named_and_can_be_skipped(cluster
     cluster.revocations, cluster.differences["kafka1"]["stores"] = (), claim
     ended(run("unlock"), 1, _GONE, "(it is listed on @fake/kafka1)")
     ended(run("unlock", "--data", "skip_hosts=@fake/kafka1"), 0, _STARTS)
+
+
+def test_unlock_does_not_advise_site_while_a_broker_is_being_removed(cluster, pyinfra):
+    _drained(cluster)
+    cluster.record()
+    output = ended(pyinfra(cluster.inventory, "deploys/unlock.py", "-y"), 0, "is being removed")
+    assert output.count("deploys/site.py") == 1  # as the removal's last step
+
+
+def test_move_off_of_an_undeclared_broker_suggests_no_other_one(cluster, run):
+    result = run("move_partitions", "--data", "move_off=@fake/kafka4")
+    assert "did you mean" not in ended(result, 1, "put it back into the inventory")
+
+
+def test_status_has_the_inventory_committed_with_the_trust_anchor(cluster, pyinfra, tmp_path):
+    (tmp_path / "config.py").symlink_to(PROJECT / "config.py")
+    git(tmp_path, "init")
+    commit_all(tmp_path)
+    _removed(cluster)
+    (tmp_path / "inventories").mkdir()
+    (tmp_path / "inventories/hosts.py").touch()
+    cluster.record()
+    output = ended(pyinfra(cluster.inventory, "--json", before=_STATUS, cwd=tmp_path), 2)
+    assert re.search(r"git add -- ca-trust/\S+ inventories &&", output)
