@@ -42,6 +42,7 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.engine.wait_status import track_wait_status
+from strongbox.operator_io._change import Change
 from strongbox.protocol.polling import poll
 from strongbox.services.java_service import RENEWED, JavaServiceHost, keystores_digest_command
 from strongbox.services.restart_batch_executor import BatchSchedule
@@ -793,7 +794,9 @@ def ensure_keystores_loaded(
         else:
             host.noop(f"{service.title} uses the certificates on disk")
         return
-    report_change(f"wait until {service.title} has loaded the new certificates")
+    # The service may load them by itself before this step.
+    text = f"wait until {service.title} has loaded the new certificates"
+    report_change(Change(text, depends_on_run=not state.is_executing))
     unit, digest = node.layout.service, keystores_digest_command(node)
     # A service that is still starting loads them by itself; a restart would make it begin again.
     patience_s = node.settings.start_timeout_s if seen.silent else RELOAD_TIMEOUT_S
