@@ -32,7 +32,8 @@ DIFF_KEYS = ("changes", "refused", "others", "rest", "kept")
 def to_former_dict(result: ConnectorDiff | ConnectorFindings) -> dict[str, Any]:
     is_diff = isinstance(result, ConnectorDiff)
     keys = DIFF_KEYS if is_diff else ("connectors", "properties", "deviations", "clear")
-    return {keys[index]: value for index, value in enumerate(astuple(result))}
+    values = astuple(result)
+    return {key: values[index] for index, key in enumerate(keys)}
 
 
 def diff_and_validate_connectors(

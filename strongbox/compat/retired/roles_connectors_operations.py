@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +14,7 @@ from strongbox.compat.retired import roles_connectors_host_reconcile as reconcil
 from strongbox.compat.retired import roles_connectors_host_secret_files as secret_files
 from strongbox.compat.retired.engine_bundler import bundled_program_command
 from strongbox.engine.operations import Commands
+from strongbox.operator_io._change import Change
 from strongbox.roles.connectors import operations
 from strongbox.roles.connectors.host.reconcile import ConnectorDiff
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
@@ -54,4 +55,9 @@ def sync_connectors(
 ) -> Commands:
     """Create, change, restart and delete connectors until they are as declared."""
     diff = ConnectorDiff(*(found[key] for key in reconcile.DIFF_KEYS))
+    pending = [
+        Change(line, is_destructive=line.startswith("- connector "), is_cluster_wide=True)
+        for line in diff.changes
+    ]
+    diff = replace(diff, pending=pending)
     yield from operations.apply_connector_diff._inner(question, declared, diff)

@@ -26,12 +26,12 @@ def test_step_has_its_hosts_and_a_line_for_each_change(step, said):
 
 
 @pytest.mark.parametrize(
-    ("count", "last"), [(21, "  /20: create"), (22, "  and 2 more lines, which --diff prints")]
+    ("count", "last"), [(51, "  /50: create"), (52, "  and 2 more lines, which --diff prints")]
 )
 def test_step_is_cut_only_if_that_makes_it_shorter(count, last):
     reasons = {"zk1": [f"/{number}: create" for number in range(count)]}
     lines = run_output_lines.format_step("Host: folders", ["zk1"], reasons).splitlines()
-    assert (len(lines), lines[-1]) == (22, last)
+    assert (len(lines), lines[-1]) == (52, last)
 
 
 def test_identical_output_of_several_hosts_is_shown_once():

@@ -91,7 +91,7 @@ def test_plaintext_scram_password_is_never_sent_to_a_host(sync, executing):
 def test_scram_salt_and_iterations_in_a_hosts_reply_are_ignored(sync):
     hostile = {"to_set": [BILLING], "to_remove": [], "salt": "AAAA", "iterations": 1 << 40}
     _, (tested, applied) = sync(answer(hostile))
-    assert tested.asked[0].arguments == applied.asked[0].arguments
+    assert tested.asked[0].arguments == applied.asked[0].arguments[:2]
     (credential,) = applied.asked[0].arguments[1].values()
     assert credential.iterations == 16384
 
@@ -113,12 +113,12 @@ def test_undeclared_scram_users_are_removed_during_an_adoption(sync):
     commands, stdin = sync(reply, kafka_joins=KRAFT, kafka_users_complete=True)
     assert len(commands) == 1
     for payload in stdin:
-        target, credentials = payload.asked[0].arguments
+        target, credentials = payload.asked[0].arguments[:2]
         assert (target.untouched, credentials) == (("billing",), {})
 
 
 def test_passwords_are_set_by_the_run_that_closes_the_plaintext_ports(sync):
     (command,), _ = sync(diff([BILLING]), phase=TakeoverPhase.CLOSED, kafka_joins=KRAFT)
-    target, credentials = command.calls[0].arguments
+    target, credentials = command.calls[0].arguments[:2]
     assert target.connection.uses_tls and not target.untouched
     assert [*credentials] == [tuple(BILLING)]
