@@ -32,7 +32,7 @@ def print_or_check_token() -> None:
     options = get_run_options()
     destructive = _approval.list_destructive_changes()
     token = _approval.compute_token(cluster.name, destructive)
-    if options.approved_tokens is not None:
+    if options.approved_tokens is not None and not options.dry:
         if destructive and token not in options.approved_tokens:
             problem = (
                 "nothing was changed, as the plan's destructive changes, taken together, are not "

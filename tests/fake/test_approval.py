@@ -157,7 +157,7 @@ def test_token_is_of_one_cluster_and_not_of_the_order_of_changes(run, inventory)
     inventory.everywhere(x_planned="a b")
     token = read_token(run("--dry"))
     inventory.everywhere(x_planned="b a")
-    assert read_token(run("--dry", "-v")) == token
+    assert read_token(run("--dry", "-v", *approve("none"))) == token
     inventory.everywhere(common_cluster="other")
     assert read_token(run("--dry")) != token
 
