@@ -161,7 +161,7 @@ def warn_of_destructive_change(what: str) -> None:
 
     def warn() -> None:
         record_or_require_approval("", [change])
-        logger.warning(f"{change}. This cannot be undone", extra={"change": change})
+        logger.warning(f"{what}. This cannot be undone{DESTRUCTIVE_MARK}", extra={"change": change})
         get_change_counts().add(ChangeCounts(changes=1, destructive=1))
 
     once_per_run(what, warn)

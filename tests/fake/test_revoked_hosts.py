@@ -481,12 +481,14 @@ def test_run_that_is_limited_to_a_replaced_host_revokes_its_predecessor(cluster,
     site()
     for name in ("@fake/kafka1", "@fake/kafka2"):
         stolen = {key: cluster.leaves.pop(key) for key in [*cluster.leaves] if key[0] == name}
-        assert "has replaced (destructive)" in site("--dry", "--limit", name)
+        assert "has replaced (depends on the run) (destructive)" in site("--dry", "--limit", name)
         site("-y", "--limit", name)  # a recorded host gets no keystores in the same run
         for key in stolen:
             cluster.issue(*key)
-        assert "has replaced (destructive)" not in site("-y", "--limit", "@fake/kafka3")
-        assert "has replaced (destructive)" in site("-y", "--limit", name)
+        assert "has replaced (depends on the run) (destructive)" not in site(
+            "-y", "--limit", "@fake/kafka3"
+        )
+        assert "has replaced (depends on the run) (destructive)" in site("-y", "--limit", name)
         assert all(map(cluster.is_revoked, stolen.values()))
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert "nothing would change" in site("--dry")
