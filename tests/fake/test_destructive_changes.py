@@ -130,5 +130,6 @@ def test_every_function_that_marks_a_change_has_a_row():
         if isinstance(node, ast.FunctionDef) and any(map(_marks_a_change, ast.walk(node)))
     }
     found -= {"report_change", "warn_of_destructive_change"}  # these only pass a change on
+    found -= {"sync_connectors"}  # an earlier release's form of deleted_connector
     found -= {"_revoke"}  # see test_revoked_hosts.py
     assert found == {kind.function for kind in KINDS.values()}

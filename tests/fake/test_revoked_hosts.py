@@ -485,10 +485,8 @@ def test_run_that_is_limited_to_a_replaced_host_revokes_its_predecessor(cluster,
         site("-y", "--limit", name)  # a recorded host gets no keystores in the same run
         for key in stolen:
             cluster.issue(*key)
-        assert "has replaced (depends on the run) (destructive)" not in site(
-            "-y", "--limit", "@fake/kafka3"
-        )
-        assert "has replaced (depends on the run) (destructive)" in site("-y", "--limit", name)
+        assert "has replaced (destructive)" not in site("-y", "--limit", "@fake/kafka3")
+        assert "has replaced (destructive)" in site("-y", "--limit", name)
         assert all(map(cluster.is_revoked, stolen.values()))
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert "nothing would change" in site("--dry")
