@@ -90,16 +90,18 @@ def waive_confirmed_pins(hosts: Sequence[Any], may_change: bool) -> None:
     replaced = ", ".join(host.name for host, pin in confirmed.items() if pin.exists)
     may_ask = pyinfra.is_cli and not (get_run_options().yes or _is_approved())
     if replaced and may_change and may_ask:
-        try:
-            refusal = ask_for_enter(
-                f"trust whichever machine answers as {replaced}", needs_yes=True
-            )
-        except EOFError as error:
-            refusal = str(error)
-        if refusal:
+        # After a refusal, the other hosts reach this point too, and must not ask again.
+        if refusal := once_per_run(f"trust in {replaced}", lambda: _ask_to_trust(replaced)):
             raise SessionError(refusal)
     for pin in confirmed.values():
         pin.is_waived |= may_change or (get_run_options().dry and not pin.exists)
+
+
+def _ask_to_trust(names: str) -> str:
+    try:
+        return ask_for_enter(f"trust whichever machine answers as {names}", needs_yes=True)
+    except EOFError as error:
+        return str(error)
 
 
 def merge_refusals(refusals: Sequence[HostIdentityError]) -> HostIdentityError:

@@ -125,7 +125,7 @@ class AccessDiff:
     losses: Sequence[str] = ()
     topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     shortened_topics: int = 0
-    pending: Sequence[Change] = ()
+    pending: Sequence[Change] = field(default=(), compare=False)
 
     def __post_init__(self) -> None:
         if not self.kept.keys() == self.others.keys() == {*PARTS}:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote
@@ -73,7 +73,7 @@ class ConnectorDiff:
     undeclared: list[str]
     paused: list[str]
     unchanged: int
-    pending: Sequence[Change] = ()
+    pending: Sequence[Change] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True)
