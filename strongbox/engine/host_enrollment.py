@@ -91,7 +91,8 @@ def waive_confirmed_pins(hosts: Sequence[Any], may_change: bool) -> None:
     may_ask = pyinfra.is_cli and not (get_run_options().yes or _is_approved())
     if replaced and may_change and may_ask:
         # After a refusal, the other hosts reach this point too, and must not ask again.
-        if refusal := once_per_run(f"trust in {replaced}", lambda: _ask_to_trust(replaced)):
+        refusal = once_per_run(f"trust in {replaced}", lambda: _ask_to_trust(replaced))
+        if refusal:
             raise SessionError(refusal)
     for pin in confirmed.values():
         pin.is_waived |= may_change or (get_run_options().dry and not pin.exists)
