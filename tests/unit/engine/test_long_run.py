@@ -117,7 +117,9 @@ def test_run_reconnects_unless_one_that_is_not_urgent_came_between(runs, between
 
 def test_commit_is_recorded_before_an_urgent_run_can_record_a_newer_one(runs):
     move, written = runs.begin("move_partitions"), []
-    recorder = _Recorder(SimpleNamespace(format_record=str), [move.name], is_forced=True)
+    recorder = _Recorder(
+        SimpleNamespace(format_record=str, has_edits=False), [move.name], is_forced=True
+    )
     recorder._write = written.append
     move.state.add_callback_handler(recorder)
     move.state.activate_host(move)

@@ -75,10 +75,17 @@ class SimulatedHost:
             log=lambda line, *_: self.said.append(line),
             noop=self.said.append,
         )
+
+        def report_changes(changes):
+            if operations.should_print_changes():  # otherwise, `said` has only what was done
+                self.said.extend(map(str, changes))
+
         for module, name, value in (
             (facts, "ROOT", str(root)),
             (operations, "ROOT", str(root)),
             (operations, "host", host),
+            (operations, "_report_changes", report_changes),
+            (operations, "report_change", lambda change: report_changes([change])),
             (operations, "add_next_step", self.said.append),
             (operations, "state", SimpleNamespace(is_executing=True)),
             (operations, "should_print_changes", lambda: False),
