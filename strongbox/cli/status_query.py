@@ -220,12 +220,13 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
     ]
     if is_revoked_elsewhere:  # a finding of its own
         revocations.stale.remove(revocations.unanchored)
+    member_names = {item.name for item in select(standings, Membership.MEMBER)}
     states = [_add_revocation_state(it, revocations, lists.get(it.name)) for it in states]
     revocations.problems += [
         f"the certificate {it.name} on {it.host} is revoked: find out who listed it, then run "
         f"{expiry_report.RENEW} --data rotate=leaf --data rotate_again_after_minutes=0"
         for it in certificates
-        if it.host in {item.name for item in select(standings, Membership.MEMBER)}
+        if it.host in member_names
         and it.certificate
         and is_certificate_revoked(it.certificate, revocations.entries)
     ]

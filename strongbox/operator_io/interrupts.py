@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import NoReturn
 
-# What the operator is told after "interrupted". The last entry applies.
+# The text that follows "interrupted". The last entry applies.
 _CONSEQUENCES = ["run the same command again to finish"]
 
 
