@@ -133,18 +133,20 @@ class Newcomer:
         assert ended == code and "Warning" not in shown, shown[-4000:]
         return shown
 
-    def declare(self, hosts, controllers, ssh_entries=""):
+    def declare(self, hosts, controllers, ssh_entries="", zookeeper=False):
         lab = self.cluster.lab
+        option, release = (" --zookeeper", KAFKA_3) if zookeeper else ("", KAFKA_4)
+        quorum = "ZooKeeper servers" if zookeeper else "Controllers"
         (self.home / ".ssh/config").write_text(
             f"User {USER}\nIdentityFile {lab.key}\n{ssh_entries}"
         )
         on_console = self.cluster.everywhere("ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub")
-        roles = [(rf"Controllers .*\[{controllers}\]", "")] if controllers else []
+        roles = [(rf"{quorum} .*\[{controllers}\]", "")] if controllers else []
         return self.type(
-            self.new.replace("kafka1 kafka2 kafka3", hosts),
+            self.new.replace("kafka1 kafka2 kafka3", hosts + option),
             [
                 *roles,
-                ("Kafka's archive", lab.archives / KAFKA_4.archive),
+                ("Kafka's archive", lab.archives / release.archive),
                 *((re.escape(on_console[host].split()[1]), "y") for host in hosts.split()),
                 ("Set volumes_unencrypted", "y"),
                 ("Set hardening_kernel_unprotected", "y"),
@@ -187,6 +189,17 @@ def test_wheel_and_readme_install_a_cluster_on_the_private_one_of_two_networks(c
     newcomer.reach_first_message()
     connections = cluster.ssh("kafka2", "ss -Htnp state established | grep java")
     assert first.address in connections and second.public_address not in connections
+    assert newcomer.type("strongbox drift --json -q 2>/dev/null") == "[]\n"
+    newcomer.type("strongbox run verify -y")
+
+
+def test_wheel_and_readme_install_a_cluster_with_zookeeper(cluster, newcomer):
+    cluster.up("--driver", "nspawn", "--hosts", "3", STRONGBOX_LAB_BARE="1")
+    assert set(cluster.everywhere("ls -A /opt").values()) == {""}
+    newcomer.declare("kafka1 kafka2 kafka3", "kafka1,kafka2,kafka3", zookeeper=True)
+    newcomer.reach_first_message()
+    running = cluster.everywhere("systemctl is-active zookeeper kafka")
+    assert set(running.values()) == {"active\nactive\n"}
     assert newcomer.type("strongbox drift --json -q 2>/dev/null") == "[]\n"
     newcomer.type("strongbox run verify -y")
 

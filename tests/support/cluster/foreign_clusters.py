@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import signal
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -70,19 +70,25 @@ class Kind:
     """
     :param chroot: the brokers' chroot path in ZooKeeper.
     :param disks: the number of log directories of each broker.
+    :param own_properties: lines at the end of a broker's file, by its ID.
     """
 
     release: Release
     chroot: str = ""
     disks: int = 1
+    own_properties: Mapping[int, str] = field(default_factory=dict)
 
     @property
     def has_ensemble(self) -> bool:
         return self.release is not KAFKA_4
 
 
+_DIFFERING = {
+    1: "offsets.retention.minutes=43200\nnum.io.threads=4\n",
+    2: "log.retention.minutes=4320\nmessage.max.bytes=2000000\n",
+}
 KINDS = {
-    "2.8": Kind(KAFKA_2, "/old", 2),
+    "2.8": Kind(KAFKA_2, chroot="/old", disks=2, own_properties=_DIFFERING),
     "3.9": Kind(KAFKA_3),
     "controllers": Kind(KAFKA_4),
 }
@@ -143,6 +149,7 @@ class Foreign:
                 id=id_, host=self.host, port=9191 + id_, folders=",".join(folders), voters=voters,
                 ensemble=f"{self.host}:9190{self.kind.chroot}",
             )  # fmt: skip
+            settings += self.kind.own_properties.get(id_, "")
             self._start(f"broker{id_}", "kafka.Kafka", settings)
 
     def end(self, name: str) -> None:

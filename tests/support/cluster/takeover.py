@@ -57,6 +57,8 @@ class Taken:
     ours: Cluster
     theirs: Foreign
     inventory: Path
+    #: What `strongbox adopt` printed about the old cluster.
+    survey: str = ""
 
     def run(self, *options: str, deploy: str = ADOPT) -> Result:
         command = ("-m", "pyinfra", str(self.inventory), deploy, *(options or ("-y",)))
@@ -184,7 +186,7 @@ def taking_over(name: str, ready: object, tmp_path: Path) -> Iterator[Taken]:
                 lab=str(PROJECT / INVENTORY), declared=str(tmp_path / "declared.py"),
                 archive=str(PROJECT / ".lab/dist" / release.archive),
             ))  # fmt: skip
-            yield Taken(made, theirs, inventory)
+            yield Taken(made, theirs, inventory, survey.stderr)
     finally:
         made.down()
 
