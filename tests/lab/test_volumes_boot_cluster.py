@@ -15,10 +15,10 @@ from strongbox.engine.facts import MissingPrerequisites
 from strongbox.roles.volumes.boot import files
 from strongbox.system.distros import DEBIAN
 from tests.support.cluster import outage
-from tests.support.cluster.lab_cluster import INVENTORY, Cluster
+from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster
 from tests.support.cluster.run_results import nothing_lost
-from tests.support.disks import substitution
-from tests.support.disks.boot_unlock import BOOT, Booting, provisioned
+from tests.support.disks import dracut, substitution
+from tests.support.disks.boot_unlock import ACTIVE, BOOT, HOST, Booting, provisioned
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import VERIFY, answers
@@ -70,6 +70,26 @@ def test_substituted_disk_stays_closed_and_is_replaced(booting: Booting) -> None
 
 def test_whole_cluster_unlocks_itself_after_a_power_cut(whole: Cluster) -> None:
     outage.all_at_once(whole, "power cut", unlock=lambda: None)
+
+
+def test_initramfs_of_dracut_leaves_the_volumes_to_the_booted_system(
+    booting: Booting, tmp_path: Path
+) -> None:
+    cluster = booting.cluster
+    dracut.install(cluster, HOST, tmp_path)
+    # The line of earlier releases, which shows that this dracut would copy it.
+    booting.ssh("sed -i 's/x-initrd.attach=yes/x-initrd.attach/' /etc/crypttab")
+    assert "strongbox-main" in dracut.build_initramfs(cluster, HOST)
+    booting.works(SITE, BOOT)
+    assert "strongbox" not in dracut.build_initramfs(cluster, HOST)
+
+    dracut.boot_from_initramfs(cluster, HOST)
+    booting.until(ACTIVE, "active")
+    journal = booting.ssh("journalctl -b -o cat --no-pager")
+    in_initramfs, after_switch = journal.split("Switching root", 1)
+    assert "dracut" in in_initramfs
+    assert "systemd-cryptsetup@" not in in_initramfs
+    assert "strongbox-main: key delivered" in after_switch
 
 
 def test_missing_systemd_cryptsetup_package_is_reported_as_a_prerequisite(booting: Booting) -> None:

@@ -170,7 +170,8 @@ def render_crypttab_lines(host: VolumesHost, rotational: Mapping[str, bool]) -> 
     They name the declared device, not the UUID, which a forgotten copy of the disk would share.
     ``x-initrd.attach`` makes systemd close a volume after everything else has stopped. Without it,
     systemd waits for a volume that it did not open itself (as after the first setup), and the
-    shutdown hangs.
+    shutdown hangs. The option has a value, which systemd's generator ignores, because dracut copies
+    a line with the bare option into the initramfs, where no key is available.
 
     :param rotational: whether each volume is on a spinning disk, by volume name.
     """
@@ -180,7 +181,7 @@ def render_crypttab_lines(host: VolumesHost, rotational: Mapping[str, bool]) -> 
     for volume in host.desired_volumes:
         if volume.is_luks:
             flags = plan.choose_dm_crypt_flags(volume.settings, rotational[volume.name])
-            options = ",".join(("luks,_netdev,nofail,headless=true,x-initrd.attach", *flags))
+            options = ",".join(("luks,_netdev,nofail,headless=true,x-initrd.attach=yes", *flags))
             lines.append(f"{volume.mapping} {volume.settings.device} {KEY_SOCKET} {options}")
     return lines
 

@@ -55,9 +55,9 @@ def test_boot_unlocked_volumes_get_crypttab_and_fstab_lines() -> None:
     rotational = {"main": False, "data0": True}
     assert files.render_crypttab_lines(boot, rotational) == [
         "strongbox-main /dev/disk/by-id/main /run/strongbox/key.sock "
-        "luks,_netdev,nofail,headless=true,x-initrd.attach,discard,no-read-workqueue,no-write-workqueue",
+        "luks,_netdev,nofail,headless=true,x-initrd.attach=yes,discard,no-read-workqueue,no-write-workqueue",
         "strongbox-data0 /dev/disk/by-id/data0 /run/strongbox/key.sock "
-        "luks,_netdev,nofail,headless=true,x-initrd.attach",
+        "luks,_netdev,nofail,headless=true,x-initrd.attach=yes",
     ]
     options = "noatime,nodev,noexec,nosuid,_netdev,nofail,x-systemd.device-timeout=infinity 0 0"
     assert files.render_fstab_lines(boot) == [
