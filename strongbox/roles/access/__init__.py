@@ -1,1 +1,4 @@
-"""Manages Kafka's topics, ACLs and quotas as declared, and revokes principals."""
+"""Manages Kafka's topics, ACLs and quotas as declared, and revokes principals.
+
+Start with `deploy.py`. `plan.py` decides what is created, changed or deleted.
+"""

@@ -1,1 +1,4 @@
-"""The migration of a cluster from ZooKeeper to KRaft, and its rollback."""
+"""The migration of a cluster from ZooKeeper to KRaft, and its rollback.
+
+Start with `plan.py`, which decides the next phase. `deploy.py` has the steps.
+"""

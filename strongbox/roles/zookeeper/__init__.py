@@ -1,1 +1,4 @@
-"""The ZooKeeper role: settings, configuration files, starts and rolling restarts."""
+"""The ZooKeeper role: settings, configuration files, starts and rolling restarts.
+
+Start with `deploy.py`. `restart_safety.py` decides whether a server may start or restart.
+"""
