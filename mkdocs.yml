@@ -11,7 +11,6 @@ theme:
   features:
     - content.code.copy
     - navigation.footer
-    - navigation.sections
     - search.highlight
   palette:
     - media: "(prefers-color-scheme: light)"
@@ -54,6 +53,7 @@ nav:
       - tutorial.md
       - comparison.md
       - lab.md
+      - vagrant.md
       - limitations.md
   - Install:
       - requirements.md
@@ -128,6 +128,8 @@ nav:
       - glossary.md
       - ports.md
       - support-matrix.md
+      - known-gaps.md
+      - release-notes.md
       - folder-files.md
       - refused-disks.md
       - python-api.md
@@ -136,4 +138,3 @@ nav:
   - For contributors:
       - architecture.md
       - extending.md
-      - vagrant.md

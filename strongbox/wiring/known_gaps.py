@@ -370,7 +370,7 @@ _GAPS = (
         "were retired since. Verification fails meanwhile.",
         fix="Run `strongbox run site` without `--limit`, review what it takes on trust, and "
         "commit `ca-trust/`. If the folder had a trust anchor, restore it from Git instead.",
-        page="upgrade-strongbox.md#steps-for-earlier-versions",
+        page="release-notes.md#find-your-version",
     ),
     KnownGap(
         "ca-rollback-without-git",
@@ -988,7 +988,7 @@ _GAPS = (
         "check `host.recordings` passes once the recordings are deleted, even if the keys are "
         "still in use.",
         fix="Rotate the keys as the manual describes, and then delete the recordings.",
-        page="hardening.md#recover-from-recorded-sudo-sessions",
+        page="release-notes.md#recover-from-recorded-sudo-sessions",
         ruled_out_by=FIRST_RELEASE,
         asked_with="skipped-upgrade-steps",
     ),
@@ -1003,7 +1003,7 @@ _GAPS = (
         statement="The keys that early releases gave node_exporter and the audit forwarder can "
         "pass as their host.",
         fix="Replace their certificates, and rotate the `cluster` CA.",
-        page="upgrade-strongbox.md#upgrade-the-certificates-of-node_exporter",
+        page="release-notes.md#upgrade-the-certificates-of-node_exporter",
         ruled_out_by=FIRST_RELEASE,
         asked_with="skipped-upgrade-steps",
     ),
@@ -1016,7 +1016,7 @@ _GAPS = (
         statement="Running connectors are not checked against newer rules, Vault policies for "
         "message keys can be too wide, and old reports and dead letters can quote plaintext.",
         fix="Follow all upgrade steps for that release.",
-        page="upgrade-strongbox.md#steps-for-earlier-versions",
+        page="release-notes.md#find-your-version",
         ruled_out_by=FIRST_RELEASE,
     ),
     KnownGap(

@@ -502,7 +502,7 @@ def test_parent_that_another_group_or_user_can_write_to_is_unsafe(tmp_path, thro
 
 def test_roles_readme_lists_every_role():
     listed = re.findall(
-        r"\(\.\./strongbox/roles/(\w+)\)", (PROJECT / "roles/README.md").read_text()
+        r"\(\.\./strongbox/roles/(\w+)/README.md\)", (PROJECT / "roles/README.md").read_text()
     )
     packages = PROJECT.glob("strongbox/roles/*/__init__.py")
     assert sorted(listed) == sorted(file.parent.name for file in packages)

@@ -6,11 +6,11 @@ from pathlib import Path
 from strongbox.compliance.gap_types import GapKind
 from strongbox.wiring.known_gaps import list_known_gaps
 
-PAGE = Path(__file__).resolve().parents[3] / "docs/limitations.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/known-gaps.md"
 HEADINGS = {
-    GapKind.CLOSABLE: "### Gaps that a setting or step closes",
-    GapKind.DEFECT: "### Open defects",
-    GapKind.INHERENT: "### Limits of any such system",
+    GapKind.CLOSABLE: "## Gaps that a setting or step closes",
+    GapKind.DEFECT: "## Open defects",
+    GapKind.INHERENT: "## Limits of any such system",
 }
 #: A gap that these pages describe has only its title in the table.
 FULL_DESCRIPTIONS = ("threat-model.md", "verify.md", "checks.md")

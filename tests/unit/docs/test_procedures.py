@@ -61,9 +61,16 @@ def test_search_leads_first_to_the_section_on_large_messages():
     assert shown[1].strip() == "### Large messages"
 
 
-def test_upgrade_page_lists_every_recorded_release():
-    page = (PROJECT / "docs/upgrade-strongbox.md").read_text()
+def test_release_notes_list_every_recorded_release():
+    page = (PROJECT / "docs/release-notes.md").read_text()
     table = page.partition("## Find your version")[2].partition("\n## ")[0]
     releases = [path.stem for path in PROJECT.glob("tests/data/released/api/*.txt")]
     assert releases
     assert [release for release in releases if release not in table] == []
+
+
+def test_only_the_release_notes_name_a_release_by_its_commit():
+    releases = [path.stem for path in PROJECT.glob("tests/data/released/api/*.txt")]
+    pages = [*PROJECT.glob("*.md"), *PROJECT.glob("docs/*.md")]
+    naming = [page.name for page in pages if re.search("|".join(releases), page.read_text())]
+    assert naming == ["release-notes.md"]

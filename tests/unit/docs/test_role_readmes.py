@@ -207,11 +207,6 @@ def test_readme_of_a_role_names_the_first_module_and_links_to_existing_files(rol
     assert [target for target in targets if not (FOLDER / role / target).exists()] == []
 
 
-def test_index_links_every_role():
-    index = (PROJECT / "roles/README.md").read_text()
-    assert sorted(re.findall(r"\(\.\./strongbox/roles/(\w+)/README\.md\)", index)) == NAMES
-
-
 def test_every_check_is_in_one_readme_or_in_the_index():
     listed = [check.id for checks in list_checks_by_role().values() for check in checks]
     index = (PROJECT / "roles/README.md").read_text()
