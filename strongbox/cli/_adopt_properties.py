@@ -15,6 +15,10 @@ from strongbox.services._broker_defaults import load_broker_defaults
 #: Matches the properties that name Java classes.
 CLASSES = re.compile(r".*(class|reporters|interceptors).*")
 _JOINS = "replaced by kafka_joins and the new hosts' own settings"
+_DECLARE_FOR_TOPICS = (
+    "a topic without its own value gets a different one from each old broker: after run 1, declare "
+    "the topic's value in access_topics and run deploys/access.py, or run 2 refuses to move it"
+)
 _REPLACED = (
     (r"(advertised\.)?(listeners|port|host\.name)|listener\.security\.protocol\.map"
      r"|(security\.)?inter\.broker\.(listener\.name|protocol(\.version)?)|zookeeper\.connect"
@@ -34,6 +38,13 @@ _LARGEST_IS_SAFE = re.compile(
     r"|(message|socket\.request|replica\.fetch(\.response)?|offset\.metadata)\.max\.bytes"
     r"|group\.max\.(session\.timeout\.ms|size)|log\.message\.timestamp\.\w+\.max\.ms"
 )
+# A topic inherits these from its leader, so a reassignment must be told which value to keep.
+_TOPIC_DEFAULTS = re.compile(
+    r"log\.(retention\.bytes|cleanup\.policy|preallocate|(segment|roll|index)\..*)"
+    r"|log\.message\.(timestamp|downconversion)\..*|log\.flush\.interval\..*"
+    r"|log\.cleaner\.(delete\.retention\.ms|m(in|ax)\.compaction\.lag\.ms|min\.cleanable\.ratio)"
+    r"|message\.max\.bytes|compression\..*"
+)
 # In Kafka's order of precedence, each with its unit in milliseconds.
 _RETENTION = {"log.retention.ms": 1, "log.retention.minutes": 60_000,
               "log.retention.hours": 3_600_000}  # fmt: skip
@@ -46,10 +57,12 @@ class Decision:
 
     :param value: its value in kafka_config; None if it is not copied.
     :param note: what the operator must know; empty only if all old brokers have that value.
+    :param is_ambiguous_for_topics: topics inherit it, and the old brokers differ in it.
     """
 
     value: str | None = None
     note: str = ""
+    is_ambiguous_for_topics: bool = False
 
 
 def decide_properties(
@@ -74,6 +87,8 @@ def describe_decisions(decisions: Mapping[str, Decision]) -> list[str]:
     for name, decision in sorted(decisions.items()):
         if decision.note:
             names_by_note.setdefault(decision.note, []).append(name)
+        if decision.is_ambiguous_for_topics:
+            names_by_note.setdefault(_DECLARE_FOR_TOPICS, []).append(name)
     return [
         escape_unprintable(f"{', '.join(names)}: {note}") for note, names in names_by_note.items()
     ]
@@ -136,13 +151,16 @@ def _explain_not_copied(name: str, values: list[str], line: str) -> str:
 
 def _decide_differing(name: str, values: Mapping[int, str | None]) -> Decision:
     listing = _list_values(values)
+    is_topic_default = bool(_TOPIC_DEFAULTS.fullmatch(name))
     if not _LARGEST_IS_SAFE.fullmatch(name):
         return Decision(
             note=f"not copied, as it is {listing}: set the right value in kafka_config, or the new "
-            "brokers use their default"
+            "brokers use their default",
+            is_ambiguous_for_topics=is_topic_default,
         )
     largest = max((int(value) for value in values.values() if value), key=_rank_limit)
-    return Decision(str(largest), f"is {listing}: the largest is copied")
+    note = f"is {listing}: the largest is copied"
+    return Decision(str(largest), note, is_ambiguous_for_topics=is_topic_default)
 
 
 def _decide_differing_retention(
@@ -164,7 +182,9 @@ def _decide_differing_retention(
     note = f"the retention is {listing}: the longest is copied as log.retention.ms"
     longest = str(max(retention.values(), key=_rank_limit))
     replaced = {name: Decision(note=note) for name in _RETENTION if name in decisions}
-    return replaced | {"log.retention.ms": Decision(longest, note)}
+    is_ambiguous = len({*retention.values()}) > 1
+    copied = Decision(longest, note, is_ambiguous_for_topics=is_ambiguous)
+    return replaced | {"log.retention.ms": copied}
 
 
 def _find_retention_ms(values: Mapping[str, str | None]) -> int:

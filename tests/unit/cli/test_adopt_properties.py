@@ -77,6 +77,25 @@ def test_differing_property_is_named_and_a_limit_gets_its_largest_value(name, va
     assert re.search(f"{name}: .*{values[0]} on broker 1, 2 and {values[2]} on broker 3", notes)
 
 
+@pytest.mark.parametrize(
+    ("files", "named"),
+    [
+        (
+            ({"log.cleanup.policy": "compact"}, {"log.cleanup.policy": "delete"}),
+            "log.cleanup.policy",
+        ),
+        (({"message.max.bytes": "9000"}, {"message.max.bytes": "8000"}), "message.max.bytes"),
+        (({"log.retention.hours": "48"}, {}), "log.retention.ms"),
+        (({"log.retention.hours": "48"}, {"log.retention.minutes": "2880"}), None),
+        (({"offsets.retention.minutes": "43200"}, {}), None),
+    ],
+)
+def test_differing_default_of_topics_is_named_before_a_reassignment_refuses_it(files, named):
+    _, notes = inspect(*files)
+    found = re.findall(r"(\S+): a topic without its own value", notes)
+    assert found == ([named] if named else [])
+
+
 def test_retention_in_different_units_is_copied_as_the_longest():
     config, notes = inspect({"log.retention.ms": "1000"}, {"log.retention.hours": "720"}, {})
     assert config == {"log.retention.ms": "2592000000"}
