@@ -19,7 +19,6 @@ from strongbox.engine.file_plan import ManagedFile
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.engine.probes import ProbeError
 from strongbox.engine.run_options import get_run_options, is_on_command_line
-from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.evidence import canary_crash_proof, checks_lost_to_weak_settings, evaluate
@@ -48,6 +47,7 @@ from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, external_
 from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.roles.tls.pki.keystores import encode_pem_certificates
 from strongbox.roles.volumes import scripts
+from strongbox.wiring._weaker_settings import find_weaker_settings
 from strongbox.wiring.host_context import HostContext, get_host_context
 from strongbox.wiring.known_gaps import find_risks
 from strongbox.wiring.role_checks import ROLE_CHECKS
@@ -482,13 +482,7 @@ def list_weaker_settings(node: DeclaredHost) -> list[str]:
     """Return a line for each of a host's settings that gives up a protection that its default
     provides.
     """
-    lines = (
-        line
-        for settings in (*vars(node).values(), *node.other_services)
-        if isinstance(settings, RoleSettings)
-        for line in _describe_weaker_fields(settings, f"{settings.prefix}_")
-    )
-    return [*dict.fromkeys(lines)]  # a broker and a controller share some settings
+    return [*map(str, find_weaker_settings(node))]
 
 
 def _takeover_plaintext_ports(here: HostContext) -> Mapping[str, int]:
@@ -534,27 +528,3 @@ def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
             "kafka_joins: the old ZooKeeper has no TLS, so anyone who can reach it can change "
             "Kafka's ACLs"
         )
-
-
-def _describe_weaker_fields(settings: Settings, where: str) -> Iterator[str]:
-    """Yield a line for each security-weakening setting that is not at its default, including nested
-    settings.
-
-    :param where: the prefix of the setting's name.
-    """
-    for name, field in settings.security_weakening_fields().items():
-        value = getattr(settings, name)
-        if value != field.get_default(call_default_factory=True):
-            meaning = (field.description or "").removeprefix("Weaker: ")
-            value_text = ", ".join(map(str, value)) if isinstance(value, tuple) else repr(value)
-            key = where + settings.current_name(name)
-            if isinstance(settings, RoleSettings):
-                key = settings.current_key(name)
-            yield f"{key} = {value_text}: {meaning}"
-    for name in type(settings).model_fields:
-        inner = getattr(settings, name)
-        if isinstance(inner, Settings):
-            yield from _describe_weaker_fields(inner, f"{where}{name}: ")
-        for key, item in inner.items() if isinstance(inner, dict) else ():
-            if isinstance(item, Settings):
-                yield from _describe_weaker_fields(item, f"{where}{name}: {key}: ")

@@ -25,6 +25,7 @@ RENEW = "pyinfra INVENTORY deploys/rotate_certs.py"
 RECOVER = f"{RENEW} --data rotate=recover"
 # Restarting one broker needs a health check, which fails if all the others have expired too.
 EXPIRED = f"{RENEW}, or when all have expired: --data rotate=recover"
+_HAS_EXPIRED = "expired"
 _CHAIN_RENEWAL_PERIOD = datetime.timedelta(days=90)  # as in the hosts' cert_expiry_metrics.py
 
 
@@ -44,7 +45,8 @@ class CertificateStatus:
     """One row of the certificate report: a certificate in one location.
 
     ``host`` is empty for a certificate on the operator's machine. ``renew_from`` is when its
-    renewal is due. ``problem`` and ``remedy`` are empty if it is in order.
+    renewal is due. ``problem`` and ``remedy`` are empty if it is in order. ``is_prometheus`` marks
+    the client that ``strongbox metrics`` renews.
     """
 
     kind: CertificateLocation
@@ -54,6 +56,11 @@ class CertificateStatus:
     renew_from: datetime.datetime | None = None
     problem: str = ""
     remedy: str = ""
+    is_prometheus: bool = False
+
+    @property
+    def has_expired(self) -> bool:
+        return self.problem == _HAS_EXPIRED
 
     @property
     def issuer(self) -> str:
@@ -83,7 +90,7 @@ def _describe_validity_problem(
     certificate: x509.Certificate, renew_from: datetime.datetime, now: datetime.datetime
 ) -> str:
     if now > certificate.not_valid_after_utc:
-        return "expired"
+        return _HAS_EXPIRED
     if now < certificate.not_valid_before_utc:
         return "not valid yet"
     return "renewal is due" if now > renew_from else ""
@@ -115,8 +122,8 @@ def report_keystore_certificates(
             continue
         due = renewal_due_time(leaf, fraction)
         problem = _describe_validity_problem(leaf, due, now)
-        remedy = EXPIRED if problem == "expired" else RENEW
-        if problem != "expired" and any(is_issued_by(leaf, item) for item in retired):
+        remedy = EXPIRED if problem == _HAS_EXPIRED else RENEW
+        if problem != _HAS_EXPIRED and any(is_issued_by(leaf, item) for item in retired):
             problem = "its CA was replaced"
         if strangers[base]:
             problem = strangers[base]
@@ -182,7 +189,7 @@ def report_ca_certificates(
         problem = _describe_validity_problem(certificate, due, now)
         if authority in authorities.list_superseded_generations(name):
             remedy = RENEW
-        elif problem == "expired":
+        elif problem == _HAS_EXPIRED:
             remedy = RECOVER
         else:
             remedy = f"{RENEW} --data rotate=ca --data rotate_ca={name}"
@@ -245,7 +252,7 @@ def report_trusted_external_cas(
             f"put its successor into {file} beside it, then {SITE}; remove the old one once all "
             "applications have switched"
         )
-        if problem == "expired":
+        if problem == _HAS_EXPIRED:
             action = "remove it from" if valid else "replace it by its successor in"
             remedy = f"{action} {file}, then {SITE}"
         yield CertificateStatus(
@@ -299,4 +306,5 @@ def report_client_certificates(
             due,
             problem,
             remedy if problem else "",
+            is_prometheus=identity.is_prometheus,
         )

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.host_calls import HostCall, host_call
+from strongbox.operator_io._problem import Problem
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.tls.host.revocation_file import (
@@ -336,16 +337,19 @@ def describe_unenforced_revocations(
     seen: HostRevocations, units: Collection[str] = UNITS
 ) -> list[str]:
     """Return a line, with its fix, for each running service that may not enforce a host's list."""
-    lines = [
-        f"{unit} has not loaded the current list of revoked certificates: see its log, and "
-        f"restart it if this remains, {ONE_AT_A_TIME}"
-        for unit in units
-        if unit in seen.lagging
-    ]
+    lines: list[str] = []
+    for unit in units:
+        if unit in seen.lagging:
+            summary = f"{unit} has not loaded the current list of revoked certificates"
+            advice = f"see its log, and restart it if this remains, {ONE_AT_A_TIME}"
+            lines.append(Problem(f"{summary}: {advice}", summary=summary))
     if seen.entries or seen.crls:
         lines += [
-            f"{unit} is starting, or runs the classes of an earlier release, which accept revoked "
-            "certificates: run pyinfra INVENTORY deploys/site.py"
+            Problem(
+                f"{unit} is starting, or runs the classes of an earlier release, which accept "
+                "revoked certificates: run pyinfra INVENTORY deploys/site.py",
+                names_its_fix=True,
+            )
             for unit in units
             if unit in seen.silent
         ]

@@ -123,7 +123,8 @@ def plan_or_refuse_volumes(
         wanted, disks | unpinned, volumes.ours, looked.verified_ebs, confirmed
     )
     results: dict[str, StepsOrRefusal] = {
-        name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in plans.items()
+        name: item.describe() if isinstance(item, VolumeRefusal) else item
+        for name, item in plans.items()
     }
     for volume in volumes.luks_volumes:
         steps, disk = results[volume.volume], disks[volume.volume]

@@ -19,6 +19,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
+from strongbox.operator_io._problem import Problem
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
@@ -337,6 +338,11 @@ class VolumeRefusal:
         if self.volume.has_only_copy:
             text = text.replace(f", {_IF_REPLICATED}, an", f" {_ONLY_COPY}{IF_DATA_IS_LOST}use an")
         return f"volume {self.volume.name!r}: {text}"
+
+    def describe(self) -> Problem:
+        """Return the message, with a summary that omits any advice to give up the only copy."""
+        summary, _, advice = str(self).partition(IF_DATA_IS_LOST)
+        return Problem(str(self), summary=summary, advises_data_loss=bool(advice))
 
     def _format_close_command(self) -> str:
         volume = self.volume

@@ -10,6 +10,7 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from strongbox.operator_io._problem import Problem
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.files import LuksVolume
@@ -48,7 +49,7 @@ def describe_header_pin_update(
     listing = []
     if backup := header_authentication.find_backup_to_list(volume, assessed.pin, records):
         path = header_authentication.get_header_list(volume, records).path
-        listing = [f"list {backup.file_name} in {path}, {FOR_A_NEW_HOST}"]
+        listing = [Problem(f"list {backup.file_name} in {path}, {FOR_A_NEW_HOST}", can_wait=True)]
     if assessed.adoption:
         return [
             *(

@@ -28,6 +28,7 @@ from strongbox.engine.operations import (
     should_print_changes,
 )
 from strongbox.operator_io._change import Change
+from strongbox.operator_io._problem import Problem
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
@@ -110,16 +111,16 @@ def find_header_deviations(volume: LuksVolume, header: LuksHeader, keys: Volumes
 
     These are the findings of the check ``volumes.keys``.
     """
-    findings = (
-        []
-        if header.is_intact
-        else ["one copy of its LUKS header is damaged: run deploys/site.py, which repairs it"]
-    )
+    findings: list[str] = []
+    if not header.is_intact:
+        damage = "one copy of its LUKS header is damaged: run deploys/site.py, which repairs it"
+        findings.append(Problem(damage, names_its_fix=True))
     try:
         observed, goal, steps = plan_volume_keys(volume, header, keys, frozenset())
         pinning = describe_header_pin_update(volume, header, keys.key_backup_store)
     except KEY_STEP_ERRORS as error:
-        return [*findings, str(error)]
+        names_its_fix = isinstance(error, plan.KeyRepairNeededError)
+        return [*findings, Problem(str(error), names_its_fix=names_its_fix)]
     return [*findings, *plan.describe_unknown_keyslots(observed, goal), *pinning, *map(str, steps)]
 
 

@@ -19,6 +19,7 @@ from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from strongbox.operator_io._problem import Problem
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.header_digest_check import BACKUP
 from strongbox.roles.volumes.token import KEYSLOTS, ObservedVolumeKeys, Purpose, Token
@@ -80,6 +81,10 @@ def _compute_target_epoch(seen: ObservedVolumeKeys, purpose: Purpose, rotate: bo
     return top if begun and announced else current.epoch
 
 
+class KeyRepairNeededError(OperatorError):
+    """The keys cannot be changed before a repair, by the deploy that the message names."""
+
+
 class KeyChange(Enum):
     """The kinds of key management step. Each value is the message template that describes
     the step.
@@ -139,7 +144,7 @@ def _plan_step_towards_epoch(
     current = seen.get_current_token(purpose)
     if current is not None and current.epoch >= epoch:
         if purpose is Purpose.RECOVERY and current.epoch not in seen.escrowed:
-            raise OperatorError(
+            raise KeyRepairNeededError(
                 f"the recovery key of epoch {current.epoch} is not in the key backups on this "
                 "machine: run `git pull`. Only if no copy is left, create a new one with "
                 "deploys/rotate_volume_keys.py --data volumes_rotate=recovery"
@@ -219,7 +224,7 @@ def select_unlocking_token(seen: ObservedVolumeKeys) -> Token:
         return machine
     if recovery is not None and recovery.epoch in seen.escrowed:
         return recovery
-    raise OperatorError(
+    raise KeyRepairNeededError(
         "no key for the volume is available: its header has no machine key token, and the key "
         "backups have no recovery key; restore the header with deploys/restore_header.py --data "
         "volumes_restore=HOST/VOLUME, or get the key backups from the machine that has them"
@@ -292,9 +297,12 @@ def describe_unknown_keyslots(seen: ObservedVolumeKeys, goal: KeyGoal) -> list[s
     removal.
     """
     return [
-        f"keyslot {slot} holds neither the machine key nor the recovery key, and is left alone: "
-        "remove it with deploys/rotate_volume_keys.py --data "
-        f"volumes_keyslot_confirm=HOST/VOLUME/{slot}, or declare it in volumes_extra_keyslots"
+        Problem(
+            f"keyslot {slot} holds neither the machine key nor the recovery key, and is left "
+            "alone: remove it with deploys/rotate_volume_keys.py --data "
+            f"volumes_keyslot_confirm=HOST/VOLUME/{slot}, or declare it in volumes_extra_keyslots",
+            names_its_fix=True,
+        )
         for slot in sorted(seen.unknown_keyslots - goal.kill - goal.extra)
     ]
 
@@ -307,13 +315,13 @@ def check_intact_and_not_reencrypting(
     :param name: the volume, for the command in the error message.
     """
     if not whole:
-        raise OperatorError(
+        raise KeyRepairNeededError(
             "its LUKS header is damaged or missing: restore it with deploys/restore_header.py "
             f"--data volumes_restore={name} before its keys are changed (a new volume is set up by "
             "deploys/site.py)"
         )
     if requirements:
-        raise OperatorError(
+        raise KeyRepairNeededError(
             f"a re-encryption is unfinished ({', '.join(requirements)}): finish it with "
             f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={name} before its keys "
             "are changed"
