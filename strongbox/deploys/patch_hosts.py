@@ -57,7 +57,7 @@ def patch_hosts() -> None:
         reboot=cluster.any_host.patch.reboot,
         gate=make_safe_to_stop_check(cluster, host.name),
         check=partial(kafka.check_broker_restartable, host_site.brokers, host.name),
-        opens=partial(verify_volumes_can_reopen, host_site.keys),
+        opens=partial(verify_volumes_can_reopen, host_site.volumes),
         start_order=[item.node.unit for item in host_site.active_services],
     )
     drained = find_drained_brokers(cluster)

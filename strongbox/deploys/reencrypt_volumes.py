@@ -9,14 +9,10 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._membership_steps import check_members_for_unlock
-from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import volumes_by_host
+from strongbox.runtime._key_deploy_startup import begin_key_deploy
 
 NEEDS = DeployNeeds(all_hosts="it first checks the LUKS headers of all hosts")
 
 
 def reencrypt_volumes() -> None:
-    cluster = begin_deploy()
-    check_members_for_unlock(cluster)
-    keys.reencrypt_confirmed_volume(volumes_by_host(cluster))
+    keys.reencrypt_confirmed_volume(begin_key_deploy())

@@ -8,14 +8,10 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._membership_steps import check_members_for_unlock
-from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import volumes_by_host
+from strongbox.runtime._key_deploy_startup import begin_key_deploy
 
 NEEDS = DeployNeeds(find_target=lambda cluster: cluster.any_host.volumes.restore.rpartition("/")[0])
 
 
 def restore_header() -> None:
-    cluster = begin_deploy()
-    check_members_for_unlock(cluster)
-    keys.restore_selected_luks_header(volumes_by_host(cluster))
+    keys.restore_selected_luks_header(begin_key_deploy())

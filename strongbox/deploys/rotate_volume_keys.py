@@ -11,14 +11,10 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._membership_steps import check_members_for_unlock
-from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import volumes_by_host
+from strongbox.runtime._key_deploy_startup import begin_key_deploy
 
 NEEDS = DeployNeeds(all_hosts="the host's old keys would stay valid, and no later run would notice")
 
 
 def rotate_volume_keys() -> None:
-    cluster = begin_deploy()
-    check_members_for_unlock(cluster)
-    keys.rotate_keyslot_keys(volumes_by_host(cluster))
+    keys.rotate_keyslot_keys(begin_key_deploy())

@@ -10,14 +10,10 @@ Example:
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.roles.volumes.keys import deploy as keys
-from strongbox.runtime._membership_steps import check_members_for_unlock
-from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import volumes_by_host
+from strongbox.runtime._key_deploy_startup import begin_key_deploy
 
 NEEDS = DeployNeeds(repeat_after_skip=True)
 
 
 def try_keys() -> None:
-    cluster = begin_deploy()
-    check_members_for_unlock(cluster)
-    keys.run_key_recovery_drills(volumes_by_host(cluster))
+    keys.run_key_recovery_drills(begin_key_deploy())

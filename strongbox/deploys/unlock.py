@@ -13,11 +13,14 @@ Examples:
     pyinfra INVENTORY deploys/unlock.py --data skip_hosts=kafka3
 """
 
+from collections.abc import Collection
+
 from pyinfra import host, logger
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import barrier
+from strongbox.inventory.cluster import Cluster
 from strongbox.roles.common.deploy import install_packages_and_accounts
 from strongbox.roles.connect import deploy as connect
 from strongbox.roles.controller import deploy as controller
@@ -46,70 +49,112 @@ NEEDS = DeployNeeds(is_essential=lambda data: not data.get("volumes_snapshot_con
 
 
 def unlock(*, reports_missed_work: bool = True) -> None:
+    """Unlock the volumes, and start the stopped services. Every host goes through these stages."""
     cluster = begin_deploy()
-    host_site = get_host_context(cluster, host.name)
+    context = get_host_context(cluster, host.name)
     check_members_for_unlock(cluster)
-    if are_disks_restored(host_site.volumes):
-        install_packages_and_accounts(host_site.host_prerequisites)
-        harden_kernel(host_site.hardening)
-        open_restored_volumes(host_site.volumes)
-        for quorum in host.loop(list_restored_quorums(host_site)):  # type: ignore[no-untyped-call]
-            keep_newest_metadata(quorum)
+    if are_disks_restored(context.volumes):
+        _open_restored_disks(context)
         return
-    replaced = find_replaced_hosts(host_site)
+
+    # 1. Find out whether starting the services must be left to deploys/site.py.
+    not_installed = _prepare_replaced_hosts(cluster, context)
+    awaits_wipe = _advise_on_pending_wipe(context)
+    starts_services = not not_installed and not awaits_wipe
+    reports_missed_work = reports_missed_work and starts_services and not context.is_idle
+    if reports_missed_work:
+        prefetch_missed_work(context)
+
+    # 2. Deliver missed revocations, and unlock.
+    drained = find_drained_brokers(cluster)
+    sync_revoked_certificates(build_revocation_scope(cluster), context.certificates)
+    _unlock_volumes(context, drained)
+    if not starts_services:
+        return
+
+    # 3. Start the services, and report what else the host has missed.
+    _start_stopped_services(context, drained)
+    if reports_missed_work and not drained:  # its advice, site.py, would undo a removal
+        advise_on_missed_work(name="Compare with the declaration", here=context)
+    require_services_checked(name="Check that the services were waited for")
+
+
+def _open_restored_disks(context: HostContext) -> None:
+    """Open disks that were restored from snapshots, and make each quorum agree on its metadata."""
+    install_packages_and_accounts(context.host_prerequisites)
+    harden_kernel(context.hardening)
+    open_restored_volumes(context.volumes)
+    for quorum in host.loop(list_restored_quorums(context)):  # type: ignore[no-untyped-call]
+        keep_newest_metadata(quorum)
+
+
+def _prepare_replaced_hosts(cluster: Cluster, context: HostContext) -> set[str]:
+    """Prepare a new host that has taken over volumes. Return the hosts that lack their service."""
+    replaced = find_replaced_hosts(context)
     # A controller that waits for a migration has no unit either, and nothing to start.
     not_installed = {name for name in replaced if not get_host_context(cluster, name).is_idle}
-
     if host.name in replaced:
-        install_packages_and_accounts(host_site.host_prerequisites)
-        harden_kernel(host_site.hardening)
+        install_packages_and_accounts(context.host_prerequisites)
+        harden_kernel(context.hardening)
     if host.name in not_installed:
         host.log(
-            f"{' or '.join(host_site.node.units)} is not installed on this host, so this run "
+            f"{' or '.join(context.node.units)} is not installed on this host, so this run "
             "starts no service: run deploys/site.py next",
             logger.warning,
         )
         add_next_step("install and start the services: pyinfra INVENTORY deploys/site.py")
-    # A service cannot start without the volume that deploys/site.py is about to replace.
-    all_volumes = host_site.volumes_of_all_hosts
-    wipe = host_site.volumes.settings.wipe_confirm
-    awaits_wipe = wipe and any(has_volume_to_set_up(name, all_volumes) for name in all_volumes)
-    if awaits_wipe:
-        add_next_step(
-            "format the disk and start the services: pyinfra INVENTORY deploys/site.py "
-            f"{format_wipe_option(wipe)}"
-        )
-    reports_missed_work &= not (host_site.is_idle or not_installed or awaits_wipe)
-    if reports_missed_work:
-        prefetch_missed_work(host_site)
-    drained = find_drained_brokers(cluster)
-    sync_revoked_certificates(build_revocation_scope(cluster), host_site.certificates)
+    return not_installed
+
+
+def _advise_on_pending_wipe(context: HostContext) -> bool:
+    """Return whether deploys/site.py is about to replace a volume, and make that the next step.
+
+    A service cannot start without that volume.
+    """
+    all_volumes = context.volumes_of_all_hosts
+    wipe = context.volumes.settings.wipe_confirm
+    if not wipe or not any(has_volume_to_set_up(name, all_volumes) for name in all_volumes):
+        return False
+    add_next_step(
+        "format the disk and start the services: pyinfra INVENTORY deploys/site.py "
+        f"{format_wipe_option(wipe)}"
+    )
+    return True
+
+
+def _unlock_volumes(context: HostContext, drained: Collection[str]) -> None:
     # A drained broker's volumes are needed to save its audit log, until they are erased.
-    if not (host.name in drained and has_volume_to_set_up(host.name, all_volumes)):
-        volumes.unlock_volumes(host_site.volumes)
+    all_volumes = context.volumes_of_all_hosts
+    is_erased = host.name in drained and has_volume_to_set_up(host.name, all_volumes)
+    if not is_erased:
+        volumes.unlock_volumes(context.volumes)
     barrier(name="wait for all hosts: volumes are unlocked", label="volumes are open")
-    if not_installed or awaits_wipe:
-        return
-    if host_site.worker:
-        connect.block_revoked_operators(host_site.worker)
-    for role, hosts in ((zookeeper, host_site.ensemble), (controller, host_site.controllers)):
+
+
+def _start_stopped_services(context: HostContext, drained: Collection[str]) -> None:
+    """Start each service before those that depend on it. Drained brokers stay stopped."""
+    if context.worker:
+        connect.block_revoked_operators(context.worker)
+    for role, hosts in ((zookeeper, context.ensemble), (controller, context.controllers)):
         if hosts:
             role.start_stopped(
-                hosts, lambda: _brokers_have_data(host_site), host_site.had_locked_volume
+                hosts, lambda: _brokers_have_data(context), context.had_locked_volume
             )
-    brokers = {name: it for name, it in host_site.brokers.items() if name not in drained}
+    brokers = {name: broker for name, broker in context.brokers.items() if name not in drained}
     kafka.start_stopped_brokers(
-        brokers, lambda _: False, lambda _: True, host_site.had_locked_volume
+        brokers,
+        stores_due=lambda _: False,
+        stores_usable=lambda _: True,
+        closed=context.had_locked_volume,
     )
-    if host_site.workers:
-        connect.start_stopped_workers(host_site.workers, host_site.had_locked_volume)
-    if reports_missed_work and not drained:  # its advice, site.py, would undo a removal
-        advise_on_missed_work(name="Compare with the declaration", here=host_site)
-    require_services_checked(name="Check that the services were waited for")
+    if context.workers:
+        connect.start_stopped_workers(context.workers, context.had_locked_volume)
 
 
-def _brokers_have_data(here: HostContext) -> bool:
+def _brokers_have_data(context: HostContext) -> bool:
     """Count a broker that is locked, or that the run has left out by itself, as having data."""
-    if here.cluster.lost.intersection(here.cluster.brokers):
+    if context.cluster.lost.intersection(context.cluster.brokers):
         return True
-    return kafka.has_any_data(here.brokers) or any(map(here.had_locked_volume, here.brokers))
+    if kafka.has_any_data(context.brokers):
+        return True
+    return any(map(context.had_locked_volume, context.brokers))

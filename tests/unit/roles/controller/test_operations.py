@@ -214,7 +214,7 @@ def test_old_controllers_must_run_kafka_4_4_before_removal_from_the_voters(of_ou
 def test_site_deploy_rolls_brokers_before_setting_min_isr(monkeypatch):
     steps, site = MagicMock(), import_module("strongbox.deploys.site")
     for name in vars(site).keys() - {"site"}:
-        if not name.startswith("__"):
+        if not name.startswith("_"):  # the stages stay
             monkeypatch.setattr(site, name, getattr(steps, name))
     site.site()
     order = [name for name, *_ in steps.mock_calls]
