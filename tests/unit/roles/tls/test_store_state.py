@@ -122,7 +122,8 @@ def test_renewal_time_has_a_stable_per_host_jitter_of_up_to_a_tenth():
     shares = {jitter_renew_fraction(0.5, f"kafka{number}.example.test") for number in range(100)}
     assert len(shares) == 100
     assert 0.45 < min(shares) < 0.46 and 0.49 < max(shares) <= 0.5
-    assert jitter_renew_fraction(0.5, "kafka1") == jitter_renew_fraction(0.5, "kafka1")
+    # The same in every process and release, as the hosts' exporters are configured with it.
+    assert jitter_renew_fraction(0.5, "kafka1") == 0.4736329865641892
 
 
 @pytest.mark.parametrize("given", [(HOST,), (HOST.settings, "payments")])
