@@ -14,6 +14,7 @@ import shutil
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path, PureWindowsPath
 from typing import ClassVar
 
@@ -180,14 +181,11 @@ class BundleClient:
         return f"User:{issued_client_certs.format_client_principal(self.name, self.operator)}"
 
     def certificate_spec(self, cluster: str) -> LeafSpec:
-        make = (
-            certificate_profiles.operator
-            if self.operator
-            else certificate_profiles.user
-            if self.login
-            else certificate_profiles.client
-        )
-        return make(cluster, self.name)
+        if self.operator:
+            return certificate_profiles.operator(cluster, self.name)
+        if self.login:
+            return certificate_profiles.user(cluster, self.name)
+        return certificate_profiles.client(cluster, self.name)
 
 
 @dataclass(frozen=True)
@@ -397,87 +395,160 @@ def create_bundle(
     + deliver: takes the written bundle, and records the client in place of this function
     """
     validate_client_name(client.name)
+    _validate_bootstrap_servers(bootstrap)
+    target = (parent / client.name).absolute()
+    old_folder = former or target
+    used_at = resolve_bundle_install_path(target, location)
+    spec = client.certificate_spec(issuer.authorities.cluster)
+    ca_certificate = issuer.issuing_ca(spec).certificate
+    owner = _describe_owner(client, issuer.authorities.cluster)
+    given_options = [key for key, value in (("days", days), ("location", location)) if value]
+    in_doubt = False
+    with _lock_bundle_for_writing(target):
+        # 1. Check that the bundle may be written.
+        previous = issued_client_certs.find_issued_cert_record(
+            issuer.authorities.folder, client.name, client.operator, client.listener
+        )
+        if client.gets_certificate and not client.public_key:
+            issuer.require_key_may_be_generated(client)
+        kept_files = _read_own_key_file(client, target)
+        _check_bundle_may_be_written(target, renew, previous is not None, owner, [*kept_files])
+        _refuse_secrets_in_git(target, issuer)
+
+        # 2. A renewal keeps the options and edits of the previous bundle.
+        if renew:
+            recorded = previous.told if previous else RecordedBundleOptions()
+            location, in_doubt = previous_bundle_install_path(
+                location, recorded, target / LIBRDKAFKA, _PLACE
+            )
+            used_at = resolve_bundle_install_path(target, location)
+            days = days or recorded.days
+            client = _keep_edits_from_old_bundle(client, old_folder, recorded)
+        _validate_lifetime(client, days)
+        if renew and previous:
+            issuer.require_listed_options(previous, given_options)
+
+        # 3. Issue the certificate.
+        trusted = issuer.trusted_certificates(spec.authority)
+        if days:
+            issuer = replace(issuer, lifetime=datetime.timedelta(days=days))
+        issued = _issue_credentials(client, issuer, spec, ca_certificate)
+
+        # 4. Render the files. The owner of a key has built own.p12 with the present password.
+        password = _read_store_password(target) if client.has_own_key else ""
+        contents = render_bundle_files(
+            client,
+            issued.leaf,
+            trusted,
+            place=used_at,
+            bootstrap=bootstrap,
+            owner=owner,
+            chain=issued.chain,
+            password=password,
+        )
+        contents |= {**more(old_folder, used_at, contents), **kept_files}
+
+        # 5. Write them, and record the client.
+        options = _list_options_to_record(client, parent, location and used_at, days)
+        identity = ClientIdentity(
+            client.name, client.operator, issued.certificate, trusted, client.listener, options
+        )
+        write = partial(_replace_folder_atomically, target, contents)
+        if deliver:
+            write()
+            deliver(identity, target)
+        else:
+            issuer.record_issuance_and_write_files(identity, write)
+    return Bundle(target, client.principal, issued.certificate, used_at, in_doubt, client.login)
+
+
+def _validate_bootstrap_servers(bootstrap: Sequence[str]) -> None:
     for server in bootstrap:
         if not _BOOTSTRAP.fullmatch(server):
             raise BundleError(
                 f"{server!r} is not host:port: correct this bootstrap server's common_hostname, "
                 "or `advertised` of its listener"
             )
-    target = (parent / client.name).absolute()
-    used_at, authorities = resolve_bundle_install_path(target, location), issuer.authorities
-    spec = client.certificate_spec(authorities.cluster)
-    certificate = issuer.issuing_ca(spec).certificate
+
+
+def _describe_owner(client: BundleClient, cluster: str) -> str:
     listener_suffix = f" on {client.listener}" if client.listener else ""
-    owner = f"{client.principal} of cluster {authorities.cluster}{listener_suffix}"
-    given = [key for key, value in (("days", days), ("location", location)) if value]
-    in_doubt = False
+    return f"{client.principal} of cluster {cluster}{listener_suffix}"
+
+
+@contextmanager
+def _lock_bundle_for_writing(target: Path) -> Iterator[None]:
+    """Lock the output folder, recover an interrupted write, and raise BundleError for OSError."""
     try:
         with _lock_output_folder(target.parent):
             _recover_interrupted_write(target)
-            client_key = (client.name, client.operator, client.listener)
-            previous = issued_client_certs.find_issued_cert_record(authorities.folder, *client_key)
-            own = target / OWN
-            if client.gets_certificate and not client.public_key:
-                issuer.require_key_may_be_generated(client)
-            is_kept = client.has_own_key and own.is_file() and not own.is_symlink()
-            kept = {OWN: own.read_bytes()} if is_kept else {}
-            _check_bundle_may_be_written(target, renew, previous is not None, owner, [*kept])
-            private = {*FILES, SIGNING_KEY} - {IGNORE, CHECK, TRUSTSTORE, TRUSTSTORE_12}
-            git.refuse_tracked_secrets(
-                target, [target / it for it in private], not issuer.refuses_tracked
-            )
-            if renew:
-                options = previous.told if previous else RecordedBundleOptions()
-                location, in_doubt = previous_bundle_install_path(
-                    location, options, target / LIBRDKAFKA, _PLACE
-                )
-                used_at, days = resolve_bundle_install_path(target, location), days or options.days
-                client = _keep_edits_from_old_bundle(client, former or target, options)
-            if days and days > LONGEST_LEAF:
-                raise BundleError(
-                    f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
-                    f"{LONGEST_LEAF}: set a shorter one with `strongbox clients renew NAME --days "
-                    "DAYS`"
-                )
-            if renew and previous:
-                issuer.require_listed_options(previous, given)
-            trusted = issuer.trusted_certificates(spec.authority)
-            if days:
-                issuer = replace(issuer, lifetime=datetime.timedelta(days=days))
-            leaf, chain = None, []
-            if client.public_key:
-                chain = [issuer.certify(spec, client.public_key), certificate]
-                certificate = chain[0]
-            elif client.gets_certificate:
-                leaf = issuer.issue(spec)
-                certificate = leaf.certificate
-            # The owner has built own.p12 with it.
-            password = _read_store_password(target) if client.has_own_key else ""
-            contents = render_bundle_files(
-                client, leaf, trusted, used_at, bootstrap, owner, chain, password
-            )
-            contents |= {**more(former or target, used_at, contents), **kept}
-            mechanism = client.login.mechanism if isinstance(client.login, ScramLogin) else ""
-            key = issued_client_certs.OWN_KEY if client.public_key else ""
-            options = RecordedBundleOptions(
-                str(parent), location and used_at, days, client.compression, mechanism, key=key
-            )
-            identity = ClientIdentity(
-                client.name, client.operator, certificate, trusted, client.listener, options
-            )
-            if deliver:
-                _replace_folder_atomically(target, contents)
-                deliver(identity, target)
-            else:
-                issuer.record_issuance_and_write_files(
-                    identity, lambda: _replace_folder_atomically(target, contents)
-                )
+            yield
     except OSError as error:
         raise BundleError(
             f"{error.filename or target}: {error.strerror}: the client bundle was not finished; "
             "check permissions and free space, then run again"
         ) from None
-    return Bundle(target, client.principal, certificate, used_at, in_doubt, client.login)
+
+
+def _read_own_key_file(client: BundleClient, target: Path) -> dict[str, bytes]:
+    """Return the file with the client's own key, which a renewal keeps, by name; empty if none."""
+    path = target / OWN
+    if client.has_own_key and path.is_file() and not path.is_symlink():
+        return {OWN: path.read_bytes()}
+    return {}
+
+
+def _refuse_secrets_in_git(target: Path, issuer: ClientCertIssuer) -> None:
+    private = {*FILES, SIGNING_KEY} - {IGNORE, CHECK, TRUSTSTORE, TRUSTSTORE_12}
+    paths = [target / name for name in private]
+    git.refuse_tracked_secrets(target, paths, not issuer.refuses_tracked)
+
+
+def _validate_lifetime(client: BundleClient, days: int | None) -> None:
+    if days and days > LONGEST_LEAF:
+        raise BundleError(
+            f"{client.principal}: a lifetime of {days} days exceeds the maximum of "
+            f"{LONGEST_LEAF}: set a shorter one with `strongbox clients renew NAME --days DAYS`"
+        )
+
+
+@dataclass(frozen=True)
+class _Credentials:
+    """What was issued to a client.
+
+    :param certificate: the client's, or the CA's if the client gets none.
+    :param leaf: the key and certificate, if the key was generated here.
+    :param chain: the certificate and its CA's, if the client keeps its own key.
+    """
+
+    certificate: x509.Certificate
+    leaf: IssuedLeaf | None = None
+    chain: Sequence[x509.Certificate] = ()
+
+
+def _issue_credentials(
+    client: BundleClient, issuer: ClientCertIssuer, spec: LeafSpec, ca_certificate: x509.Certificate
+) -> _Credentials:
+    if client.public_key:
+        certificate = issuer.certify(spec, client.public_key)
+        return _Credentials(certificate, chain=[certificate, ca_certificate])
+    if client.gets_certificate:
+        leaf = issuer.issue(spec)
+        return _Credentials(leaf.certificate, leaf=leaf)
+    return _Credentials(ca_certificate)
+
+
+def _list_options_to_record(
+    client: BundleClient, parent: Path, location: str, days: int | None
+) -> RecordedBundleOptions:
+    return RecordedBundleOptions(
+        out=str(parent),
+        location=location,
+        days=days,
+        compression=client.compression,
+        mechanism=client.login.mechanism if isinstance(client.login, ScramLogin) else "",
+        key=issued_client_certs.OWN_KEY if client.public_key else "",
+    )
 
 
 def read_bundle_mechanism(folder: Path) -> str:
@@ -555,91 +626,154 @@ def render_bundle_files(
     :param chain: in place of *leaf*, the certificate for the client's own key, and its CA's.
     :param password: of the PKCS#12 stores; by default, a new one.
     """
-    login, user = client.login, client.name
-    oauth = login if isinstance(login, OAuthClientConfig) else None
     password = password or pki_keystores.generate_store_password()
     issued = [leaf.certificate] if leaf else chain
     until = f", until {issued[0].not_valid_after_utc:%Y-%m-%d}" if issued else ""
-    title = f"{owner}{until}."
+    common = _CommonProperties(
+        title=f"{owner}{until}.",
+        notes=_list_notes(client, place, has_chain=bool(chain)),
+        servers=",".join(bootstrap),
+        place=place,
+        keystores=_select_keystore_names(client, leaf),
+    )
+    contents = {
+        IGNORE: b"*\n",
+        **_render_stores(leaf, chain, trusted, password),
+        **_render_java_files(client, common, password),
+        LIBRDKAFKA: _render_librdkafka_file(client, common),
+        CHECK: bundle_program(Path(__file__).parent / "standalone/check_connection.py").encode(),
+    }
+    if not isinstance(client.login, OAuthClientConfig):
+        return contents
+    without_pkcs12 = {name: data for name, data in contents.items() if name not in _PKCS12_FILES}
+    return without_pkcs12 | client.login.provider_ca_and_login_files()
+
+
+@dataclass(frozen=True)
+class _CommonProperties:
+    """What all properties files of a bundle have in common.
+
+    :param title: the end of the first comment.
+    :param notes: the comments after it.
+    :param keystores: the file names of the PEM and PKCS#12 keystores, if there are any.
+    """
+
+    title: str
+    notes: Sequence[str]
+    servers: str
+    place: str
+    keystores: Sequence[str]
+
+
+def _select_keystore_names(client: BundleClient, leaf: IssuedLeaf | None) -> Sequence[str]:
+    if client.has_own_key:
+        return OWN, OWN_12
+    return (KEYSTORE, KEYSTORE_12) if leaf else ()
+
+
+def _list_notes(client: BundleClient, place: str, *, has_chain: bool) -> list[str]:
     notes = [f"# The paths must be absolute: change {place} in all of them when the folder moves."]
-    # The password is in the properties file itself: most clients that cannot read PEM stores cannot
-    # resolve references to another file either.
-    pkcs12_notes = [
-        "# This file holds the password of the stores: keep it as private as the keystore."
-    ]
-    keys = (OWN, OWN_12) if client.has_own_key else (KEYSTORE, KEYSTORE_12) if leaf else ()
-    notes += login.notes if login else ()
-    notes += [_COMPRESSED] if client.compression else ()
+    if client.login:
+        notes += client.login.notes
+    if client.compression:
+        notes.append(_COMPRESSED)
     if client.outside:
         notes.append(
             "# Put the application's key (PKCS#8, not encrypted), its certificate and any "
             f"intermediate CA certificates into {OWN}, as PEM."
         )
-    elif chain:
+    elif has_chain:
         notes.append(f"# With the CSR's private key in the file KEY, run: {COMBINE_PEM}")
-    if client.has_own_key:
-        pkcs12_notes.append(
-            f"# Then: openssl pkcs12 -export -in {OWN} -out {OWN_12} -passout file:{PASSWORD}"
-        )
-    # Older Java clients require a password for a PEM key, and then reject an unencrypted key.
-    java_since = "3.9" if oauth else "3.3" if keys else "2.7"
-    librdkafka_since = f"{oauth.min_librdkafka_version if oauth else '1.1'} on"
-    if isinstance(login, ScramLogin):  # Kafka 4 refuses the SCRAM nonce of older ones
-        librdkafka_since += ", with Kafka 4 brokers from 2.6.1 on"
-    java = f"# Java clients from Kafka {java_since} on"
-    java_12 = "# Java clients before that, with Java 8u301, 11.0.12 or any from 12 on"
-    spring = f"# Spring Boot 3, by spring.config.import=file:{place}/{SPRING}"
-    servers = ",".join(bootstrap)
-    librdkafka = {
-        "bootstrap.servers": servers,
-        "security.protocol": "ssl",
-        "ssl.ca.location": f"{place}/{TRUSTSTORE}",
-        # librdkafka takes the certificate and the key from the same file.
-        "ssl.certificate.location": f"{place}/{keys[0]}" if keys else "",
-        "ssl.key.location": f"{place}/{keys[0]}" if keys else "",
-        "ssl.endpoint.identification.algorithm": "https",
-        **(login.librdkafka_sasl_properties(user, place) if login else {}),
-        COMPRESSION: client.compression,
-    }
-    keystores = {
-        KEYSTORE: pki_keystores.encode_pem_keystore(leaf),
-        KEYSTORE_12: pki_keystores.encode_pkcs12_keystore(leaf, password),
-    } if leaf else {}  # fmt: skip
+    return notes
+
+
+def _render_stores(
+    leaf: IssuedLeaf | None,
+    chain: Sequence[x509.Certificate],
+    trusted: Sequence[x509.Certificate],
+    password: str,
+) -> dict[str, bytes]:
+    files = {}
+    if leaf:
+        files[KEYSTORE] = pki_keystores.encode_pem_keystore(leaf)
+        files[KEYSTORE_12] = pki_keystores.encode_pkcs12_keystore(leaf, password)
     if chain:
-        keystores[CERTIFICATE] = pki_keystores.encode_pem_certificates(chain)
+        files[CERTIFICATE] = pki_keystores.encode_pem_certificates(chain)
+    files[TRUSTSTORE] = pki_keystores.encode_pem_certificates(trusted)
+    files[TRUSTSTORE_12] = pki_keystores.encode_pkcs12_truststore(trusted, password)
+    files[PASSWORD] = password.encode()
+    return files
+
+
+def _render_java_files(
+    client: BundleClient, common: _CommonProperties, password: str
+) -> dict[str, bytes]:
+    """Return the properties for PEM stores, for PKCS#12 stores, and for Spring Boot."""
+    servers, place, keystores = common.servers, common.place, common.keystores
     # With -1, the kernel sizes the socket buffers, as it does for librdkafka by default.
-    tuning = {
+    extra = {
         "send.buffer.bytes": "-1",
         "receive.buffer.bytes": "-1",
         COMPRESSION: client.compression,
     }
-    extra_settings = tuning | (login.java_sasl_properties(user, place) if login else {})
-    settings = _java_tls_settings(servers, place, keys) | extra_settings
-    contents = {
-        IGNORE: b"*\n",
-        **keystores,
-        TRUSTSTORE: pki_keystores.encode_pem_certificates(trusted),
-        TRUSTSTORE_12: pki_keystores.encode_pkcs12_truststore(trusted, password),
-        PASSWORD: password.encode(),
-        JAVA: render_java_properties([f"{java}: {title}", *notes], settings),
-        JAVA_12: render_java_properties(
-            [f"{java_12}: {title}", *notes, *pkcs12_notes],
-            _java_tls_settings(servers, place, keys, password) | extra_settings,
-        ),
-        SPRING: render_java_properties(
-            [f"{spring}: {title}", *notes], to_spring_properties(settings)
-        ),
-        LIBRDKAFKA: _render_properties(
-            [f"# librdkafka from {librdkafka_since} (Python, Go, .NET, C): {title}", *notes],
-            librdkafka,
-        ),
-        CHECK: bundle_program(Path(__file__).parent / "standalone/check_connection.py").encode(),
-    }
-    if not oauth:
-        return contents
+    if client.login:
+        extra |= client.login.java_sasl_properties(client.name, place)
+    pem_settings = _java_tls_settings(servers, place, keystores) | extra
+    pkcs12_settings = _java_tls_settings(servers, place, keystores, password) | extra
+
+    # The password is in the properties file itself: most clients that cannot read PEM stores cannot
+    # resolve references to another file either.
+    pkcs12_notes = [
+        "# This file holds the password of the stores: keep it as private as the keystore."
+    ]
+    if client.has_own_key:
+        pkcs12_notes.append(
+            f"# Then: openssl pkcs12 -export -in {OWN} -out {OWN_12} -passout file:{PASSWORD}"
+        )
+
+    def list_comments(audience: str) -> list[str]:
+        return [f"# {audience}: {common.title}", *common.notes]
+
+    since = _find_oldest_java_client(client, has_keystore=bool(keystores))
+    pem = list_comments(f"Java clients from Kafka {since} on")
+    pkcs12 = list_comments("Java clients before that, with Java 8u301, 11.0.12 or any from 12 on")
+    spring = list_comments(f"Spring Boot 3, by spring.config.import=file:{place}/{SPRING}")
     return {
-        name: data for name, data in contents.items() if name not in _PKCS12_FILES
-    } | oauth.provider_ca_and_login_files()
+        JAVA: render_java_properties(pem, pem_settings),
+        JAVA_12: render_java_properties([*pkcs12, *pkcs12_notes], pkcs12_settings),
+        SPRING: render_java_properties(spring, to_spring_properties(pem_settings)),
+    }
+
+
+def _find_oldest_java_client(client: BundleClient, *, has_keystore: bool) -> str:
+    """Return the first Kafka release whose Java client can use the properties for PEM stores."""
+    if isinstance(client.login, OAuthClientConfig):
+        return "3.9"
+    # Older Java clients require a password for a PEM key, and then reject an unencrypted key.
+    return "3.3" if has_keystore else "2.7"
+
+
+def _render_librdkafka_file(client: BundleClient, common: _CommonProperties) -> bytes:
+    login, place = client.login, common.place
+    since = "1.1 on"
+    if isinstance(login, OAuthClientConfig):
+        since = f"{login.min_librdkafka_version} on"
+    elif isinstance(login, ScramLogin):  # Kafka 4 refuses the SCRAM nonce of older ones
+        since += ", with Kafka 4 brokers from 2.6.1 on"
+    # librdkafka takes the certificate and the key from the same file.
+    keystore = f"{place}/{common.keystores[0]}" if common.keystores else ""
+    settings = {
+        "bootstrap.servers": common.servers,
+        "security.protocol": "ssl",
+        "ssl.ca.location": f"{place}/{TRUSTSTORE}",
+        "ssl.certificate.location": keystore,
+        "ssl.key.location": keystore,
+        "ssl.endpoint.identification.algorithm": "https",
+        **(login.librdkafka_sasl_properties(client.name, place) if login else {}),
+        COMPRESSION: client.compression,
+    }
+    title = f"# librdkafka from {since} (Python, Go, .NET, C): {common.title}"
+    return _render_properties([title, *common.notes], settings)
 
 
 def _render_properties(comments: Iterable[str], values: Mapping[str, str]) -> bytes:
@@ -656,12 +790,14 @@ def _java_tls_settings(
     :param password: of the PKCS#12 stores; without one, the PEM stores are used.
     """
     store_type, truststore = ("PKCS12", TRUSTSTORE_12) if password else ("PEM", TRUSTSTORE)
-    keystore_settings = {
-        "ssl.keystore.type": store_type,
-        "ssl.keystore.location": f"{place}/{keys[bool(password)]}",
-        "ssl.keystore.password": password,
-        "ssl.key.password": password,
-    } if keys else {}  # fmt: skip
+    keystore_settings = {}
+    if keys:
+        keystore_settings = {
+            "ssl.keystore.type": store_type,
+            "ssl.keystore.location": f"{place}/{keys[bool(password)]}",
+            "ssl.keystore.password": password,
+            "ssl.key.password": password,
+        }
     return {
         "bootstrap.servers": servers,
         "security.protocol": "SSL",

@@ -790,89 +790,128 @@ def _follow_spring_import(path: Path) -> Path:
     return imported
 
 
-def main() -> int:
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--topic", help="a topic that the client reads or writes")
     parser.add_argument("--group", help="the client's consumer group")
     parser.add_argument("properties", nargs="?", type=Path, help="the client's properties")
-    args = parser.parse_args()
-    # Names from files may have characters that the terminal cannot encode.
-    cast(TextIOWrapper, sys.stdout).reconfigure(errors="backslashreplace")
-    beside = [Path(__file__).with_name(f"{name}.properties") for name in ("client", "librdkafka")]
-    path = _follow_spring_import(args.properties or next(filter(Path.exists, beside), beside[0]))
+    return parser.parse_args()
 
-    client = run_and_print_check(str(path), partial(load_client_config, path))
-    if client is None:
-        return 1
-    settings, context = client
-    if settings.get("sasl.mechanism") == MECHANISM:
-        text = read_file_or_suggest_fix(path).decode("latin-1")
-        provider = settings.get("sasl.oauthbearer.token.endpoint.url", "the provider")
-        if (
-            run_and_print_check(
-                provider,
-                partial(fetch_and_check_token, settings, parse_token_requirements(text), text),
-            )
-            is None
-        ):
-            return 1
+
+def _find_properties_beside_script() -> Path:
+    beside = [Path(__file__).with_name(f"{name}.properties") for name in ("client", "librdkafka")]
+    return next(filter(Path.exists, beside), beside[0])
+
+
+def _check_token(path: Path, settings: dict[str, str]) -> bool:
+    """Fetch a token from the OIDC provider, and return whether brokers would accept it."""
+    text = read_file_or_suggest_fix(path).decode("latin-1")
+    provider = settings.get("sasl.oauthbearer.token.endpoint.url", "the provider")
+    check = partial(fetch_and_check_token, settings, parse_token_requirements(text), text)
+    return run_and_print_check(provider, check) is not None
+
+
+def _check_file_permissions(path: Path, settings: dict[str, str]) -> bool:
     readable = find_exposed_secret_files(path, settings)
-    results: list[object] = [None] * len(readable)
     for file in readable:
         print(f"FAIL  everybody on this machine can read {file}\n      chmod o= '{file}'")
-    if (messages := path.with_name("messages.properties")).exists():
-        results.append(
-            run_and_print_check(str(messages), partial(check_message_encryption_files, messages))
-        )
-        if args.topic and results[-1] is not None:
-            _note_unencrypted_topic(messages, args.topic)
+    return not readable
 
-    def addresses(server: str) -> list[str]:
+
+def _check_message_encryption(path: Path, topic: str | None) -> bool:
+    messages = path.with_name("messages.properties")
+    if not messages.exists():
+        return True
+    check = partial(check_message_encryption_files, messages)
+    if run_and_print_check(str(messages), check) is None:
+        return False
+    if topic:
+        _note_unencrypted_topic(messages, topic)
+    return True
+
+
+def _check_brokers(settings: dict[str, str], context: ssl.SSLContext) -> tuple[bool, list[str]]:
+    """Connect to the bootstrap servers, then to the other brokers that they advertise.
+
+    Returns whether all answered, and the bootstrap servers that named any broker.
+    """
+
+    def fetch_addresses(server: str) -> list[str]:
         answer = send_authenticated_request(settings, context, server, metadata_request([]))
         return list(parse_metadata(answer).brokers.values())
 
     def visit(servers: list[str], why: str = "", remedy: str = "") -> dict[str, list[str] | None]:
         with ThreadPoolExecutor(_AT_ONCE) as pool:
-            waiting = {server: pool.submit(addresses, server) for server in servers}
+            futures = {server: pool.submit(fetch_addresses, server) for server in servers}
             return {
-                server: run_and_print_check(server + why, it.result, remedy)
-                for server, it in waiting.items()
+                server: run_and_print_check(server + why, future.result, remedy)
+                for server, future in futures.items()
             }
 
-    advertised = visit(parse_bootstrap_servers(settings))
-    others = {
-        address for found in advertised.values() for address in found or ()
-    } - advertised.keys()
-    why, remedy = (
-        ", advertised by the brokers",
-        f"{_OPERATOR} whether it is running, and to check `advertised` of the listener",
+    of_bootstrap = visit(parse_bootstrap_servers(settings))
+    advertised = {address for addresses in of_bootstrap.values() for address in addresses or ()}
+    of_others = visit(
+        sorted(advertised - of_bootstrap.keys()),
+        why=", advertised by the brokers",
+        remedy=f"{_OPERATOR} whether it is running, and to check `advertised` of the listener",
     )
-    results += [*advertised.values(), *visit(sorted(others), why, remedy).values()]
+    have_all_answered = None not in [*of_bootstrap.values(), *of_others.values()]
+    return have_all_answered, [server for server, addresses in of_bootstrap.items() if addresses]
+
+
+def _check_key_exchange(settings: dict[str, str], reached: list[str]) -> bool:
     # This Python's TLS library is not the client's: either may have what the other lacks.
-    reached = [server for server, found in advertised.items() if found] or list(_REFUSED_HANDSHAKE)
-    if reached and requires_hybrid_key_exchange(reached[0]):
-        results.append(
-            run_and_print_check(
-                "key exchange", partial(check_client_hybrid_support, is_java_config(settings))
-            )
-        )
-    topic = args.topic or "TOPIC"
-    rights = {"consumes": topic, "groups": args.group} if args.group else {"produces": topic}
-    for server in [server for server, found in advertised.items() if found][:1]:
-        talk = partial(send_authenticated_request, settings, context, server)
-        allow = partial(suggest_acl_fix, talk, find_client_principal(path, settings), rights)
-        if args.topic:
-            topic_check = partial(check_topic_access, talk, args.topic, bool(args.group), allow)
-            results.append(run_and_print_check(f"topic {args.topic}", topic_check))
-        if args.group:
-            results.append(
-                run_and_print_check(
-                    f"group {args.group}", partial(check_group_access, talk, args.group, allow)
-                )
-            )
-    return int(None in results)
+    servers = reached or list(_REFUSED_HANDSHAKE)
+    if not servers or not requires_hybrid_key_exchange(servers[0]):
+        return True
+    check = partial(check_client_hybrid_support, is_java_config(settings))
+    return run_and_print_check("key exchange", check) is not None
+
+
+def _check_acls(
+    send: Callable[[bytes], bytes], principal: str, topic: str | None, group: str | None
+) -> bool:
+    if group:
+        rights = {"consumes": topic or "TOPIC", "groups": group}
+    else:
+        rights = {"produces": topic or "TOPIC"}
+    allow = partial(suggest_acl_fix, send, principal, rights)
+    results = []
+    if topic:
+        topic_check = partial(check_topic_access, send, topic, bool(group), allow)
+        results.append(run_and_print_check(f"topic {topic}", topic_check))
+    if group:
+        group_check = partial(check_group_access, send, group, allow)
+        results.append(run_and_print_check(f"group {group}", group_check))
+    return None not in results
+
+
+def main() -> int:
+    args = _parse_arguments()
+    # Names from files may have characters that the terminal cannot encode.
+    cast(TextIOWrapper, sys.stdout).reconfigure(errors="backslashreplace")
+    path = _follow_spring_import(args.properties or _find_properties_beside_script())
+
+    # Without settings and credentials, nothing else can be checked.
+    client = run_and_print_check(str(path), partial(load_client_config, path))
+    if client is None:
+        return 1
+    settings, context = client
+    if settings.get("sasl.mechanism") == MECHANISM and not _check_token(path, settings):
+        return 1
+
+    # These checks continue after a failure. Each prints its result, and returns whether it passed.
+    passed = [_check_file_permissions(path, settings), _check_message_encryption(path, args.topic)]
+    have_all_answered, reached = _check_brokers(settings, context)
+    passed.append(have_all_answered)
+    passed.append(_check_key_exchange(settings, reached))
+    if reached:
+        send = partial(send_authenticated_request, settings, context, reached[0])
+        principal = find_client_principal(path, settings)
+        passed.append(_check_acls(send, principal, args.topic, args.group))
+    return 0 if all(passed) else 1
 
 
 if __name__ == "__main__":

@@ -112,10 +112,16 @@ class UserLoginSession:
         *port*.
         """
         state, redirect_uri = secrets.token_urlsafe(24), f"http://localhost:{port}"
-        query = urlencode({
-            "response_type": "code", "client_id": self.client, "redirect_uri": redirect_uri,
-            "state": state, **self.request, **self.challenge,
-        })  # fmt: skip
+        query = urlencode(
+            {
+                "response_type": "code",
+                "client_id": self.client,
+                "redirect_uri": redirect_uri,
+                "state": state,
+                **self.request,
+                **self.challenge,
+            }
+        )
         page = self.endpoint_url("authorization")
         url = f"{page}{'&' if '?' in page else '?'}{query}"
         print(f"Log in with your browser. If it does not open, go to {url}", file=sys.stderr)
@@ -131,9 +137,11 @@ class UserLoginSession:
                 f"OIDC client {self.client}",
             )
         self.request_tokens(
-            grant_type="authorization_code", code=self.came["code"], redirect_uri=redirect_uri,
+            grant_type="authorization_code",
+            code=self.came["code"],
+            redirect_uri=redirect_uri,
             code_verifier=self.verifier,
-        )  # fmt: skip
+        )
 
     def log_in_with_device_code(self) -> None:
         """Log in with the device flow (RFC 8628), for a machine without a browser."""
@@ -159,8 +167,9 @@ class UserLoginSession:
             try:
                 self.request_tokens(
                     grant_type="urn:ietf:params:oauth:grant-type:device_code",
-                    code_verifier=self.verifier, **codes,
-                )  # fmt: skip
+                    code_verifier=self.verifier,
+                    **codes,
+                )
                 return
             except OAuthProviderError as refused:
                 if refused.code == "slow_down":
@@ -203,9 +212,10 @@ class UserLoginSession:
             if remaining_s <= 0:
                 raise ClientSetupError("your login has expired", "run login.py again")
             return {
-                "access_token": self.tokens["access_token"], "token_type": "Bearer",
+                "access_token": self.tokens["access_token"],
+                "token_type": "Bearer",
                 "expires_in": remaining_s,
-            }  # fmt: skip
+            }
 
 
 def start_redirect_and_token_server(
