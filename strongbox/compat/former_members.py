@@ -447,7 +447,8 @@ MEMBERS: dict[str, dict[str, str]] = {
     "roles.tls.rotation.deploy": {"RotationPlan.changed_by": "make_changed_stores_host_filter"},
     "roles.tls.rotation.participants": {
         "RotationHosts.lead": RETIRED,
-        "RotationHosts.outdated": "former",
+        "RotationHosts.former": "needs_restart_to_load_keystores",
+        "RotationHosts.outdated": "needs_restart_to_load_keystores",
         "RotationHosts.order": "hosts_in_reissue_order",
         "RotationHosts.recovers": "is_expiry_recovery",
         "RotationHosts.renew_before": "renew_if_issued_before_by_ca",
@@ -609,7 +610,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "HostContext.base": "host_prerequisites", "HostContext.claims": "role_checks",
         "HostContext.differs": "find_served_cert_mismatch",
         "HostContext.guard": "build_start_guard", "HostContext.idle": "idle_controllers",
-        "HostContext.key_service": "boot_unlock_config",
+        "HostContext.key_service": "boot_unlock_config", "HostContext.keys": "volumes",
         "HostContext.managed": "managed_files_and_dirs", "HostContext.obstacles": "prechecks",
         "HostContext.of": "cluster_context", "HostContext.parts": "roles",
         "ServiceWiring.host": "build_role_input",

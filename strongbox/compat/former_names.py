@@ -1079,7 +1079,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "steps": "plan_kernel_hardening", "sysctl": "get_desired_sysctls",
     },
     "roles.hardening.role": {"Hardening": "HardeningRole"},
-    "roles.kafka.role": {"Command": "KafkaCliWrapperRole"},
+    "roles.kafka.role": {"Command": "KafkaCliWrapperRole", "KafkaHostRole": "KafkaCliHostRole"},
     "roles.kafka.cli_tool_list": {"OF_CONTROLLERS": "KRAFT_TOOLS", "Tool": "CliTool"},
     "roles.kafka.cluster_to_join_settings": {"Joined": "AdoptedCluster"},
     "roles.kafka.config_precheck": {

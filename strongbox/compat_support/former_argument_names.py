@@ -26,7 +26,10 @@ def accepts_former_args(*arguments: str, **renamed: str) -> Callable[[F], F]:
         max_positional = sum(item.kind is not item.KEYWORD_ONLY for item in parameters.values())
 
         def translate(*given: Any, **named: Any) -> tuple[tuple[Any, ...], dict[str, Any]]:
-            named = {renamed.get(name, name): value for name, value in named.items()}
+            # `dataclasses.replace` adds each field's old value under its current name, so a value
+            # under a former name takes precedence.
+            current = {name: value for name, value in named.items() if name not in renamed}
+            named = current | {renamed[name]: named[name] for name in named if name in renamed}
             # An argument that would be given twice shows that the caller uses the former order.
             twice = {*list(parameters)[: len(given)]} & {*named}
             if arguments and (len(given) > max_positional or removed & {*named} or twice):

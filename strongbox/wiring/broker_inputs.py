@@ -21,7 +21,10 @@ from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.services import record_size_limit
 from strongbox.wiring import shared_role_inputs
 
-unit, life = USER, KAFKA
+# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# `stores`.
+unit = USER  # the systemd unit and account
+life = KAFKA  # the `ServiceLifecycle`, which configures, starts and restarts the service
 
 
 def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
@@ -33,11 +36,10 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
     quorum = shared_role_inputs.build_quorum_config(
         cluster, node, f"{layout.tls}/internal", node.kafka.broker_id
     )
-    phase, joins = (
-        cluster.migration_phase,
-        node.kafka.joins if node.kafka.has_adopted_cluster_brokers else None,
-    )
-    others = joins.brokers.values() if joins else ()
+    phase = cluster.migration_phase
+    adopted_brokers: list[str] = []
+    if node.kafka.joins and node.kafka.has_adopted_cluster_brokers:
+        adopted_brokers = [*node.kafka.joins.brokers.values()]
     archive = shared_role_inputs.resolve_node_archive(node)
     warnings = find_open_kafka_cves(archive, node.kafka.apache_classes)
     if cluster.is_migrating_to_kraft:
@@ -49,7 +51,7 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
         ),
         brokers=[
             *shared_role_inputs.service_addresses(cluster, "kafka", "inter_broker_port"),
-            *others,
+            *adopted_brokers,
         ],
         stores=ListenerStores(
             internal=shared_role_inputs.node_keystore_paths(node, f"{layout.tls}/internal"),
@@ -101,7 +103,10 @@ def _list_unsafe_record_limits(cluster: Cluster, broker: BrokerHost) -> list[str
 
 
 def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
-    """Return a broker's keystores by base path, with the ports that present them."""
+    """Return a broker's keystores by base path, with the ports that present them.
+
+    `roles.tls.deploy.deploy_key_and_trust_stores` writes them.
+    """
     settings, common = node.kafka, node.common
     assert settings is not None
     tls = BrokerLayout(common.base_dir).tls
@@ -111,28 +116,27 @@ def stores(cluster: Cluster, node: DeclaredHost) -> Mapping[str, StoreSpec]:
         (Listener(settings.internal_port, "kafka", "cluster", "INTERNAL", hybrid=hybrid),),
         shown_as="cluster",
     )
-    entrances = {
-        f"{tls}/{item.keystore_name}": _client_listener_keystore(cluster, node, settings, item)
-        for item in settings.client_listeners
-    }
-    zookeeper = {
-        shared_role_inputs.zookeeper_client_keystore_base(node): StoreSpec(
-            certificate_profiles.zookeeper_client_cert_spec(cluster.name), shown_as="zookeeper"
-        )
-    } if cluster.zookeepers else {}  # fmt: skip
-    return {f"{tls}/internal": internal} | entrances | zookeeper
+    keystores = {f"{tls}/internal": internal}
+    for listener in settings.client_listeners:
+        base = f"{tls}/{listener.keystore_name}"
+        keystores[base] = _client_listener_keystore(cluster, node, settings, listener)
+    if cluster.zookeepers:
+        base = shared_role_inputs.zookeeper_client_keystore_base(node)
+        spec = certificate_profiles.zookeeper_client_cert_spec(cluster.name)
+        keystores[base] = StoreSpec(spec, shown_as="zookeeper")
+    return keystores
 
 
 def _client_listener_keystore(
-    cluster: Cluster, node: DeclaredHost, settings: KafkaSettings, item: ClientListener
+    cluster: Cluster, node: DeclaredHost, settings: KafkaSettings, listener: ClientListener
 ) -> StoreSpec:
     """Return the keystore of one listener for applications."""
     name = node.common.hostname
-    names = node.tls.extra_names if item.name == "CLIENT" else item.names
+    names = node.tls.extra_names if listener.name == "CLIENT" else listener.names
     # A verification presents a certificate from another CA to every port. Without ZooKeeper's CA,
     # this one is used.
-    is_other_ca_identity = item.name == "CLIENT" and not cluster.zookeepers
-    logs_in = (item.certificate and item.login) or (
+    is_other_ca_identity = listener.name == "CLIENT" and not cluster.zookeepers
+    logs_in = (listener.certificate and listener.login) or (
         is_other_ca_identity and node.tls.client_issuer == "own"
     )
     return StoreSpec(
@@ -140,22 +144,22 @@ def _client_listener_keystore(
             cluster.name,
             name,
             node.common.addresses,
-            (*filter(None, [item.advertised_name]), *names),
+            (*filter(None, [listener.advertised_name]), *names),
             logs_in=logs_in,
         ),
         (
             Listener(
-                item.port,
-                LOGIN if item.login or item.provider else "kafka",
+                listener.port,
+                LOGIN if listener.login or listener.provider else "kafka",
                 "clients",
-                item.name,
-                protocols=settings.tls_protocols(item),
-                certificate=item.certificate,
+                listener.name,
+                protocols=settings.tls_protocols(listener),
+                certificate=listener.certificate,
                 for_peers=False,
-                reached=item.advertised_address(name),
-                hybrid=item.hybrid,
+                reached=listener.advertised_address(name),
+                hybrid=listener.hybrid,
             ),
         ),
         shown_as="clients" if is_other_ca_identity else "",
-        issuers=item.issuers,
+        issuers=listener.issuers,
     )

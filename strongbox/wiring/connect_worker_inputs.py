@@ -19,7 +19,10 @@ from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import connectors, shared_role_inputs
 
-unit, life = USER, CONNECT
+# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# `stores`.
+unit = USER  # the systemd unit and account
+life = CONNECT  # the `ServiceLifecycle`, which configures, starts and restarts the service
 
 
 def build_role_input(cluster: Cluster, node: DeclaredHost) -> ConnectHost:

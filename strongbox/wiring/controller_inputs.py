@@ -18,7 +18,10 @@ from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.wiring import shared_role_inputs
 
-unit, life = USER, CONTROLLER
+# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# `stores`.
+unit = USER  # the systemd unit and account
+life = CONTROLLER  # the `ServiceLifecycle`, which configures, starts and restarts the service
 
 
 def _store_base_path(node: DeclaredHost) -> str:

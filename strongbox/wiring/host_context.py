@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, lru_cache, partial
 from pathlib import Path
@@ -84,7 +84,7 @@ class ServiceWiring(Protocol):
     """
 
     unit: str  # the name of the systemd unit and of the service's account
-    life: ServiceLifecycle[Any, Any]
+    life: ServiceLifecycle[Any, Any]  # configures, starts and restarts the service
 
     def build_role_input(self, cluster: Cluster, node: DeclaredHost) -> Any:
         """Return the input of the service's role for one host."""
@@ -101,6 +101,7 @@ SERVICES: tuple[ServiceWiring, ...] = (
     broker_inputs,
     connect_worker_inputs,
 )
+# The modules above, not the `ServiceLifecycle` objects that the roles call by the same names.
 ZOOKEEPER, CONTROLLER, KAFKA, CONNECT = SERVICES
 
 
@@ -250,8 +251,6 @@ class HostContext:
     def volumes(self) -> VolumesHost:
         return self.cluster_context.volumes[self.name]
 
-    keys = volumes
-
     @property
     def volumes_of_all_hosts(self) -> Mapping[str, VolumesHost]:
         """The volumes of all hosts, except those that the run leaves out as down."""
@@ -318,10 +317,6 @@ class HostContext:
             all_hosts=self.list_certificates_of_all_hosts,
         )
 
-    def _collect_from_roles(self, what: str) -> Iterator[Any]:
-        """Yield the items of the property named `what` from each of the host's roles."""
-        return (item for role in self.roles for item in getattr(role, what))
-
     @cached_property
     def managed_files_and_dirs(self) -> Managed:
         """All files and directories that a run writes to the host, except keys and certificates.
@@ -330,7 +325,8 @@ class HostContext:
             path differently.
         """
         by_path: dict[str, ManagedDirectory | ManagedFile] = {}
-        for item in self._collect_from_roles("files"):
+        declared = (item for role in self.roles for item in role.files)
+        for item in declared:
             if by_path.setdefault(item.path, item) != item:
                 raise OperationError(
                     f"{self.name}: two roles declare {item.path} differently, and every run would "
@@ -346,16 +342,17 @@ class HostContext:
         """
         paths = [
             *(item.path for item in self.managed_files_and_dirs),
-            *self._collect_from_roles("inspected_paths"),
+            *(path for role in self.roles for path in role.inspected_paths),
             *shared_role_inputs.list_service_folders(self.node),
             *map(checksum_list_path, self.software_folders),
         ]
         # Other roles have folders inside those of the services.
         roles = sorted(self.roles, key=lambda role: not isinstance(role, ServiceHostRole))
         folders = (item for role in roles for item in role.folders_on_volumes)
+        packages = (package for role in self.roles for package in role.packages)
         return HostPrerequisites(
-            packages=list(dict.fromkeys(self._collect_from_roles("packages"))),
-            accounts=tuple(self._collect_from_roles("accounts")),
+            packages=list(dict.fromkeys(packages)),
+            accounts=tuple(account for role in self.roles for account in role.accounts),
             directories=list(dict.fromkeys(folders)),
             paths=list(dict.fromkeys(paths)),
         )
@@ -368,7 +365,7 @@ class HostContext:
                 self.host_prerequisites.packages, self.host_prerequisites.accounts
             ),
             make_paths_probe(self.host_prerequisites.paths),
-            *self._collect_from_roles("host_queries"),
+            *(query for role in self.roles for query in role.host_queries),
         ]
 
     @property
@@ -381,19 +378,20 @@ class HostContext:
             self.host_prerequisites.packages,
             self.host_prerequisites.accounts,
         )
-        return [own, *self._collect_from_roles("prechecks")]
+        return [own, *(check for role in self.roles for check in role.prechecks)]
 
     @property
     def software_folders(self) -> list[str]:
         """The folders of all software that the host's roles install."""
-        return [*dict.fromkeys(self._collect_from_roles("software_folders"))]
+        folders = (folder for role in self.roles for folder in role.software_folders)
+        return list(dict.fromkeys(folders))
 
     @property
     def listeners(self) -> list[Listener]:
         """The ports that are declared to be open on the host."""
         return [
             *(item for _, item in self.certificates.listeners),
-            *self._collect_from_roles("listeners"),
+            *(listener for role in self.roles for listener in role.listeners),
         ]
 
     @property
@@ -546,23 +544,23 @@ class _ClusterContext:
 
     @cached_property
     def ensemble(self) -> dict[str, ZookeeperHost]:
-        return self.hosts_of_service(ZOOKEEPER)
+        return self.hosts_of_service(zookeeper_inputs)
 
     @cached_property
     def controllers(self) -> dict[str, ControllerHost]:
-        return {} if self.idle_controllers else self.hosts_of_service(CONTROLLER)
+        return {} if self.idle_controllers else self.hosts_of_service(controller_inputs)
 
     @cached_property
     def idle_controllers(self) -> dict[str, ControllerHost]:
-        return self.hosts_of_service(CONTROLLER) if self.cluster.are_controllers_idle else {}
+        return self.hosts_of_service(controller_inputs) if self.cluster.are_controllers_idle else {}
 
     @cached_property
     def brokers(self) -> dict[str, BrokerHost]:
-        return self.hosts_of_service(KAFKA)
+        return self.hosts_of_service(broker_inputs)
 
     @cached_property
     def workers(self) -> dict[str, ConnectHost]:
-        return self.hosts_of_service(CONNECT)
+        return self.hosts_of_service(connect_worker_inputs)
 
     @cached_property
     def volumes(self) -> dict[str, VolumesHost]:
@@ -590,7 +588,7 @@ class _ClusterContext:
         return {name: HostContext(self, name) for name in self.cluster.nodes}
 
 
-_site = lru_cache(maxsize=1)(_ClusterContext)
+_get_cluster_context = lru_cache(maxsize=1)(_ClusterContext)
 
 
 def get_host_context(cluster: Cluster, name: str) -> HostContext:
@@ -598,18 +596,18 @@ def get_host_context(cluster: Cluster, name: str) -> HostContext:
 
     :raises SettingsError: if an archive's digest or a listener's CA certificates cannot be used.
     """
-    return _site(cluster).hosts[name]
+    return _get_cluster_context(cluster).hosts[name]
 
 
 def build_rotation_hosts(cluster: Cluster) -> RotationHosts:
     """Return all hosts with their keystores, in rotation order, for `deploys/rotate_certs.py`."""
-    context = _site(cluster)
-    certificates = {name: host_site.certificates for name, host_site in context.hosts.items()}
+    contexts = _get_cluster_context(cluster).hosts
+    certificates = {name: context.certificates for name, context in contexts.items()}
     # In the order of `SERVICES`, so that a service is renewed before those that depend on it.
-    services = {name: host_site.services for name, host_site in context.hosts.items()}
+    services = {name: context.services for name, context in contexts.items()}
     order = sorted(cluster.nodes, key=lambda name: SERVICES.index(services[name][0].service))
 
-    def is_former(name: str) -> bool:
+    def needs_restart_to_load_keystores(name: str) -> bool:
         return any(
             it.service.life.needs_restart_to_load_keystores(
                 it.observe_service(), it.service_role_input
@@ -628,7 +626,7 @@ def build_rotation_hosts(cluster: Cluster) -> RotationHosts:
         absent={name: certificates[name] for name in order if name in cluster.excluded_down_hosts},
         settings=cluster.any_host.rotate,
         service=observe_most_outdated,
-        former=is_former,
+        needs_restart_to_load_keystores=needs_restart_to_load_keystores,
         may_skip_in_ca_rotation=cluster.excluded_down_hosts <= {*cluster.any_host.rotate.without},
     )
 
@@ -639,7 +637,7 @@ def listener_addresses(cluster: Cluster, listener: str) -> list[str]:
     """
     return [
         port.reached or f"{host_site.certificates.hostname}:{port.port}"
-        for host_site in _site(cluster).hosts.values()
+        for host_site in _get_cluster_context(cluster).hosts.values()
         for _, port in host_site.certificates.listeners
         if port.name == listener
     ]
@@ -659,12 +657,12 @@ def metrics_scrape_targets(cluster: Cluster) -> dict[str, str]:
 
 def volumes_by_host(cluster: Cluster) -> dict[str, VolumesHost]:
     """Return the volumes role's input for every host, by host name."""
-    return _site(cluster).volumes
+    return _get_cluster_context(cluster).volumes
 
 
 def hardening_by_host(cluster: Cluster) -> dict[str, HardenedHost]:
     """Return the hardening role's input for every host, by host name."""
-    return {name: here.hardening for name, here in _site(cluster).hosts.items()}
+    return {name: here.hardening for name, here in _get_cluster_context(cluster).hosts.items()}
 
 
 def hosts_in_restart_order(cluster: Cluster) -> list[str]:
@@ -673,15 +671,19 @@ def hosts_in_restart_order(cluster: Cluster) -> list[str]:
 
     A shared host is listed once, before the hosts that run only a broker.
     """
-    context, order = _site(cluster), []
+    cluster_context = _get_cluster_context(cluster)
+    order = []
     for service in SERVICES:
-        hosts = context.hosts_of_service(service)
+        hosts = cluster_context.hosts_of_service(service)
         names = [
-            it for it in hosts if is_host_in_limit(it) and cluster.nodes[it].unit == service.unit
+            name
+            for name in hosts
+            if is_host_in_limit(name) and cluster.nodes[name].unit == service.unit
         ]
         shared = [name for name in names if cluster.nodes[name].other_services]
-        order += _order_shared_hosts([context.hosts[name] for name in shared])
-        order += service.life.restart_order(hosts, [it for it in names if it not in shared])
+        dedicated = [name for name in names if name not in shared]
+        order += _order_shared_hosts([cluster_context.hosts[name] for name in shared])
+        order += service.life.restart_order(hosts, dedicated)
     return order
 
 
@@ -738,7 +740,7 @@ def build_ebs_hosts(cluster: Cluster) -> dict[str, EbsHost]:
             zero_new_disk=build_zero_new_disk_command,
             node=_format_service_and_id(node),
             # A host of the role's entry point has no service, and so no context.
-            stop_order=list_units_using_volumes(_site(cluster).hosts[name])
+            stop_order=list_units_using_volumes(_get_cluster_context(cluster).hosts[name])
             if node.other_services
             else [],
         )

@@ -27,7 +27,7 @@ from strongbox.roles.connectors.role import ConnectorsHostRole
 from strongbox.roles.controller.settings import ControllerSettings
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.role import HardeningHostRole
-from strongbox.roles.kafka.role import KafkaHostRole
+from strongbox.roles.kafka.role import KafkaCliHostRole
 from strongbox.roles.metrics.files import UNIT as METRICS_UNIT
 from strongbox.roles.metrics.files import MetricsHost, exporter_directory_paths
 from strongbox.roles.metrics.role import MetricsHostRole
@@ -56,26 +56,38 @@ def build_host_roles(here: HostContext) -> list[HostRole]:
     return [
         _build_common_role(here),
         HardeningHostRole(
-            name, node.hardening, node.unit, partial(_build_hardened_host, here),
-            [item.node.unit for item in others],
+            name=name,
+            settings=node.hardening,
+            unit=node.unit,
+            build_host=partial(_build_hardened_host, here),
+            further_units=[service.node.unit for service in others],
         ),
-        _build_service_role(here),
-        VolumesHostRole(lambda: here.volumes, node.custody),
+        _build_service_role(here),  # the broker, controller, ZooKeeper server or Connect worker
+        VolumesHostRole(build_host=lambda: here.volumes, custody=node.custody),
         MetricsHostRole(
-            _build_metrics_host(here), node.common, here.root, is_idle, lambda: here.certificates
+            host=_build_metrics_host(here),
+            common=node.common,
+            root=here.root,
+            is_idle=is_idle,
+            get_certificates=lambda: here.certificates,
         ),
         AuditHostRole(
-            name, node.audit, node.common, here.root, is_idle, partial(_build_audit_host, here),
-            partial(_list_broker_sans, here) if has_external_ca else None,
+            name=name,
+            settings=node.audit,
+            common=node.common,
+            root=here.root,
+            is_idle=is_idle,
+            build_host=partial(_build_audit_host, here),
+            list_broker_sans=partial(_list_broker_sans, here) if has_external_ca else None,
         ),
-        TlsHostRole(lambda: here.certificates),
-        ConnectorsHostRole(here.connectors, lambda: here.services[-1].archive),
-        KafkaHostRole(name, bool(node.kafka)),
+        TlsHostRole(get_certificates=lambda: here.certificates),
+        ConnectorsHostRole(host=here.connectors, get_archive=lambda: here.services[-1].archive),
+        KafkaCliHostRole(name, is_broker=bool(node.kafka)),
         SuitabilityHostRole(here),
         # Last, so that the other roles have the same position on every host.
         *map(_build_common_role, others),
         *map(_build_service_role, others),
-    ]  # fmt: skip
+    ]
 
 
 def _build_common_role(here: HostContext) -> CommonHostRole:
@@ -152,9 +164,9 @@ def _build_metrics_host(here: HostContext) -> MetricsHost | None:
 
 def _describe_audited_service(here: HostContext) -> AuditedService:
     node, layout = here.node, here.service_role_input.layout
-    records = layout.audit if not node.zookeeper else ""
-    told = f"{layout.root}/metrics" if node.metrics.port else ""
-    return AuditedService(node.unit, layout.root, records, told, here.is_idle)
+    audit_log_dir = "" if node.zookeeper else layout.audit
+    metrics_dir = f"{layout.root}/metrics" if node.metrics.port else ""
+    return AuditedService(node.unit, layout.root, audit_log_dir, metrics_dir, here.is_idle)
 
 
 def _build_audit_host(here: HostContext) -> AuditHost:
@@ -260,7 +272,9 @@ class SuitabilityHostRole(HostRole):
     def refuse_if_os_blocks_service(self) -> None:
         here = self.context
         os_restriction_precheck.refuse_if_os_blocks_service(
-            here.name, here.node.unit, self.restrictions_probe,
+            here.name,
+            here.node.unit,
+            self.restrictions_probe,
             with_pkcs12=here.node.tls.store_type == "pkcs12",
             is_worker=any(store.pkcs12 for store in here.certificates.stores.values()),
-        )  # fmt: skip
+        )

@@ -15,10 +15,11 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.compliance.check_types import CheckResult, bind_checks, define_check
 from strongbox.compliance.cryptoperiods import today_utc
-from strongbox.engine.file_plan import ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.engine.probes import ProbeError
 from strongbox.engine.run_options import get_run_options, is_on_command_line
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.evidence import canary_crash_proof, checks_lost_to_weak_settings, evaluate
@@ -46,7 +47,9 @@ from strongbox.roles.tls.keystore_planning import jitter_renew_fraction
 from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, external_ca
 from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.roles.tls.pki.keystores import encode_pem_certificates
+from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.volumes import scripts
+from strongbox.services.role import ServiceHostRole
 from strongbox.wiring._weaker_settings import find_weaker_settings
 from strongbox.wiring.host_context import HostContext, get_host_context
 from strongbox.wiring.known_gaps import find_risks
@@ -272,38 +275,68 @@ def _is_root_on_encrypted_ebs(cluster: Cluster, node: DeclaredHost) -> bool | No
 
 def _build_expected_service(here: HostContext) -> ExpectedHost:
     """Return the expected state of one service, with the files and ports of its whole host."""
-    host, life, running = here.whole_host, here.service.life, here.service_role_input
-    node, root, certificates = here.node, running.layout.root, host.certificates
-    (unit,) = (it for it in here.service_role.files if it.path.endswith(f"/{node.unit}.service"))
-    assert isinstance(unit, ManagedFile)
-    # An idle controller has its folders and keystores, but no configuration, unit or open port.
-    idle = [item.service_role for item in host.further_services if item.is_idle]
-    unwritten = {it.path for role in idle for it in role.files if isinstance(it, ManagedFile)}
-    closed = [it for role in idle for store in role.stores.values() for it in store.listeners]
+    host, node = here.whole_host, here.node
+    lifecycle, role_input = here.service.life, here.service_role_input
+    root, certificates = role_input.layout.root, host.certificates
+    unit_file = _render_unit_file(here)
+    other_roots = [path for path in role_input.writable_folders if not path.startswith(f"{root}/")]
+    guard = role_input.guard
     return ExpectedHost(
         name=node.name,
         hostname=node.common.hostname,
         unit=node.unit,
         user=node.unit,
         java=node.common.java,
-        software=running.software,
-        managed=[item for item in host.managed_files_and_dirs if item.path not in unwritten],
-        roots=[root, *(it for it in running.writable_folders if not it.startswith(f"{root}/"))],
+        software=role_input.software,
+        managed=_list_written_files(host),
+        roots=[root, *other_roots],
         # The guard's command is the program followed by the folders.
-        folders=running.guard.command.split()[1:] if running.guard else [root],
-        guard=scripts.read_start_guard_script().decode() if running.guard else "",
-        command=parse_unit_java_command(unit.content.decode(), node.common.java),
-        started_with=life.started_with(running),
-        listeners=[item for item in host.listeners if item not in closed],
-        identities={
-            store.shown_as: KeyStore(paths.keystore, paths.password)
-            for base, store in here.service_role.stores.items()
-            if store.shown_as and (paths := certificates.get_store_paths(base))
-        },
-        stores=running.keystore_and_truststore_files if life.renews else (),
+        folders=guard.command.split()[1:] if guard else [root],
+        guard=scripts.read_start_guard_script().decode() if guard else "",
+        command=parse_unit_java_command(unit_file, node.common.java),
+        started_with=lifecycle.started_with(role_input),
+        listeners=_list_open_listeners(host),
+        identities=_list_client_keystores(here, certificates),
+        stores=role_input.keystore_and_truststore_files if lifecycle.renews else (),
         broker=_build_expected_broker(here),
         controller=_build_expected_controller(here),
     )
+
+
+def _render_unit_file(context: HostContext) -> str:
+    ending = f"/{context.node.unit}.service"
+    (unit,) = (file for file in context.service_role.files if file.path.endswith(ending))
+    assert isinstance(unit, ManagedFile)
+    return unit.content.decode()
+
+
+def _list_idle_roles(context: HostContext) -> list[ServiceHostRole]:
+    """An idle controller has its folders and keystores, but no configuration, unit or open port."""
+    return [service.service_role for service in context.further_services if service.is_idle]
+
+
+def _list_written_files(context: HostContext) -> list[ManagedDirectory | ManagedFile]:
+    idle_files = (file for role in _list_idle_roles(context) for file in role.files)
+    unwritten = {file.path for file in idle_files if isinstance(file, ManagedFile)}
+    return [item for item in context.managed_files_and_dirs if item.path not in unwritten]
+
+
+def _list_open_listeners(context: HostContext) -> list[Listener]:
+    idle_stores = (store for role in _list_idle_roles(context) for store in role.stores.values())
+    closed = [listener for store in idle_stores for listener in store.listeners]
+    return [listener for listener in context.listeners if listener not in closed]
+
+
+def _list_client_keystores(
+    context: HostContext, certificates: HostCertificates
+) -> dict[str, KeyStore]:
+    """Return the keystores that a verification presents to the ports, by the name of their CA."""
+    keystores = {}
+    for base, store in context.service_role.stores.items():
+        if store.shown_as:
+            paths = certificates.get_store_paths(base)
+            keystores[store.shown_as] = KeyStore(paths.keystore, paths.password)
+    return keystores
 
 
 def _find_compliance_shortfalls(node: DeclaredHost) -> dict[str, list[str]]:
@@ -455,9 +488,10 @@ def _build_expected_controller(here: HostContext) -> ExpectedBroker | None:
 
 
 @define_check(
-    "settings.accepted", "No weaker setting is in use after the date until which it was accepted",
+    "settings.accepted",
+    "No weaker setting is in use after the date until which it was accepted",
     "CM-6",
-)  # fmt: skip
+)
 def check_accepted_risks(declared: tuple[DeclaredHost, Sequence[str]]) -> CheckResult:
     """Check a host, given with the lines of its weaker settings.
 

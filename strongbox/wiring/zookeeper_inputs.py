@@ -14,7 +14,10 @@ from strongbox.roles.zookeeper.files import ZookeeperHost, ZookeeperLayout
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.wiring import shared_role_inputs
 
-unit, life = files.USER, ZOOKEEPER
+# This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
+# `stores`.
+unit = files.USER  # the systemd unit and account
+life = ZOOKEEPER  # the `ServiceLifecycle`, which configures, starts and restarts the service
 
 
 def _store_base_path(node: DeclaredHost) -> str:

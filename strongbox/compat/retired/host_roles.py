@@ -15,7 +15,7 @@ from strongbox.roles.audit.role import AuditHostRole
 from strongbox.roles.common.role import CommonHostRole
 from strongbox.roles.connectors.role import ConnectorsHostRole
 from strongbox.roles.hardening.role import HardeningHostRole
-from strongbox.roles.kafka.role import KafkaHostRole
+from strongbox.roles.kafka.role import KafkaCliHostRole
 from strongbox.roles.metrics.role import MetricsHostRole
 from strongbox.roles.tls.role import TlsHostRole
 from strongbox.roles.volumes.boot import files as boot
@@ -160,7 +160,7 @@ class PatchCheckRole(_FormerRole, checks="host.updates"): ...
 class LogRetentionRole(_FormerRole, checks="logs.kept"): ...
 
 
-class KafkaCliWrapperRole(_FormerRole, role=KafkaHostRole): ...
+class KafkaCliWrapperRole(_FormerRole, role=KafkaCliHostRole): ...
 
 
 class HostPolicyRole(_FormerRole):

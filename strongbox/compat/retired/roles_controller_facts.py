@@ -43,6 +43,8 @@ class QuorumState(OptionalCallFact):
             found = json.loads([*filter(None, lines)][-1])["quorum"]
         except (IndexError, ValueError):
             return None
-        for kind in ("voters", "observers") if found else ():
+        if not found:
+            return None
+        for kind in ("voters", "observers"):
             found[kind] = [QuorumReplica(**item) for item in found[kind]]
-        return ObservedQuorum(**found) if found else None
+        return ObservedQuorum(**found)

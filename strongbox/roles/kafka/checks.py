@@ -67,8 +67,9 @@ def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) ->
 @define_check(
     "kafka.racks",
     "Every broker has a rack, and the replicas of each partition are in as many racks as possible",
-    "CM-6", where=lambda it: any(it.declared_racks.values()),
-)  # fmt: skip
+    "CM-6",
+    where=lambda it: any(it.declared_racks.values()),
+)
 def check_racks(it: CheckInput) -> CheckResult:
     report = fetch_cluster_partition_state(it.name, it.brokers)
     return evaluate_rack_placement(report, it.declared_racks)

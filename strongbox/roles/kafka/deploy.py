@@ -61,7 +61,8 @@ def warn_of_cves_and_broker_config(node: BrokerHost) -> None:
     """
     for line in (*node.faults, *node.settings.oidc_impersonation_warnings):
         once_per_run(line, partial(host.log, line, logger.warning))
-    if (settings := node.settings).rack and settings.rack != settings.broker_rack:
+    settings = node.settings
+    if settings.rack and settings.rack != settings.broker_rack:
         host.log(
             f"kafka_rack is {settings.rack!r}, but broker.rack in kafka_config overrides it with "
             f"{settings.broker_rack!r}: remove one of the two",
@@ -99,6 +100,12 @@ def set_scram_passwords(brokers: Brokers, deferred: list[Confirmation] | None = 
 def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) -> None:
     """Start stopped brokers, then restart outdated ones in a rolling restart. Call on every host.
 
+    A running broker is outdated if the digests that its unit recorded at its start differ from the
+    declared ones: see `files.expected_start_digests` and `ServiceLifecycle.needs_restart`. New
+    certificates alone need no restart, as the broker reloads its keystores. Before each restart,
+    `operations._explain_unsafe_restart` checks that all partitions can do without the broker.
+
+    :param stores_due: whether this run writes a keystore or truststore of a host's broker.
     :param stores_usable: whether a host can connect with the keystores that it had before this run.
     """
     observed = KAFKA.observe_all(brokers)
@@ -111,7 +118,9 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         if note := _describe_undersized_defaults(observed[host.name], brokers[host.name]):
             once_per_run("note on sizing", partial(host.log, note, logger.warning))
         _advise_on_new_client_ports(observed[host.name], brokers[host.name])
-    start_stopped_brokers(brokers, stores_due, stores_usable, lambda _: False, restart_follows=True)
+    start_stopped_brokers(
+        brokers, stores_due, stores_usable, closed=lambda _: False, restart_follows=True
+    )
     once_per_run(
         "restarts of brokers", lambda: _check_planned_restarts(observed, brokers, stores_usable)
     )
@@ -228,7 +237,10 @@ def start_stopped_brokers(
     *,
     restart_follows: bool = False,
 ) -> None:
-    """Start the stopped brokers, those with data first. Call on every host."""
+    """Start the stopped brokers, those with data first. Call on every host.
+
+    :param closed: whether a host had a locked volume when the run was planned.
+    """
     observed = KAFKA.observe_all(brokers, closed)
     complete = all(len(brokers) == len(item.brokers) for item in brokers.values())
     KAFKA.start_stopped(

@@ -162,9 +162,15 @@ _TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 
 
 def _make_template_renderer(host: BrokerHost) -> ServiceFileRenderer:
-    settings, port = host.settings, host.settings.internal_port
+    settings = host.settings
     internal = ClientListener(
-        "INTERNAL", port, True, False, "", port, hybrid=settings.is_internal_listener_hybrid_kex
+        name="INTERNAL",
+        port=settings.internal_port,
+        certificate=True,
+        login=False,
+        advertised_name="",
+        advertised_port=settings.internal_port,
+        hybrid=settings.is_internal_listener_hybrid_kex,
     )
     template_vars = {
         "title": "broker",

@@ -1,9 +1,12 @@
-"""The broker-specific steps of starts and restarts, their health checks, and SCRAM user setup."""
+"""The broker-specific steps of starts and restarts, their health checks, and SCRAM user setup.
+
+`KAFKA`, at the end, hands these steps to the `ServiceLifecycle` that all services share.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -86,60 +89,89 @@ def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brok
     Examples are a new broker ID for existing data, or a new internal port while brokers run. Only
     the brokers of this run are checked.
     """
-    running = sorted(name for name, item in seen.items() if item.running)
-    in_this_run = [name for name in sorted(seen) if is_host_in_limit(name)]
-    problems = []
-    port_changes: dict[tuple[int, int], list[str]] = {}
-    kraft = [name for name in in_this_run if seen[name].has_quorum]
+    running = sorted(name for name, broker in seen.items() if broker.running)
+    in_this_run = {name: seen[name] for name in sorted(seen) if is_host_in_limit(name)}
+    problems = [
+        *_find_removed_controllers(in_this_run, brokers),
+        *_find_removed_joins(in_this_run, brokers),
+    ]
+    for name, broker in in_this_run.items():
+        problems += _find_conflicts_with_data(name, broker, brokers[name])
+    if running:
+        problems += _find_changed_internal_ports(in_this_run, brokers, running)
+    return problems
+
+
+def _find_removed_controllers(
+    observed: Mapping[str, ObservedBroker], brokers: Brokers
+) -> Iterator[str]:
+    kraft = [name for name, broker in observed.items() if broker.has_quorum]
     if kraft and not brokers[kraft[0]].has_controllers:
-        problems.append(
+        yield (
             f"{', '.join(kraft)}: these brokers use KRaft controllers, but the inventory has "
             "none: put the group controllers back. To roll back to ZooKeeper, see `strongbox help "
             "kraft-migration`"
         )
-    if joined := [
-        name for name in in_this_run
-        if seen[name].has_data and seen[name].joins and not brokers[name].settings.joins
-    ]:  # fmt: skip
-        problems.append(
+
+
+def _find_removed_joins(observed: Mapping[str, ObservedBroker], brokers: Brokers) -> Iterator[str]:
+    joined = [
+        name
+        for name, broker in observed.items()
+        if broker.has_data and broker.joins and not brokers[name].settings.joins
+    ]
+    if joined:
+        yield (
             f"{', '.join(joined)}: these brokers still depend on the ZooKeeper or the controllers "
             "of the cluster that they joined: put kafka_joins back"
         )
-    for name in in_this_run:
-        item, settings = seen[name], brokers[name].settings
-        if item.broker_id not in (None, settings.broker_id):
-            problems.append(
-                f"{name}: kafka_broker_id is {settings.broker_id}, but its data folder belongs to "
-                f"broker {item.broker_id}, and Kafka would not start: set it back to "
-                f"{item.broker_id}. To change the ID, first drain the broker "
-                f"(deploys/move_partitions.py --data move_off={name}), then empty its data folder."
-            )
-        if left := [path for path in item.with_partitions if path not in brokers[name].log_dirs]:
-            problems.append(
-                f"{name}: {', '.join(left)} hold{'s' if len(left) == 1 else ''} partitions and "
-                "would no longer be in log.dirs: declare the volume again, or first drain the "
-                f"broker (deploys/move_partitions.py --data move_off={name}) and remove the "
-                "folders ending in -delete, which Kafka leaves if it is stopped within a minute."
-            )
-        first, *others = brokers[name].log_dirs
-        if item.has_quorum and item.log_dirs and item.log_dirs[0] in others:
-            problems.append(
-                f"{name}: {first} would come before {item.log_dirs[0]} in log.dirs, but the first "
-                "directory must keep the metadata log, or the broker does not start: give the new "
-                "volume a name that sorts after the others"
-            )
-        if item.internal_port not in (None, settings.internal_port):
-            port_changes.setdefault((item.internal_port, settings.internal_port), []).append(name)
-    if running:
-        problems += [
+
+
+def _find_conflicts_with_data(
+    name: str, observed: ObservedBroker, node: BrokerHost
+) -> Iterator[str]:
+    """Yield a message if the declared broker ID or log directories do not fit the stored data."""
+    declared_id = node.settings.broker_id
+    if observed.broker_id not in (None, declared_id):
+        yield (
+            f"{name}: kafka_broker_id is {declared_id}, but its data folder belongs to "
+            f"broker {observed.broker_id}, and Kafka would not start: set it back to "
+            f"{observed.broker_id}. To change the ID, first drain the broker "
+            f"(deploys/move_partitions.py --data move_off={name}), then empty its data folder."
+        )
+    dropped = [path for path in observed.with_partitions if path not in node.log_dirs]
+    if dropped:
+        yield (
+            f"{name}: {', '.join(dropped)} hold{'s' if len(dropped) == 1 else ''} partitions and "
+            "would no longer be in log.dirs: declare the volume again, or first drain the "
+            f"broker (deploys/move_partitions.py --data move_off={name}) and remove the "
+            "folders ending in -delete, which Kafka leaves if it is stopped within a minute."
+        )
+    first, *others = node.log_dirs
+    if observed.has_quorum and observed.log_dirs and observed.log_dirs[0] in others:
+        yield (
+            f"{name}: {first} would come before {observed.log_dirs[0]} in log.dirs, but the first "
+            "directory must keep the metadata log, or the broker does not start: give the new "
+            "volume a name that sorts after the others"
+        )
+
+
+def _find_changed_internal_ports(
+    observed: Mapping[str, ObservedBroker], brokers: Brokers, running: Sequence[str]
+) -> Iterator[str]:
+    hosts_by_change: dict[tuple[int, int], list[str]] = {}
+    for name, broker in observed.items():
+        present, declared = broker.internal_port, brokers[name].settings.internal_port
+        if present is not None and present != declared:
+            hosts_by_change.setdefault((present, declared), []).append(name)
+    for (present, declared), names in hosts_by_change.items():
+        yield (
             f"{', '.join(names)}: kafka_internal_port cannot change from {present} to {declared} "
             f"while {', '.join(running)} run{'s' if len(running) == 1 else ''}: kafka-cli and the "
             "safety check before each restart would look for all brokers on the new port. Set it "
             f"back to {present}, or stop all brokers first (sudo systemctl stop kafka on each) and "
             "run again."
-            for (present, declared), names in port_changes.items()
-        ]
-    return problems
+        )
 
 
 @operation()
@@ -239,8 +271,11 @@ def _fetch_partitions_via_any_host(name: str, brokers: Brokers) -> ClusterReport
     A host that was offline may have no certificate that the brokers accept.
     """
     first = fetch_cluster_partition_state(name, brokers)
-    for other in sorted(brokers.keys() - {name}) if first.partitions is None else ():
-        if (report := fetch_cluster_partition_state(other, brokers)).partitions is not None:
+    if first.partitions is not None:
+        return first
+    for other in sorted(brokers.keys() - {name}):
+        report = fetch_cluster_partition_state(other, brokers)
+        if report.partitions is not None:
             return report
     return first
 
@@ -324,7 +359,8 @@ def _fetch_partitions_trying_hosts(names: Sequence[str], brokers: Brokers) -> Cl
     """
     report = ClusterReport(None, problem="no broker is running")
     for name in names[:_MAX_QUERY_HOSTS]:
-        if (report := fetch_cluster_partition_state(name, brokers)).partitions is not None:
+        report = fetch_cluster_partition_state(name, brokers)
+        if report.partitions is not None:
             break
     return report
 
@@ -563,6 +599,7 @@ def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
     )
 
 
+#: The broker as a service: its files, and how it is observed, started and safely restarted.
 KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     "Kafka",
     render_files=render_broker_files,

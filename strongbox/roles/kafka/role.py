@@ -1,4 +1,8 @@
-"""Makes `kafka-cli` available on sudo's PATH on brokers."""
+"""Makes `kafka-cli` available on sudo's PATH on brokers.
+
+This is not the broker itself. `deploy.py` has the broker's steps, and `operations.KAFKA` is its
+`ServiceLifecycle`. Its files and keystores belong to a `services.role.ServiceHostRole`.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from strongbox.roles.kafka.files import render_sudo_cli_wrapper
 
 
 @dataclass
-class KafkaHostRole(HostRole):
+class KafkaCliHostRole(HostRole):
     """Installs the wrapper that puts `kafka-cli` on sudo's PATH, where the distribution
     needs one.
     """
@@ -21,8 +25,9 @@ class KafkaHostRole(HostRole):
     is_broker: bool
 
     def install(self) -> None:
-        if found := [*self.files]:
-            ensure_files_and_folders(name="Kafka: kafka-cli in sudo's PATH", wanted=found)
+        files = [*self.files]
+        if files:
+            ensure_files_and_folders(name="Kafka: kafka-cli in sudo's PATH", wanted=files)
 
     @property
     def files(self) -> Iterable[ManagedFile]:

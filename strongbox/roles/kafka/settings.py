@@ -622,9 +622,10 @@ class KafkaSettings(KafkaNodeSettings):
             rest = {
                 name: value
                 for name, value in config.items()
-                if isinstance(name, str) and isinstance(value, str)
+                if isinstance(name, str)
+                and isinstance(value, str)
                 and not _find_property_problem(name, value, new)
-            }  # fmt: skip
+            }
             prefix = (f"{host}: " if host else "") + "kafka_config: "
             more = release.config_problems(rest, new=new) + find_missing_classes(rest, archive)
             raise SettingsError("\n".join([str(error), *(prefix + it for it in more)])) from None
@@ -634,6 +635,23 @@ class KafkaSettings(KafkaNodeSettings):
         """Validate the settings against each other: ports, listeners, kafka_joins, users,
         replication.
         """
+        ports = self._validate_listeners()
+        if self.joins:
+            self._validate_joins(self.joins, ports)
+        self._validate_listener_limits(ports)
+        check_principal_names(self.users)
+        if self.users and not self.scram_listeners:
+            raise ValueError(
+                "kafka_users: no listener accepts SCRAM logins: declare a listener with auth "
+                "'scram' or 'certificate+scram' in kafka_listeners"
+            )
+        # Whether one replica is all that the cluster can have, only `problems` knows.
+        if (self.default_replication_factor, self.min_insync_replicas) != (1, 1):
+            raise_problems([self.find_replication_problem()])
+        return self
+
+    def _validate_listeners(self) -> dict[int, str]:
+        """Validate the listeners' names and ports, and return the names by port."""
         if self.internal_port == self.client_port:
             raise ValueError(
                 "kafka_internal_port and kafka_client_port must differ: give each listener its "
@@ -653,12 +671,17 @@ class KafkaSettings(KafkaNodeSettings):
                     "already uses: choose another port"
                 )
             ports[item.port] = name
-            if (port := self._resolve_listener(name).advertised_port) > 65535:
+            port = self._resolve_listener(name).advertised_port
+            if port > 65535:
                 raise ValueError(
                     f"kafka_listeners: {name} is advertised with port {port}, which exceeds 65535: "
                     "use a lower port in 'advertised', where {id} stands for kafka_broker_id"
                 )
-        for name, number in self.joins.listeners.items() if self.joins else ():
+        return ports
+
+    def _validate_joins(self, joins: AdoptedCluster, ports: Mapping[int, str]) -> None:
+        """Validate that these brokers can run beside those of the cluster that they join."""
+        for name, number in joins.listeners.items():
             if number in ports:
                 raise ValueError(
                     f"kafka_joins: {name} has port {number}, which the new brokers use for "
@@ -671,17 +694,20 @@ class KafkaSettings(KafkaNodeSettings):
                     "rename it in kafka_listeners or, if it is INTERNAL or CLIENT, on the old "
                     "brokers and in kafka_joins"
                 )
-        if self.joins and self.client_auth == "none":
+        if self.client_auth == "none":
             raise ValueError(
                 "kafka_client_auth = 'none' cannot be combined with kafka_joins, as the principal "
                 "ANONYMOUS may do everything until the old brokers are gone: use 'required'"
             )
-        if self.joins and self.broker_id in self.joins.used_node_ids:
+        if self.broker_id in joins.used_node_ids:
             raise ValueError(
                 f"kafka_broker_id is {self.broker_id}, which is already a node ID in the old "
                 "cluster (kafka_joins): choose another, such as "
-                f"{max(self.joins.used_node_ids) // 100 * 100 + 101}"
+                f"{max(joins.used_node_ids) // 100 * 100 + 101}"
             )
+
+    def _validate_listener_limits(self, ports: Mapping[int, str]) -> None:
+        """Validate that each limit for one listener in kafka_config names a declared one."""
         listeners = {name.lower() for name in ports.values()}
         for found in map(kafka_config_validation.LISTENER_LIMIT.fullmatch, self.config):
             if found and found[1] not in listeners:
@@ -689,16 +715,6 @@ class KafkaSettings(KafkaNodeSettings):
                     f"kafka_config: {found[0]} names no listener: use one of "
                     f"{', '.join(sorted(listeners))}"
                 )
-        check_principal_names(self.users)
-        if self.users and not self.scram_listeners:
-            raise ValueError(
-                "kafka_users: no listener accepts SCRAM logins: declare a listener with auth "
-                "'scram' or 'certificate+scram' in kafka_listeners"
-            )
-        # Whether one replica is all that the cluster can have, only `problems` knows.
-        if (self.default_replication_factor, self.min_insync_replicas) != (1, 1):
-            raise_problems([self.find_replication_problem()])
-        return self
 
     def find_replication_problem(self) -> str:
         """Return why the replication settings do not suit a cluster of several brokers, or ""."""

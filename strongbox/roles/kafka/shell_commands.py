@@ -39,12 +39,14 @@ def build_broker_connection(host: BrokerHost) -> ServerConnection:
 
 def build_broker_connection_json(host: BrokerHost) -> str:
     """Return the connection as the JSON text that earlier releases used."""
-    return json.dumps({
-        "broker": host.settings.broker_id,
-        "quorum": list(host.quorum.servers) if host.quorum and host.is_kraft_mode else [],
-        "servers": host.bootstrap_servers,
-        **_tls_stores_for_broker_queries(host),
-    })  # fmt: skip
+    return json.dumps(
+        {
+            "broker": host.settings.broker_id,
+            "quorum": list(host.quorum.servers) if host.quorum and host.is_kraft_mode else [],
+            "servers": host.bootstrap_servers,
+            **_tls_stores_for_broker_queries(host),
+        }
+    )
 
 
 def _tls_stores_for_broker_queries(host: BrokerHost) -> dict[str, str]:
@@ -76,16 +78,22 @@ def list_checked_listeners(host: BrokerHost) -> list[TlsListener]:
     name, internal, client = host.common.hostname, host.stores.internal, host.stores.client
     return [
         TlsListener(
-            name, host.settings.internal_port, (internal.truststore,), internal.password,
-            internal.keystore,
+            name,
+            host.settings.internal_port,
+            trusted=(internal.truststore,),
+            password=internal.password,
+            keystore=internal.keystore,
         ),
         # This certificate may come from a CA that only the listener's clients trust. The broker has
         # no client certificate for it, so it aborts and logs the handshake.
         TlsListener(
-            name, host.settings.client_port, (client.truststore, client.keystore), client.password,
+            name,
+            host.settings.client_port,
+            trusted=(client.truststore, client.keystore),
+            password=client.password,
             configuration=host.properties,
         ),
-    ]  # fmt: skip
+    ]
 
 
 def make_in_sync_call(host: BrokerHost) -> HostCall[bool]:

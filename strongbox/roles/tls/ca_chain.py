@@ -226,6 +226,29 @@ def list_chain_problems(
 ) -> Iterator[str]:
     """Yield each reason why clients would reject the servers' certificates, with its fix."""
     is_linked = needs_link(own, path)
+    yield from _list_problems_of_each_ca(own, path, now, is_linked=is_linked)
+    for ca in path[:-1]:
+        for what in _list_unparsable_fields(ca):
+            yield (
+                f"{ca.subject.rfc4514_string()} has {what}, so Java or Go could not read the "
+                "servers' certificates: ask for a certificate without it"
+            )
+    if not is_linked:
+        yield from _list_issuer_match_problems(own, path[0])
+    if forbidden := _describe_forbidden_names_with_fix(own, path, specs):
+        yield forbidden
+    size = sum(len(it.public_bytes(Encoding.DER)) for it in path)
+    if len(path) > _MAX_LENGTH or size > _MAX_BYTES:
+        yield (
+            f"the chain has {len(path)} certificates with {size} bytes: ask for one with at most "
+            f"{_MAX_LENGTH} and {_MAX_BYTES}, as Java limits its size"
+        )
+
+
+def _list_problems_of_each_ca(
+    own: x509.Certificate, path: Chain, now: datetime.datetime, *, is_linked: bool
+) -> Iterator[str]:
+    """Yield each CA's own problems, and a path length that is too short for the CAs below it."""
     for below, ca in enumerate(path):
         name = ca.subject.rfc4514_string()
         yield from (f"{name} {problem}" for problem in _list_ca_problems(ca, now))
@@ -242,31 +265,22 @@ def list_chain_problems(
                 f"needs path length {below + 1}: ask for that, or for the CSR's subject "
                 f"{own.subject.rfc4514_string()}; {_KEEP_SUBJECT}"
             )
-    for ca in path[:-1]:
-        for what in _list_unparsable_fields(ca):
-            yield (
-                f"{ca.subject.rfc4514_string()} has {what}, so Java or Go could not read the "
-                "servers' certificates: ask for a certificate without it"
-            )
-    if not is_linked and _list_string_types(path[0].subject) - _INTERCHANGEABLE_STRINGS:
+
+
+def _list_issuer_match_problems(own: x509.Certificate, signed: x509.Certificate) -> Iterator[str]:
+    """Yield why clients would not take *signed* for the issuer of the certificates from *own*."""
+    if _list_string_types(signed.subject) - _INTERCHANGEABLE_STRINGS:
         yield (
             "the subject has a string type that Java does not match with the CSR's: ask for "
             "UTF8String or PrintableString"
         )
-    ours, theirs = (find_extension(it, x509.SubjectKeyIdentifier) for it in (own, path[0]))
-    if ours and theirs and ours != theirs and not is_linked:
+    ours = find_extension(own, x509.SubjectKeyIdentifier)
+    theirs = find_extension(signed, x509.SubjectKeyIdentifier)
+    if ours and theirs and ours != theirs:
         yield (
             f"the subject key identifier was changed to {theirs.digest.hex(':')}, so OpenSSL would "
             f"not find this CA: ask for the CSR's, {ours.digest.hex(':')}. If your company's "
             "CA always derives its own, ask for a different subject, with path length 1"
-        )
-    if forbidden := _describe_forbidden_names_with_fix(own, path, specs):
-        yield forbidden
-    size = sum(len(it.public_bytes(Encoding.DER)) for it in path)
-    if len(path) > _MAX_LENGTH or size > _MAX_BYTES:
-        yield (
-            f"the chain has {len(path)} certificates with {size} bytes: ask for one with at most "
-            f"{_MAX_LENGTH} and {_MAX_BYTES}, as Java limits its size"
         )
 
 

@@ -66,7 +66,9 @@ def reject_earlier_format(directory: CaDirectory, seen: ObservedStoresByPath) ->
     """For a directory without an anchor, raise if a host's marker is of a later data format."""
     if any(store.ca_anchored for store in seen.values()):
         raise directory.make_missing_anchor_error()
-    for name in directory.cas.generations if any(it.ca_signed for it in seen.values()) else ():
+    if not any(store.ca_signed for store in seen.values()):
+        return
+    for name in directory.cas.generations:
         path = signed_directory_manifest.manifest_path(directory.cas.folder, name)
         if not path.exists():
             raise signed_directory_manifest.make_missing_manifest_error(path)
@@ -77,7 +79,9 @@ def _reject_dropped_cas(
 ) -> None:
     """Raise if the directory trusts a CA that the host has dropped, as an outdated clone does."""
     wanted = directory.cas.trusted_certificates(name, directory.now)
-    for ca in directory.cas.generations[name] if trusted else ():
+    if not trusted:
+        return
+    for ca in directory.cas.generations[name]:
         if (
             ca.certificate in wanted
             and ca not in trusted

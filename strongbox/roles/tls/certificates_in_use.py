@@ -89,33 +89,26 @@ def _judge(
     now: datetime.datetime,
     revoked: Collection[RevocationEntry],
 ) -> CertificateInUse | None:
+    """Judge one certificate of a subject; None if its client no longer uses it."""
     own = [(host, use) for host, use in of_subject if use.serial == serial]
     last = max((use for _, use in own), key=lambda use: use.last_used_ms)
-    connections, issued_at = sum(use.connections for _, use in own), _infer_issue_time(last)
-    current = {it[1]: it[2] for it in (identify_certificate(one.certificate) for one in records)}
-    renewals = [] if serial in current else [it for it in current.values() if it >= issued_at]
-    has_switched = any(time * 1000 > last.last_used_ms for time in renewals) or any(
-        _infer_issue_time(use) > issued_at and use.last_used_ms >= last.last_used_ms
-        for _, use in of_subject
-    )
-    if has_switched and not connections and serial not in current:
-        return None
+    connections = sum(use.connections for _, use in own)
+    issued_at = _infer_issue_time(last)
+
+    recorded = _map_issue_times_by_serial(records)
+    renewal_times: list[int] = []
+    if serial not in recorded:
+        renewal_times = [time for time in recorded.values() if time >= issued_at]
+        if not connections and _has_switched(last, renewal_times, of_subject):
+            return None
+
     name = records[0].principal if records else external_name or last.subject
-    left, problems = last.not_after - now.timestamp(), ["superseded"] if renewals else []
-    if left < (last.not_after - last.not_before) * _EXPIRING:
-        problems.append("expired" if left < 0 else "expiring")
     if any(entry.revokes(last.subject, serial, issued_at) for entry in revoked):
-        problems = [_REVOKED]
+        problem = _REVOKED
         remedy = "give every host the revocation: pyinfra INVENTORY deploys/unlock.py"
-    elif renewals:
-        remedy = (
-            f"restart {name} with its newest bundle, or cut the old one off: strongbox revoke -i "
-            f"INVENTORY {name} --superseded"
-        )
-    elif records:
-        remedy = f"{records[0].command}, and restart {name} with the new bundle"
     else:
-        remedy = f"restart {name} with a new certificate from its CA"
+        problem = _describe_problems(last, now, is_superseded=bool(renewal_times))
+        remedy = _advise_on_replacement(name, records, is_superseded=bool(renewal_times))
     return CertificateInUse(
         name=name,
         subject=last.subject,
@@ -126,9 +119,51 @@ def _judge(
         connections=connections,
         addresses=sorted({use.address for _, use in own} - {""}),
         hosts=sorted({host for host, _ in own}),
-        problem=" and ".join(problems),
-        remedy=remedy if problems else "",
+        problem=problem,
+        remedy=remedy if problem else "",
     )
+
+
+def _map_issue_times_by_serial(records: Sequence[ClientIdentity]) -> dict[str, int]:
+    identified = (identify_certificate(record.certificate) for record in records)
+    return {serial: issued_at for _, serial, issued_at in identified}
+
+
+def _has_switched(
+    last: CertificateUse,
+    renewal_times: Sequence[int],
+    of_subject: Sequence[tuple[str, CertificateUse]],
+) -> bool:
+    """Return whether a renewal, or the use of a later certificate, followed the last use."""
+    if any(time * 1000 > last.last_used_ms for time in renewal_times):
+        return True
+    issued_at = _infer_issue_time(last)
+    return any(
+        _infer_issue_time(use) > issued_at and use.last_used_ms >= last.last_used_ms
+        for _, use in of_subject
+    )
+
+
+def _describe_problems(use: CertificateUse, now: datetime.datetime, *, is_superseded: bool) -> str:
+    problems = ["superseded"] if is_superseded else []
+    remaining_s = use.not_after - now.timestamp()
+    lifetime_s = use.not_after - use.not_before
+    if remaining_s < lifetime_s * _EXPIRING:
+        problems.append("expired" if remaining_s < 0 else "expiring")
+    return " and ".join(problems)
+
+
+def _advise_on_replacement(
+    name: str, records: Sequence[ClientIdentity], *, is_superseded: bool
+) -> str:
+    if is_superseded:
+        return (
+            f"restart {name} with its newest bundle, or cut the old one off: strongbox revoke -i "
+            f"INVENTORY {name} --superseded"
+        )
+    if records:
+        return f"{records[0].command}, and restart {name} with the new bundle"
+    return f"restart {name} with a new certificate from its CA"
 
 
 def _infer_issue_time(use: CertificateUse) -> int:

@@ -76,8 +76,10 @@ def find_unauthenticated_ca_files(
 @define_check(
     "stores.certificates",
     "Every keystore holds its key and a current certificate, and the CA certificates are authentic",
-    "PCI 4.2.1", "SC-12", "SC-17",
-)  # fmt: skip
+    "PCI 4.2.1",
+    "SC-12",
+    "SC-17",
+)
 def check_certificates(host: HostCertificates) -> CheckResult:
     plan = get_cached_keystore_plan(host)
     unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
@@ -139,9 +141,13 @@ def check_ca_keys(host: HostCertificates) -> CheckResult:
 
 
 @define_check(
-    "stores.files", "TLS key files belong to root, and only the service's group can read them",
-    "PCI 7.2.5", "AC-3", "AC-6", "SC-12",
-)  # fmt: skip
+    "stores.files",
+    "TLS key files belong to root, and only the service's group can read them",
+    "PCI 7.2.5",
+    "AC-3",
+    "AC-6",
+    "SC-12",
+)
 def check_key_files(host: HostCertificates) -> CheckResult:
     files = get_cached_keystore_plan(host).seen.files
     findings = [
@@ -157,8 +163,9 @@ def check_key_files(host: HostCertificates) -> CheckResult:
 @define_check(
     "host.clock",
     "The host's clock is within 5 seconds, plus the query's round trip, of the verifying machine's",
-    "PCI 10.6.1", "SC-45",
-)  # fmt: skip
+    "PCI 10.6.1",
+    "SC-45",
+)
 def check_clock(host: HostCertificates) -> CheckResult:
     ahead = get_clock_offset(host.name, _MAX_CLOCK_OFFSET_S)
     finding = f"its clock is {abs(ahead):.0f} seconds {'ahead' if ahead > 0 else 'behind'}"

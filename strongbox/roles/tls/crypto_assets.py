@@ -149,9 +149,12 @@ def list_ca_inventory_entries(
     for ca in authorities.all_generations():
         if ca.stage is not RotationStage.RETIRED:
             asset = make_cert_inventory_entry(
-                ca.certificate, f"CA {ca.name} g{ca.generation}", "signs certificates",
-                describe_ca_key_location(ca), describe_ca_key_protection(ca, services),
-            )  # fmt: skip
+                ca.certificate,
+                f"CA {ca.name} g{ca.generation}",
+                "signs certificates",
+                describe_ca_key_location(ca),
+                describe_ca_key_protection(ca, services),
+            )
             rotation = f"{RENEW} --data rotate=ca --data rotate_ca={ca.name}"
             if authorities.is_rotating(
                 ca.name
@@ -162,9 +165,12 @@ def list_ca_inventory_entries(
                 listed.add(item)
                 use = "company's root" if item == ca.chain[-1] else "chain to the company's root"
                 asset = make_cert_inventory_entry(
-                    item, f"CA certificate {get_common_name(item.subject)}", use,
-                    f"CA directory, {cluster_cas.CHAINS_FOLDER}", "the trust anchor",
-                )  # fmt: skip
+                    item,
+                    f"CA certificate {get_common_name(item.subject)}",
+                    use,
+                    f"CA directory, {cluster_cas.CHAINS_FOLDER}",
+                    "the trust anchor",
+                )
                 yield replace(asset, is_on_host=False, material="public-key")
 
 

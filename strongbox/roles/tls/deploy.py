@@ -17,6 +17,7 @@ from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.keystore_planning import (
     CertificateError,
     HostStorePlan,
+    _HostRefusalError,
     find_ca_directory_mismatches,
     get_cached_keystore_plan,
     get_keystores_at_run_start,
@@ -57,24 +58,29 @@ def deploy_key_and_trust_stores(
     :param all_hosts: returns the certificates of every host, also of those outside ``--limit``.
     :param renew: also replace the certificates that are not due.
     """
-    before = get_cached_keystore_plan(certificates)
+    # 1. Inspect the host's stores, and decide on each.
+    plan = get_cached_keystore_plan(certificates)
     if renew:
         cutoffs = dict.fromkeys(CaName, get_renewal_reference_time())
-        before = plan_host_keystore_actions(certificates, before.seen, cutoffs)
-    require_ca_dir_matches_host(certificates, before.seen.stores)
+        plan = plan_host_keystore_actions(certificates, plan.seen, cutoffs)
+
+    # 2. Refuse a CA directory or an external CA's certificate that does not fit the host.
+    require_ca_dir_matches_host(certificates, plan.seen.stores)
     reject_earlier_format_outside_limit(certificates, all_hosts)
-    reject_unusable_external_certs(certificates, before.decisions)
+    reject_unusable_external_certs(certificates, plan.decisions)
+
+    # 3. Open the keys of the CAs that must issue.
     issuers = {
         decision.wanted.spec.authority
-        for decision in before.decisions.values()
+        for decision in plan.decisions.values()
         if decision.issue and not decision.wanted.external
     }
     preload_ca_private_keys(certificates, issuers)
+
+    # 4. Write. The steps above run while pyinfra plans, and these operations afterwards.
     update_trust_anchor(certificates)
     write_key_and_trust_stores(
-        name="TLS: keys, certificates and truststores",
-        certificates=certificates,
-        read=lambda: before,
+        name="TLS: keys, certificates and truststores", certificates=certificates, read=lambda: plan
     )
 
 
@@ -118,8 +124,9 @@ def _authenticate_for_host(
             certificates, seen, authorities, get_renewal_reference_time()
         )
         trusted_issuers.require_listed_issuers(certificates, seen, get_renewal_reference_time())
-        for ca_manifest, trusted in () if get_run_options().dry else manifests:
-            ca_manifest.authenticate(get_shared_ca_keyring(certificates.settings), trusted)
+        if not get_run_options().dry:
+            for ca_manifest, trusted in manifests:
+                ca_manifest.authenticate(get_shared_ca_keyring(certificates.settings), trusted)
     except OperatorError as error:
         message = f"{certificates.name}: {error}. Nothing was changed on any host"
         raise CertificateError(message) from None
@@ -128,14 +135,15 @@ def _authenticate_for_host(
         for ca_manifest, trusted in manifests
         for ca in ca_manifest.list_unauthenticated_generations(trusted)
     ]
-    for ca in (
-        unproven if get_run_options().dry and any(store.trusted for store in seen.values()) else ()
-    ):
-        logger.warning(
-            f"{certificates.name}: no CA that it trusts has signed {ca.path}: without --dry, the "
-            "run is refused unless "
-            + ("a key service has its key" if ca.reference else "the passphrase decrypts its key")
-        )
+    if get_run_options().dry and any(store.trusted for store in seen.values()):
+        for ca in unproven:
+            proof = (
+                "a key service has its key" if ca.reference else "the passphrase decrypts its key"
+            )
+            logger.warning(
+                f"{certificates.name}: no CA that it trusts has signed {ca.path}: without --dry, "
+                f"the run is refused unless {proof}"
+            )
     get_cas_trusted_by_hosts().extend(it for _, trusted in manifests for it in trusted)
 
 
@@ -166,9 +174,7 @@ def reject_unusable_external_certs(
     name = certificates if isinstance(certificates, str) else certificates.name
     for base, decision in due.items():
         if decision.refused:
-            raise CertificateError(
-                f"{name}: {base}: {decision.waits}. Nothing was changed on any host"
-            )
+            raise _HostRefusalError(f"{name}: {base}: {decision.waits}")
 
 
 @accepts_former_args("certificates", "cluster", "names", settings="certificates")

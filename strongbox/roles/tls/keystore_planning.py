@@ -49,6 +49,17 @@ class CertificateError(OperatorError):
     """A host's certificates cannot be deployed or rotated. The message includes the fix."""
 
 
+class _HostRefusalError(CertificateError):
+    """One host's certificates stop the run before any change.
+
+    A routine renewal goes on without that host, and reports only `problem`.
+    """
+
+    def __init__(self, problem: str, ending: str = ". Nothing was changed on any host") -> None:
+        super().__init__(problem + ending)
+        self.problem = problem
+
+
 @dataclass(frozen=True)
 class HostStorePlan:
     """The observed state of a host's keystores and truststores, and the planned action for each, by
@@ -99,9 +110,10 @@ def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHost
         "machine's"
     )
     if abs(ahead) > CLOCK_SKEW:
-        raise CertificateError(
+        raise _HostRefusalError(
             f"{text}: certificates would become valid or expire at the wrong time there. Set both "
-            "clocks (timedatectl), then run again; nothing was changed on any host"
+            "clocks (timedatectl), then run again",
+            ending="; nothing was changed on any host",
         )
     logger.warning(f"{text}: keep both clocks synchronized (timedatectl)")
     return observed
@@ -298,7 +310,9 @@ def find_ca_directory_mismatches(
 
 def _describe_unknown_chain(store: ObservedStore, cas: ClusterCas) -> str:
     """Name a host's chain to a company's root if an outdated clone would remove or replace it."""
-    for ca in cas.all_generations() if len(store.chain) > 1 else ():
+    if len(store.chain) <= 1:
+        return ""
+    for ca in cas.all_generations():
         if (
             ca.stage is not RotationStage.RETIRED
             and is_cross_certificate(store.chain[1], ca.certificate)

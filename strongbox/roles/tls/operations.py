@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import ManagedFile, PathKind
 from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
+    Command,
     Commands,
     fail_operation,
     host_error,
@@ -48,99 +50,159 @@ from strongbox.roles.tls.store_specs import HostCertificates
 MODE = "640"  # readable by the service's group, which has no other member
 
 
+@accepts_former_args(foreseen="expects_change", goes_on="continues_if_unsigned")
 @operation()
 def write_key_and_trust_stores(
     certificates: HostCertificates,
     read: Callable[[], HostStorePlan],
     only_trust: bool = False,
-    foreseen: bool | None = None,
-    goes_on: bool = False,
+    expects_change: bool | None = None,
+    continues_if_unsigned: bool = False,
 ) -> Commands:
     """Write the host's keystores and truststores that differ from the desired state.
 
     Private keys are generated on the host, and stay there. A host without a usable certificate
     from an external CA stops here until that CA has signed.
 
+    + read: returns the host's stores, with the action for each
     + only_trust: write only truststores, as in the first step of a CA rotation; a certificate that
     peers already reject is still replaced
-    + foreseen: whether pyinfra's planning phase should report a change, when that depends on
+    + expects_change: whether pyinfra's planning phase should report a change, when that depends on
     operations that have not run yet; None compares the files
-    + goes_on: continue even if the external CA failed to sign, as other hosts still need their
-    certificates
+    + continues_if_unsigned: continue even if the external CA failed to sign, as other hosts still
+    need their certificates
     """
     description = "truststores" if only_trust else "keys, certificates and truststores"
-    if foreseen is not None and not state.is_executing:
-        if foreseen:
-            report_change(Change(f"write {description}", depends_on_run=True))
-            yield StringCommand(":")
-        else:
-            host.noop(f"{description} will be up to date")
+    if expects_change is not None and not state.is_executing:
+        yield from _report_forecast(description, expects_change=expects_change)
         return
-    reading = read()
-    due = {
-        base: item
-        for base, item in reading.decisions.items()
-        if item.needs_immediate_reissue
-        or (item.is_truststore_outdated if only_trust else item.writes_truststore or item.request)
-    }
-    waits = {} if only_trust else dict(reading.decisions)
-    wrong_permissions = find_wrong_store_permissions(reading.seen, certificates.get_owner)
-    abandoned = reading.seen.list_abandoned_keys()
-    if not due and not wrong_permissions and not abandoned:
-        if blockers := _report_stores_awaiting_action(waits):
+
+    # 1. Find what differs.
+    plan = read()
+    due = _select_due_stores(plan, only_trust=only_trust)
+    may_wait = {} if only_trust else dict(plan.decisions)
+    wrong_permissions = find_wrong_store_permissions(plan.seen, certificates.get_owner)
+    abandoned_keys = plan.seen.list_abandoned_keys()
+    if not due and not wrong_permissions and not abandoned_keys:
+        if blockers := _report_stores_awaiting_action(may_wait):
             raise host_error(blockers)
         host.noop(f"{description} are up to date")
         return
-    _report_store_changes(reading.seen, due, wrong_permissions)
-    for base in abandoned:
+
+    # 2. Report the changes, and repair what needs no CA.
+    _report_store_changes(plan.seen, due, wrong_permissions)
+    yield from _repair_store_files(certificates, wrong_permissions, abandoned_keys)
+    if not state.is_executing:
+        yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
+        return
+
+    # 3. Have the host generate keys, certify them, and write the stores.
+    authorities = cluster_cas.load_cluster_cas(
+        certificates.settings.authority_dir, certificates.cluster
+    )
+    for_own_cas, for_external_ca = _split_keystores_by_issuer(due, only_trust=only_trust)
+    try:
+        _authenticate_newly_trusted_cas(certificates, plan, authorities)
+        chains = yield from _certify_with_own_cas(certificates, for_own_cas, authorities)
+        if chains is None:
+            return
+        own = {base: decision for base, decision in due.items() if base not in for_external_ca}
+        yield from merge_file_writes(_list_store_writes(certificates, own, plan.seen, chains))
+        for base, planned in for_external_ca.items():
+            decision = yield from _write_externally_signed_store(certificates, base, plan)
+            is_tolerated = continues_if_unsigned and not decision.is_current_store_usable
+            if planned.needs_external_signer and not is_tolerated:
+                may_wait[base] = decision
+    except OperatorError as error:
+        raise host_error(str(error)) from None
+
+    # 4. Stop if a store is still unusable. Only this host: the others must still write their CSRs.
+    if blockers := _report_stores_awaiting_action(may_wait):
+        yield FunctionCommand(fail_operation, (blockers,), {})
+
+
+def _report_forecast(description: str, *, expects_change: bool) -> Commands:
+    if expects_change:
+        report_change(Change(f"write {description}", depends_on_run=True))
+        yield StringCommand(":")
+    else:
+        host.noop(f"{description} will be up to date")
+
+
+def _select_due_stores(plan: HostStorePlan, *, only_trust: bool) -> dict[str, StoreDecision]:
+    """Return the decisions for the stores that get a truststore, a keystore or a CSR."""
+
+    def is_due(decision: StoreDecision) -> bool:
+        if decision.needs_immediate_reissue:
+            return True
+        if only_trust:
+            return decision.is_truststore_outdated
+        return decision.writes_truststore or decision.request
+
+    return {base: decision for base, decision in plan.decisions.items() if is_due(decision)}
+
+
+def _repair_store_files(
+    certificates: HostCertificates, wrong_permissions: Sequence[str], abandoned_keys: Sequence[str]
+) -> Commands:
+    for base in abandoned_keys:
         report_change(f"{base}: remove the unused key that an interrupted run left")
     for path in wrong_permissions:
         group = certificates.get_owner(path)
         yield set_owner_and_mode_command(ManagedFile(path, b"", "root", group, MODE))
-    for base in abandoned:
+    for base in abandoned_keys:
         yield _build_next_key_remove_command([base])
-    if not state.is_executing:
-        yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
-        return
-    authorities = cluster_cas.load_cluster_cas(
-        certificates.settings.authority_dir, certificates.cluster
-    )
-    # A host whose certificate is rejected needs both stores at once: Kafka does not load a
-    # truststore that rejects its own certificate.
-    with_key = [
-        base for base, item in due.items() if not only_trust or item.needs_immediate_reissue
-    ]
-    from_own_cas = {
-        base: due[base] for base in with_key if due[base].issue and not due[base].wanted.external
-    }
+
+
+def _split_keystores_by_issuer(
+    due: Mapping[str, StoreDecision], *, only_trust: bool
+) -> tuple[dict[str, StoreDecision], dict[str, StoreDecision]]:
+    """Return the keystores that the cluster's own CAs certify now, and those of an external CA."""
+    for_own_cas, for_external_ca = {}, {}
+    for base, decision in due.items():
+        # A host whose certificate is rejected needs both stores at once: Kafka does not load a
+        # truststore that rejects its own certificate.
+        if only_trust and not decision.needs_immediate_reissue:
+            continue
+        if decision.wanted.external:
+            for_external_ca[base] = decision
+        elif decision.issue:
+            for_own_cas[base] = decision
+    return for_own_cas, for_external_ca
+
+
+def _certify_with_own_cas(
+    certificates: HostCertificates, due: Mapping[str, StoreDecision], authorities: ClusterCas
+) -> Generator[Command, None, dict[str, Chain] | None]:
+    """Return the chain for a new key of each keystore; None if the host could not generate them.
+
+    Commands are yielded only after a failure, to stop the host or to remove the unused keys.
+    """
+    keyring = get_shared_ca_keyring(certificates.settings)
+    now = get_renewal_reference_time()
     try:
-        _authenticate_newly_trusted_cas(certificates, reading, authorities)
-        keyring, now = get_shared_ca_keyring(certificates.settings), get_renewal_reference_time()
-        try:
-            chains = certify_new_host_keys(from_own_cas, authorities, keyring, now)
-        except HostCallError as error:  # stops this host, as a failed write does
-            yield FunctionCommand(fail_operation, (error.reason,), {})
-            return
-        except OperatorError:
-            yield _build_next_key_remove_command(from_own_cas)
-            raise
-        external = [base for base in with_key if due[base].wanted.external]
-        own = {base: item for base, item in due.items() if base not in external}
-        yield from merge_file_writes(_list_store_writes(certificates, own, reading.seen, chains))
-        for base in external:
-            decision = planned = due[base]
-            if planned.needs_external_signer:
-                decision = yield from sign_with_external_signer(certificates, base, planned)
-                if decision.is_current_store_usable or not goes_on:
-                    waits[base] = decision
-            writes = _list_store_writes(certificates, {base: decision}, reading.seen, {})
-            yield from merge_file_writes(writes)
-            yield from _write_external_keystore_or_csr(certificates, base, decision)
-    except OperatorError as error:
-        raise host_error(str(error)) from None
-    if blockers := _report_stores_awaiting_action(waits):
-        # Stop only this host: the others must still write their CSRs.
-        yield FunctionCommand(fail_operation, (blockers,), {})
+        return certify_new_host_keys(due, authorities, keyring, now)
+    except HostCallError as error:  # stops this host, as a failed write does
+        yield FunctionCommand(fail_operation, (error.reason,), {})
+        return None
+    except OperatorError:
+        yield _build_next_key_remove_command(due)
+        raise
+
+
+def _write_externally_signed_store(
+    certificates: HostCertificates, base: str, plan: HostStorePlan
+) -> Generator[Command, None, StoreDecision]:
+    """Call the external signer if there is one, and write the store or its CSR.
+
+    Returns the decision, updated with the signer's response.
+    """
+    decision = plan.decisions[base]
+    if decision.needs_external_signer:
+        decision = yield from sign_with_external_signer(certificates, base, decision)
+    yield from merge_file_writes(_list_store_writes(certificates, {base: decision}, plan.seen, {}))
+    yield from _write_external_keystore_or_csr(certificates, base, decision)
+    return decision
 
 
 def _authenticate_newly_trusted_cas(

@@ -31,8 +31,10 @@ class CheckInput:
 @define_check(
     "stores.revoked",
     "Former hosts are revoked, the services have loaded every revocation, and no CRL is stale",
-    "PCI 4.2.1", "SC-17", where=lambda it: it.certificates.name in it.scope.hosts,
-)  # fmt: skip
+    "PCI 4.2.1",
+    "SC-17",
+    where=lambda it: it.certificates.name in it.scope.hosts,
+)
 def check_revoked_certificates(it: CheckInput) -> CheckResult:
     name = it.certificates.name
     probe = make_keystores_probe(it.certificates)

@@ -63,7 +63,9 @@ def sync_revoked_certificates(
     own = _read(certificates) if host.name in scope.hosts else None
     plan = get_revocation_plan(scope, certificates)
     warnings = [*plan.stale, *plan.ignored]
-    for line in warnings if configures_services else (*plan.problems, *warnings):
+    if not configures_services:
+        warnings = [*plan.problems, *warnings]
+    for line in warnings:
         once_per_run(line, partial(logger.warning, line))
     if plan.problems and configures_services:
         raise OperationError("\n    ".join([*plan.problems, "Nothing was changed."]))

@@ -171,7 +171,11 @@ def extract_public_key(pem: bytes) -> str:
 def run_openssl_or_empty(*words: str, given: bytes = b"") -> bytes:
     """Run openssl and return its standard output; empty if it fails."""
     result = subprocess.run(
-        ["openssl", *words], input=given, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-        check=False, timeout=30,
-    )  # fmt: skip
+        ["openssl", *words],
+        input=given,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.DEVNULL,
+        check=False,
+        timeout=30,
+    )
     return b"" if result.returncode else result.stdout

@@ -85,10 +85,15 @@ class AwsKmsKeyService:
 
     def create(self, name: str, key_type: KeyType) -> None:
         key = self._call_kms(
-            "create_key", name, KeyUsage="SIGN_VERIFY", Origin="AWS_KMS", MultiRegion=False,
+            "create_key",
+            name,
+            KeyUsage="SIGN_VERIFY",
+            Origin="AWS_KMS",
+            MultiRegion=False,
             KeySpec="RSA_3072" if key_type is KeyType.RSA_3072 else "ECC_NIST_P256",
-            Description=name, Tags=[{"TagKey": _TAG, "TagValue": name}],
-        )["KeyMetadata"]  # fmt: skip
+            Description=name,
+            Tags=[{"TagKey": _TAG, "TagValue": name}],
+        )["KeyMetadata"]
         self._new_until[name] = time.monotonic() + _PROPAGATION_S
         try:
             alias = {"AliasName": f"alias/{name}", "TargetKeyId": key["KeyId"]}
@@ -102,10 +107,13 @@ class AwsKmsKeyService:
     def sign(self, name: str, data: bytes, is_rsa: bool) -> bytes:
         fits = len(data) <= _LONGEST_MESSAGE
         response = self._call_kms(
-            "sign", name, KeyId=f"alias/{name}", MessageType="RAW" if fits else "DIGEST",
+            "sign",
+            name,
+            KeyId=f"alias/{name}",
+            MessageType="RAW" if fits else "DIGEST",
             Message=data if fits else hashlib.sha256(data).digest(),
             SigningAlgorithm="RSASSA_PKCS1_V1_5_SHA_256" if is_rsa else "ECDSA_SHA_256",
-        )  # fmt: skip
+        )
         if response is None:
             raise make_key_missing_error(self, name)
         return bytes(response["Signature"])

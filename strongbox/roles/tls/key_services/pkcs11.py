@@ -111,10 +111,12 @@ class Pkcs11KeyService:
                 return
             attribute = p11.Attribute
             arguments = {
-                "label": name, "id": _derive_object_id(name), "store": True,
+                "label": name,
+                "id": _derive_object_id(name),
+                "store": True,
                 "capabilities": p11.MechanismFlag.SIGN | p11.MechanismFlag.VERIFY,
                 "private_template": {attribute.SENSITIVE: True, attribute.EXTRACTABLE: False},
-            }  # fmt: skip
+            }
             if key_type is KeyType.RSA_3072:
                 self._session.generate_keypair(p11.KeyType.RSA, 3072, **arguments)
                 return

@@ -9,7 +9,7 @@ import datetime
 import os
 import re
 import secrets
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -72,9 +72,9 @@ def create_initial_cas(
     :raises CaExistsError: if all the CAs exist.
     :raises WrongPassphraseError: if the passphrase does not decrypt the existing keys.
     """
+    # 1. Find the CAs to create, and check that the existing ones are whole.
     folder = cluster_ca_folder(authority_dir, cluster)
-    rotated_cas = {name for name, number, stage, _ in list_ca_certificate_files(folder)
-             if number > 1 or stage is not RotationStage.ISSUING}  # fmt: skip
+    rotated_cas = _list_rotated_cas(folder)
     paths = {name: folder / f"{name}-g1.crt" for name in names if name not in rotated_cas}
     key_paths = {name: find_ca_key_path(folder, name, 1) for name in paths}
     if all(path.exists() and key_paths[name].exists() for name, path in paths.items()):
@@ -85,45 +85,26 @@ def create_initial_cas(
     keyring = _as_keyring(passphrase)
     if not keyring.service:
         require_strong_passphrase(keyring.get_passphrase())
-    # All CA keys share one passphrase, so it must decrypt the existing keys before another is
-    # added. Every existing certificate must also have its key.
     for name, key_path in key_paths.items():
         if paths[name].exists() and not key_path.exists():
             raise CaMissingError(f"{key_path} is missing: restore it from a backup")
-        if not keyring.service and key_path.suffix == ".age" and key_path.exists():
-            decrypt_ca_key(key_path, keyring.get_passphrase())
-    for name, number, stage, _ in list_ca_certificate_files(folder):
-        rotated_key = find_ca_key_path(folder, name, number)
-        is_file = not keyring.service and rotated_key.suffix == ".age" and rotated_key.exists()
-        if name in rotated_cas and stage is not RotationStage.RETIRED and is_file:
-            decrypt_ca_key(rotated_key, keyring.get_passphrase())
+        _require_shared_passphrase(key_path, keyring)
+    _require_shared_passphrase_of_rotated_cas(folder, rotated_cas, keyring)
 
     def load_directory() -> CaDirectory:
         return CaDirectory(load_cluster_cas(authority_dir, cluster, partial=True), keyring, now)
 
-    # An anchor that remains from lost CAs is replaced, but a key that it has retired stays so.
-    former = trust_anchor.read_anchor(load_directory().anchor_path)
-    for entry in former.entries if former else ():
-        for name, key_path in key_paths.items():
-            if re.match(rf"ca {name}-g(?!1 )", entry) and os.path.lexists(key_path):
-                raise CaError(f"{key_path} is the key of a replaced CA: {trust_anchor.RESTORE}")
+    # 2. An anchor that remains from lost CAs is replaced, but a key that it has retired stays so.
+    old_anchor = trust_anchor.read_anchor(load_directory().anchor_path)
+    old_entries = old_anchor.entries if old_anchor else ()
+    _refuse_keys_of_replaced_cas(key_paths, old_entries)
 
-    def record(made: CertificateAuthority) -> None:
-        directory, entries = load_directory(), trust_anchor.make_ca_entries(made)
-        if directory.cas.generations:
-            directory.update_anchor(entries)
-        else:
-            with directory.lock():
-                if former is None:
-                    trust_anchor.create_scram_salt(directory.anchor_path)
-                directory.write_anchor(entries)
+    def record(created: CertificateAuthority) -> None:
+        _add_ca_to_anchor(created, load_directory(), had_anchor=old_anchor is not None)
 
+    # 3. Create the missing CAs.
     with _lock_creation(folder):
-        missing = [name for name, path in paths.items() if not path.exists()]
-        for name in missing:
-            _refuse_orphaned_chain(folder, name, 1)
-        if replaced := [name for name in missing if _has_existed(name, folder, former)]:
-            confirm_replacement(replaced)
+        _check_missing_cas(folder, paths, old_anchor, confirm_replacement)
         if load_directory().cas.generations:
             load_directory().update_anchor()  # only now, as it drops the entries of missing files
         for name, path in paths.items():
@@ -132,16 +113,78 @@ def create_initial_cas(
                     folder,
                     cluster,
                     name,
-                    1,
-                    RotationStage.ISSUING,
-                    keyring,
-                    now,
-                    days,
-                    key_type,
-                    record,
-                    former.entries if former else (),
+                    generation=1,
+                    stage=RotationStage.ISSUING,
+                    keyring=keyring,
+                    now=now,
+                    days=days,
+                    key_type=key_type,
+                    record=record,
+                    reusable=old_entries,
                 )
     return load_cluster_cas(authority_dir, cluster)
+
+
+def _list_rotated_cas(folder: Path) -> set[CaName]:
+    """Return the CAs that have more than an issuing first generation."""
+    return {
+        name
+        for name, generation, stage, _ in list_ca_certificate_files(folder)
+        if generation > 1 or stage is not RotationStage.ISSUING
+    }
+
+
+def _require_shared_passphrase(key_path: Path, keyring: CaKeyring) -> None:
+    """Raise unless the passphrase decrypts an existing key file: all CA keys share one."""
+    if not keyring.service and key_path.suffix == ".age" and key_path.exists():
+        decrypt_ca_key(key_path, keyring.get_passphrase())
+
+
+def _require_shared_passphrase_of_rotated_cas(
+    folder: Path, rotated_cas: Collection[CaName], keyring: CaKeyring
+) -> None:
+    for name, generation, stage, _ in list_ca_certificate_files(folder):
+        if name in rotated_cas and stage is not RotationStage.RETIRED:
+            _require_shared_passphrase(find_ca_key_path(folder, name, generation), keyring)
+
+
+def _refuse_keys_of_replaced_cas(
+    key_paths: Mapping[CaName, Path], anchor_entries: Collection[str]
+) -> None:
+    """Refuse a leftover first key of a CA whose later generation is in the trust anchor."""
+    for entry in anchor_entries:
+        for name, key_path in key_paths.items():
+            if re.match(rf"ca {name}-g(?!1 )", entry) and os.path.lexists(key_path):
+                raise CaError(f"{key_path} is the key of a replaced CA: {trust_anchor.RESTORE}")
+
+
+def _check_missing_cas(
+    folder: Path,
+    paths: Mapping[CaName, Path],
+    anchor: trust_anchor.TrustAnchor | None,
+    confirm_replacement: Callable[[list[CaName]], None],
+) -> None:
+    """Refuse the chain of a missing CA, and ask before replacing one that has existed."""
+    missing = [name for name, path in paths.items() if not path.exists()]
+    for name in missing:
+        _refuse_orphaned_chain(folder, name, 1)
+    replaced = [name for name in missing if _has_existed(name, folder, anchor)]
+    if replaced:
+        confirm_replacement(replaced)
+
+
+def _add_ca_to_anchor(
+    created: CertificateAuthority, directory: CaDirectory, *, had_anchor: bool
+) -> None:
+    """Add a new CA to the trust anchor. The directory's first CA begins a new anchor."""
+    entries = trust_anchor.make_ca_entries(created)
+    if directory.cas.generations:
+        directory.update_anchor(entries)
+        return
+    with directory.lock():
+        if not had_anchor:
+            trust_anchor.create_scram_salt(directory.anchor_path)
+        directory.write_anchor(entries)
 
 
 def _has_existed(name: CaName, folder: Path, anchor: trust_anchor.TrustAnchor | None) -> bool:

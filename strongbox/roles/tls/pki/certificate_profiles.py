@@ -202,9 +202,14 @@ def node_exporter_cert_spec(
     """
     legacy = (hostname, *addresses) if keeps_host_sans else ()
     return LeafSpec(
-        CaName.CLUSTER, hostname, "metrics", cluster, (SERVER_AUTH,), (EXPORTER_NAME,),
+        authority=CaName.CLUSTER,
+        common_name=hostname,
+        unit="metrics",
+        organization=cluster,
+        usages=(SERVER_AUTH,),
+        dns_names=(EXPORTER_NAME,),
         legacy_names=legacy,
-    )  # fmt: skip
+    )
 
 
 def audit_forwarder_cert_spec(cluster: str, hostname: str) -> LeafSpec:

@@ -308,6 +308,27 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str, partial: bool = Fa
     :param partial: the same for the other CAs, which are being created.
     """
     folder = cluster_ca_folder(authority_dir, cluster)
+    by_name = _read_ca_generations(folder, cluster)
+
+    # A cluster without ZooKeeper never had that CA, or has retired it.
+    discontinued: tuple[CertificateAuthority, ...] = ()
+    zookeeper_stages = {ca.stage for ca in by_name[CaName.ZOOKEEPER]}
+    if zookeeper_stages <= {RotationStage.RETIRED} and any(by_name.values()):
+        discontinued = by_name.pop(CaName.ZOOKEEPER)
+    if partial:
+        by_name = {name: generations for name, generations in by_name.items() if generations}
+
+    _require_issuing_generations(folder, by_name)
+    authorities = ClusterCas(cluster, folder, _GenerationsByCa(folder, by_name), discontinued)
+    for name in by_name:
+        _require_key_files(authorities, name)
+    return authorities
+
+
+def _read_ca_generations(
+    folder: Path, cluster: str
+) -> dict[CaName, tuple[CertificateAuthority, ...]]:
+    """Return the generations of every CA, oldest first. A CA without files has none."""
     by_name: dict[CaName, dict[int, CertificateAuthority]] = {name: {} for name in CaName}
     for name, generation, stage, path in list_ca_certificate_files(folder):
         certificate = _read_ca_certificate(path, cluster, name, generation)
@@ -327,32 +348,32 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str, partial: bool = Fa
         by_name[name][generation] = CertificateAuthority(
             name, generation, certificate, key_path, stage, key_reference, chains
         )
-    discontinued: tuple[CertificateAuthority, ...] = ()
-    stages = {item.stage for item in by_name[CaName.ZOOKEEPER].values()}
-    if stages <= {RotationStage.RETIRED} and any(by_name.values()):
-        discontinued = tuple(item for _, item in sorted(by_name.pop(CaName.ZOOKEEPER).items()))
-    by_name = {name: found for name, found in by_name.items() if found or not partial}
+    return {
+        name: tuple(generations[number] for number in sorted(generations))
+        for name, generations in by_name.items()
+    }
+
+
+def _require_issuing_generations(
+    folder: Path, by_name: Mapping[CaName, tuple[CertificateAuthority, ...]]
+) -> None:
     missing = [
         name
         for name, generations in by_name.items()
-        if not any(item.stage is RotationStage.ISSUING for item in generations.values())
+        if not any(ca.stage is RotationStage.ISSUING for ca in generations)
     ]
     if missing:
         which = "no CAs" if len(missing) == len(by_name) else f"no {missing[0]} CA"
         raise _make_missing_ca_error(which, folder)
-    ordered = {
-        name: tuple(generations[key] for key in sorted(generations))
-        for name, generations in by_name.items()
-    }
-    authorities = ClusterCas(cluster, folder, _GenerationsByCa(folder, ordered), discontinued)
-    for name in ordered:
-        for authority in (
-            authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING),
-            authorities.get_pending_successor(name),
-        ):
-            if authority is not None and not authority.key_path.exists():
-                raise CaMissingError(f"{authority.key_path} is missing: restore it from a backup")
-    return authorities
+
+
+def _require_key_files(authorities: ClusterCas, name: CaName) -> None:
+    """Raise unless the generations that issue now or next have their key files."""
+    issuing = authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
+    successor = authorities.get_pending_successor(name)
+    for ca in (issuing, successor):
+        if ca is not None and not ca.key_path.exists():
+            raise CaMissingError(f"{ca.key_path} is missing: restore it from a backup")
 
 
 def list_ca_certificate_files(folder: Path) -> Iterator[tuple[CaName, int, RotationStage, Path]]:
@@ -422,7 +443,9 @@ def _read_chains(
 ) -> dict[int, tuple[x509.Certificate, ...]]:
     chains, path = {}, folder
     try:
-        for path in folder.iterdir() if folder.exists() else ():
+        if not folder.exists():
+            return {}
+        for path in folder.iterdir():
             if match := re.fullmatch(rf"{ca_id}\.([1-9][0-9]*)\.crt", path.name):
                 found = chains[int(match[1])] = keystores.parse_pem_certificates(path.read_bytes())
                 if len(found) < 2 or found[0].public_key() != own.public_key():

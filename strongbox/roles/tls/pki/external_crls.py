@@ -34,8 +34,11 @@ _GET_COMPLETE = "get the CA's complete, current CRL in DER or PEM"
 _OID_TAG = b"\x06"  # every CRL in DER has one, and no text does
 _REMOVED = x509.ReasonFlags.remove_from_crl
 _PARSING_ERRORS = (
-    ValueError, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType,
-)  # fmt: skip
+    ValueError,
+    x509.InvalidVersion,
+    x509.DuplicateExtension,
+    x509.UnsupportedGeneralNameType,
+)
 _E = TypeVar("_E", bound=x509.ExtensionType)
 
 
@@ -136,11 +139,14 @@ def verify_listener_crls(
     """
     found = [_Crl(file, crl) for file in files for crl in _read_crls(file)]
     found.sort(key=lambda it: it.rank, reverse=True)
+
+    # 1. Group the CRLs by the CA that has signed them.
     by_ca: dict[str, list[_Crl]] = {}
     signers: dict[str, x509.Certificate] = {}
     surplus: list[_Crl] = []
     for item in found:
-        if not (ca := _find_signer(item, cas)):
+        ca = _find_signer(item, cas)
+        if not ca:
             surplus.append(item)
             continue
         if flaw := _find_flaw(item, now, listener, complete_urls):
@@ -149,38 +155,62 @@ def verify_listener_crls(
         by_ca.setdefault(key, []).append(item)
         signers[key] = ca
 
-    result, entries = ListenerCrls(), 0
+    # 2. Make one line of each CA's newest complete CRL and delta.
+    result = ListenerCrls()
+    entry_count = 0
     for key, items in by_ca.items():
         base, delta = _select_base_and_delta(items)
         parts = [base, delta] if delta and not delta.is_included_in(base) else [base]
-        if (entries := entries + sum(len(it.crl) for it in parts)) > _MAX_ENTRIES:
+        entry_count += sum(len(part.crl) for part in parts)
+        if entry_count > _MAX_ENTRIES:
             raise CrlError(
                 f"{base.file}: the CRLs of {listener} have more than {_MAX_ENTRIES:,} entries: "
                 "have the CA drop expired ones, or use an issuing CA of its own for Kafka's clients"
             )
         serials = _merge_serials(parts)
-        for other in cas:
-            if _is_revoked_by(other, signers[key], serials):
-                raise CrlError(
-                    f"{_join_files(parts)} revokes the CA {_describe_ca(other, cas)}: remove that "
-                    f"from the 'issuers' of {listener}, and its CRL from 'crl'"
-                )
+        _reject_revoked_cas(listener, cas, signers[key], parts, serials)
         # An included delta counts too: if its file is never renewed, later ones are being missed.
-        due = min(it.next_update for it in (base, delta) if it)
+        due = min(base.next_update, delta.next_update) if delta else base.next_update
         result.lines.append(_format_line(key, signers[key], parts, due, serials))
-        if not delta and (announced := base.find_extension(x509.FreshestCRL)):
-            urls = _list_urls([name for point in announced for name in point.full_name or ()])
-            result.lacking_deltas.append(
-                f"{base.file} announces delta CRLs, but {listener} has none, so a revocation "
-                "arrives only with the next complete CRL: download the delta"
-                f"{f' from {urls[0]!r}' if urls else ''} too, and add its file to 'crl' in "
-                "kafka_listeners"
-            )
+        if not delta:
+            result.lacking_deltas += _describe_lacking_delta(listener, base)
+
+    # 3. Every CA needs a CRL. Those of other CAs are ignored.
     _require_crl_of_each_ca(listener, cas, by_ca.keys(), surplus, now)
     for item in surplus:
         _reject_surplus_that_lists_a_ca(listener, item, cas)
         result.ignored.append(f"{_describe_surplus(item, cas)}, so {listener} ignores that CRL")
     return result
+
+
+def _reject_revoked_cas(
+    listener: str,
+    cas: Sequence[x509.Certificate],
+    signer: x509.Certificate,
+    parts: Sequence[_Crl],
+    serials: set[str],
+) -> None:
+    """Raise CrlError if a CRL revokes one of the CAs that the listener trusts."""
+    for ca in cas:
+        if _is_revoked_by(ca, signer, serials):
+            raise CrlError(
+                f"{_join_files(parts)} revokes the CA {_describe_ca(ca, cas)}: remove that "
+                f"from the 'issuers' of {listener}, and its CRL from 'crl'"
+            )
+
+
+def _describe_lacking_delta(listener: str, base: _Crl) -> list[str]:
+    """Return a message if a complete CRL, for which no delta is declared, announces deltas."""
+    announced = base.find_extension(x509.FreshestCRL)
+    if not announced:
+        return []
+    urls = _list_urls([name for point in announced for name in point.full_name or ()])
+    source = f" from {urls[0]!r}" if urls else ""
+    return [
+        f"{base.file} announces delta CRLs, but {listener} has none, so a revocation arrives only "
+        f"with the next complete CRL: download the delta{source} too, and add its file to 'crl' in "
+        "kafka_listeners"
+    ]
 
 
 def _require_crl_of_each_ca(
@@ -315,10 +345,15 @@ def _format_line(
     """The line has its delta's time and number, so hosts refuse an older delta, or none."""
     width = max(map(len, serials), default=1)
     fields = (
-        "crl", key, base64.b64encode(ca.subject.public_bytes()).decode(),
-        max(it.this_update for it in parts), max(it.number for it in parts), due,
-        width, "".join(sorted(serial.rjust(width, "0") for serial in serials)),
-    )  # fmt: skip
+        "crl",
+        key,
+        base64.b64encode(ca.subject.public_bytes()).decode(),
+        max(it.this_update for it in parts),
+        max(it.number for it in parts),
+        due,
+        width,
+        "".join(sorted(serial.rjust(width, "0") for serial in serials)),
+    )
     return " ".join(map(str, fields))
 
 

@@ -8,7 +8,6 @@ machine.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -37,6 +36,7 @@ from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.keystore_planning import (
     CertificateError,
     HostStorePlan,
+    _HostRefusalError,
     build_desired_stores,
     get_cached_keystore_plan,
     get_keystores_at_run_start,
@@ -140,17 +140,23 @@ def _leave_out_drained(fleet: RotationHosts, drained: Collection[str]) -> Rotati
 def _try_host(
     check: Callable[[RotationHosts, str], object], fleet: RotationHosts, name: str
 ) -> str:
+    """Return the problem that *check* finds with a host; empty if there is none."""
     try:
         check(fleet, name)
+    except _HostRefusalError as error:
+        return error.problem
     except (OperatorError, PyinfraError) as error:
-        return re.sub(r"[.;] [Nn]othing was changed on any host$", "", str(error))
+        return str(error)
     return ""
 
 
 def _select_renewable(
     fleet: RotationHosts, removed: Collection[str], barred: Mapping[str, str]
 ) -> RotationHosts:
-    problems = {it: text for it in fleet.hosts if (text := _try_host(_read_stores, fleet, it))}
+    problems = {}
+    for name in fleet.hosts:
+        if text := _try_host(_read_stores, fleet, name):
+            problems[name] = text
     # If half the clocks differ, this machine's may be wrong. A new CA needs every host.
     stops_all = 2 * len(problems) >= len(fleet.hosts) or _is_rotating_any_ca(fleet)
     stores = dict[StoreRef, str]()
@@ -237,10 +243,10 @@ def applies_settings(item: HostCertificates) -> bool:
 def _require_only_renewal_if_outdated(fleet: RotationHosts, item: HostCertificates) -> None:
     plan = _omit_untouched(fleet, item.name, get_cached_keystore_plan(item))
     for base, decision in plan.decisions.items():
-        if is_folder_outdated() and (change := describe_change_beyond_renewal(decision)):
-            raise CertificateError(
-                f"{item.name}: {base}: {change}, which may be due to newer settings: {_PULL}. "
-                "Nothing was changed on any host"
+        change = describe_change_beyond_renewal(decision) if is_folder_outdated() else ""
+        if change:
+            raise _HostRefusalError(
+                f"{item.name}: {base}: {change}, which may be due to newer settings: {_PULL}"
             )
 
 
@@ -261,12 +267,11 @@ def _check_outdated_folder(fleet: RotationHosts) -> None:
 
 
 def _require_reload_without_restart(fleet: RotationHosts, name: str) -> None:
-    if fleet.former(name):
+    if fleet.needs_restart_to_load_keystores(name):
         fix = "run deploys/site.py first, which does a rolling restart"
-        raise CertificateError(
+        raise _HostRefusalError(
             f"{name}: Kafka was started by an older strongbox release or with other settings, and "
-            f"would need a restart for new certificates: {_PULL if is_folder_outdated() else fix}. "
-            "Nothing was changed on any host"
+            f"would need a restart for new certificates: {_PULL if is_folder_outdated() else fix}"
         )
 
 
@@ -334,10 +339,10 @@ def _require_installed_stores(name: str, item: HostCertificates) -> None:
         missing = f"no {missing} yet"
     if missing:
         fix = "run deploys/site.py first, which creates the keystores"
-        raise CertificateError(
+        raise _HostRefusalError(
             f"{name}: has {missing}: {_PULL if is_folder_outdated() else fix}. "
             "If its volumes are locked, run deploys/unlock.py, or skip it: --data "
-            f"skip_hosts={name}. Nothing was changed on any host"
+            f"skip_hosts={name}"
         )
 
 
@@ -538,9 +543,12 @@ def run_create_cas_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
     names = sorted(foreseen.announces)
     update_trust_anchor(fleet.hosts[host.name], convert=bool(names))
     run_once_on_operator_machine(
-        fleet, "TLS: create new CAs", create_planned_cas, names,
+        fleet,
+        "TLS: create new CAs",
+        create_planned_cas,
+        names,
         is_change=lambda: bool(names or list_unused_ca_generations(fleet)),
-    )  # fmt: skip
+    )
     if fleet.renew_if_issued_before_by_ca() and not foreseen.changes[RotationStep.ISSUE]:
         add_next_step(
             f"no key was replaced, as all are less than {fleet.settings.again_after_minutes} "
@@ -613,8 +621,8 @@ def _write_stores_for_step(
             fleet, _plan_stores(fleet, certificates.name, fetch_keystores_uncached(certificates))
         ),
         only_trust=step is not RotationStep.ISSUE,
-        foreseen=host.name in foreseen.changes[step],
-        goes_on=True,
+        expects_change=host.name in foreseen.changes[step],
+        continues_if_unsigned=True,
     )
 
 
@@ -626,7 +634,7 @@ def run_advance_ca_stages_step(
 
     Call this once all hosts have loaded their keystores and truststores.
 
-    :param foreseen: without it, the step is not planned as a change.
+    :param plan: without it, the step is not planned as a change.
     """
 
     def is_change() -> bool:
@@ -636,9 +644,11 @@ def run_advance_ca_stages_step(
         return operations.can_advance_ca_rotation(fleet.hosts, load, fleet.settings.siem_trusts)
 
     run_once_on_operator_machine(
-        fleet, f"TLS: advance the CA rotation ({after})", advance_cas_and_update_anchor,
+        fleet,
+        f"TLS: advance the CA rotation ({after})",
+        advance_cas_and_update_anchor,
         is_change=is_change,
-    )  # fmt: skip
+    )
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 

@@ -159,6 +159,6 @@ def replace_expired_cas_and_stores(fleet: RotationHosts) -> None:
         read=lambda: plan_host_keystore_actions(
             certificates, fetch_keystores_uncached(certificates)
         ),
-        foreseen=True,
+        expects_change=True,
     )
     barrier(name="wait for all hosts: certificates are in place", label="certificates are in place")

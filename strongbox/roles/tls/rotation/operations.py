@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from cryptography import x509
 from pyinfra import host, state
@@ -23,7 +23,7 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, ClusterCas, RotationStage
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.rotation.participants import build_ca_rotation_states
-from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, SIEM, STILL_CONNECTED, CaRotationState
+from strongbox.roles.tls.rotation.plan import COMPANY_ROOT, SIEM, CaRotationState
 from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.services.systemd_commands import ServiceState
@@ -31,6 +31,7 @@ from strongbox.services.systemd_commands import ServiceState
 Hosts = Mapping[str, HostCertificates]
 # Reads the current CAs, and the records of the clients to which they issued certificates.
 Load = Callable[[], tuple[ClusterCas, Sequence[ClientIdentity]]]
+_Rotations = Mapping[CaName, CaRotationState]
 
 _STAGE_MESSAGES = {
     RotationStage.OFFERED: "is trusted by every host of this run, and issues client certificates",
@@ -67,9 +68,15 @@ def create_successor_cas(
     keyring, now = get_shared_ca_keyring(settings), get_renewal_reference_time()
     for name in names:
         successor = ca_lifecycle.create_next_ca_generation(
-            load()[0], name, keyring, now, lost=lost, anchors=anchors,
-            days=settings.authority_days, key_type=settings.key_type,
-        )  # fmt: skip
+            load()[0],
+            name,
+            keyring,
+            now,
+            lost=lost,
+            anchors=anchors,
+            days=settings.authority_days,
+            key_type=settings.key_type,
+        )
         host.log(f"CA {name} g{successor.generation} was created")
         add_next_step(f"back up {successor.key_path}")
         add_next_step(f"commit {successor.path.parent}")
@@ -169,7 +176,8 @@ def _add_old_key_setting_steps(cas: ClusterCas, settings: TlsSettings) -> None:
     }
     if settings.ca_old_key_files and "file" not in in_use:
         add_next_step("then remove tls_ca_old_key_files from the settings")
-    if (old := {item.kind for item in settings.ca_old_key_services}) and in_use.isdisjoint(old):
+    old = {item.kind for item in settings.ca_old_key_services}
+    if old and in_use.isdisjoint(old):
         add_next_step("then remove tls_ca_old_key_services from the settings")
 
 
@@ -194,65 +202,93 @@ def report_rotation_blockers(
     :raises OperationError: while clients, the SIEM, or hosts that wait for an external CA still
         rely on the old CA.
     """
-    problems, rotations = [], _fetch_rotations_in_progress(hosts, load, siem_trusts)
+    rotations = _fetch_rotations_in_progress(hosts, load, siem_trusts)
     if absent and (replaces or rotations):
         add_next_step(
             f"skipped: {', '.join(sorted(absent))}. When they return, they refuse applications "
             "renewed under a new CA until a run updates them: as soon as they are back, run this "
             "again without rotate_without"
         )
-    if behind := [
-        f"    {name}: {base} has a certificate of {authority} g{item.stores[name, base].issued_by}"
-        for authority, item in rotations.items()
-        for name, base in item.find_holders_of_old_ca_certs(item.stores)
-    ]:
-        problems += [
-            "a replaced CA is still trusted, as hosts use certificates that it issued. Their new "
-            "ones are waiting for the external CA (strongbox help external-ca); when they are "
-            "signed, run this again without rotate=ca:",
-            *behind,
-        ]
-    waiting = [name for item in rotations.values() for name in item.clients_blocking_rotation()]
-    if connected := [name for name in waiting if name.startswith(STILL_CONNECTED)]:
-        problems += [
-            "a CA that is being replaced is still needed by clients that were renewed, but use "
-            "their old bundles. Restart each with its new bundle, then run this again without "
-            "rotate=ca:",
-            *(f"    {name}" for name in connected),
-            "    To cut one off: strongbox revoke -i INVENTORY NAME --superseded",
-        ]
-    if renew_commands := [
-        command for command in waiting if command not in (SIEM, COMPANY_ROOT, *connected)
-    ]:
-        problems += [
-            "a CA that is being replaced is still needed by clients that have not been renewed. "
-            "Renew each and deliver its bundle; when all use their new bundles, run this again "
-            "without rotate=ca:",
-            *(f"    {command}" for command in renew_commands),
-            "    For a client that is no longer used: strongbox clients forget -i INVENTORY NAME",
-            "    If a key has leaked and you cannot wait: strongbox help revocation",
-        ]
-    if unsigned := [
-        f"{name}-g{max(item.stages)}"
-        for name, item in rotations.items()
-        if COMPANY_ROOT in item.clients_blocking_rotation()
-    ]:
-        problems += [
-            f"clients that trust only the company's root would reject {', '.join(unsigned)}: "
-            f"{REQUEST_AND_IMPORT}. Then run this again without rotate=ca.",
-            "    If a key has leaked and you cannot wait, add --data rotate_without_chain=true",
-        ]
-    if SIEM in waiting:
-        new = load()[0].generations[CaName.CLUSTER][-1]
-        problems += [
-            "the SIEM (audit_siem) would reject the hosts' certificates from the new cluster CA. "
-            f"Add a copy of {new.path} to the CAs that it trusts, keep the old CA there until the "
-            "rotation has finished, and confirm that:",
-            "    pyinfra INVENTORY deploys/rotate_certs.py "
-            f"--data rotate_siem_trusts=cluster-g{new.generation}",
-        ]
+    problems = [
+        *_describe_hosts_awaiting_external_ca(rotations),
+        *_describe_blocking_clients(rotations),
+        *_describe_missing_chains(rotations),
+        *_describe_blocking_siem(rotations, load),
+    ]
     if problems:
         raise OperationError("\n".join(problems))
+
+
+def _describe_hosts_awaiting_external_ca(rotations: _Rotations) -> Iterator[str]:
+    lines = []
+    for authority, rotation in rotations.items():
+        for name, base in rotation.find_holders_of_old_ca_certs(rotation.stores):
+            generation = rotation.stores[name, base].issued_by
+            lines.append(f"    {name}: {base} has a certificate of {authority} g{generation}")
+    if lines:
+        yield (
+            "a replaced CA is still trusted, as hosts use certificates that it issued. Their new "
+            "ones are waiting for the external CA (strongbox help external-ca); when they are "
+            "signed, run this again without rotate=ca:"
+        )
+        yield from lines
+
+
+def _describe_blocking_clients(rotations: _Rotations) -> Iterator[str]:
+    connections, renew_commands = [], []
+    for rotation in rotations.values():
+        for name in rotation.clients_blocking_rotation():
+            if rotation.identities[name].is_connection:
+                connections.append(name)
+            elif name not in (SIEM, COMPANY_ROOT):
+                renew_commands.append(name)  # a client is listed by the command that renews it
+    if connections:
+        yield (
+            "a CA that is being replaced is still needed by clients that were renewed, but use "
+            "their old bundles. Restart each with its new bundle, then run this again without "
+            "rotate=ca:"
+        )
+        yield from (f"    {name}" for name in connections)
+        yield "    To cut one off: strongbox revoke -i INVENTORY NAME --superseded"
+    if renew_commands:
+        yield (
+            "a CA that is being replaced is still needed by clients that have not been renewed. "
+            "Renew each and deliver its bundle; when all use their new bundles, run this again "
+            "without rotate=ca:"
+        )
+        yield from (f"    {command}" for command in renew_commands)
+        yield "    For a client that is no longer used: strongbox clients forget -i INVENTORY NAME"
+        yield "    If a key has leaked and you cannot wait: strongbox help revocation"
+
+
+def _describe_missing_chains(rotations: _Rotations) -> Iterator[str]:
+    unsigned = [
+        f"{name}-g{max(rotation.stages)}"
+        for name, rotation in rotations.items()
+        if COMPANY_ROOT in rotation.clients_blocking_rotation()
+    ]
+    if unsigned:
+        yield (
+            f"clients that trust only the company's root would reject {', '.join(unsigned)}: "
+            f"{REQUEST_AND_IMPORT}. Then run this again without rotate=ca."
+        )
+        yield "    If a key has leaked and you cannot wait, add --data rotate_without_chain=true"
+
+
+def _describe_blocking_siem(rotations: _Rotations, load: Load) -> Iterator[str]:
+    if not any(SIEM in rotation.clients_blocking_rotation() for rotation in rotations.values()):
+        return
+    authorities, _ = load()
+    new = authorities.generations[CaName.CLUSTER][-1]
+    yield (
+        "the SIEM (audit_siem) would reject the hosts' certificates from the new cluster CA. "
+        f"Add a copy of {new.path} to the CAs that it trusts, keep the old CA there until the "
+        "rotation has finished, and confirm that:"
+    )
+    yield (
+        "    pyinfra INVENTORY deploys/rotate_certs.py "
+        f"--data rotate_siem_trusts=cluster-g{new.generation}"
+    )
 
 
 def _fetch_rotations_in_progress(

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.run_options import is_essential_run
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
@@ -41,23 +42,24 @@ from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.services.systemd_commands import ServiceState
 
 
+@accepts_former_fields(former="needs_restart_to_load_keystores")
 @dataclass(frozen=True)
 class RotationHosts:
     """The hosts of a certificate rotation with their declared keystores, the skipped hosts, and the
     rotation's settings.
 
     ``service`` returns the state of a host's service, including whether it has loaded its current
-    keystores. ``former`` returns whether that service was started by an older release or with other
-    settings, and so can load new keystores only by restarting. ``may_skip_in_ca_rotation`` is
-    whether the skipped hosts were named with ``rotate_without``. ``untouched`` are the stores that
-    the run leaves as they are.
+    keystores. ``needs_restart_to_load_keystores`` is true for a host whose service was started by
+    an older release or with other settings. ``may_skip_in_ca_rotation`` is whether the skipped
+    hosts were named with ``rotate_without``. ``untouched`` are the stores that the run leaves as
+    they are.
     """
 
     hosts: Mapping[str, HostCertificates]
     absent: Mapping[str, HostCertificates]
     settings: RotateSettings
     service: Callable[[str], ServiceState]
-    former: Callable[[str], bool]
+    needs_restart_to_load_keystores: Callable[[str], bool]
     may_skip_in_ca_rotation: bool = True
     untouched: frozenset[StoreRef] = frozenset()
 
@@ -214,7 +216,7 @@ def _find_unswitched_clients(
     current = {f"{it.certificate.serial_number:x}" for it in identities}
     return {
         f"{STILL_CONNECTED}{principals[use.subject]} from {use.address} (g{ca.generation})": (
-            RotationParticipant(ca.generation, frozenset({ca.generation}))
+            RotationParticipant(ca.generation, frozenset({ca.generation}), is_connection=True)
         )
         for use in uses
         if use.connections and use.subject in principals and use.serial not in current

@@ -55,11 +55,13 @@ class RotationParticipant:
     CA generations (the CA's successive keys and certificates) are given by number. ``issued_by`` is
     the one that issued the participant's certificate, 0 if this CA did not. ``trusts`` are those
     that it accepts. ``elsewhere`` is whether it trusts external CAs instead of this one.
+    ``is_connection`` marks a client's open connections with a superseded certificate.
     """
 
     issued_by: int
     trusts: frozenset[int]
     elsewhere: bool = False
+    is_connection: bool = False
 
 
 @dataclass(frozen=True)
