@@ -7,11 +7,15 @@ that it was released with. If you change a function's arguments, decorate it wit
 
 import subprocess
 import sys
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import (
+    accepts_former_args,
+    accepts_former_fields,
+)
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"
@@ -106,3 +110,12 @@ def test_former_argument_names_are_mapped_to_the_current_ones(given, named):
 def test_argument_that_no_release_had_raises_type_error():
     with pytest.raises(TypeError, match="others"):
         now(1, others=2)
+
+
+def test_dataclass_field_can_be_replaced_by_its_former_name():
+    @accepts_former_fields(wanted="desired")
+    @dataclass(frozen=True)
+    class Decision:
+        desired: int
+
+    assert replace(Decision(wanted=1), wanted=2) == Decision(desired=2)
