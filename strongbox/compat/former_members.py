@@ -442,6 +442,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "StoreDecision.to_sign": "needs_external_signer",
         "StoreDecision.trust_differs": "is_truststore_outdated",
         "StoreDecision.usable": "is_current_store_usable",
+        "StoreDecision.seen": "observed", "StoreDecision.wanted": "desired",
         "StoreDecision.writes": "writes_truststore",
     },
     "roles.tls.rotation.deploy": {"RotationPlan.changed_by": "make_changed_stores_host_filter"},

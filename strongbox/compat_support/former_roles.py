@@ -20,10 +20,10 @@ def accepts_former_state(judge: Callable[..., T]) -> Callable[..., T]:
     """Let a check of `roles.evidence` also take a host's observed state as a mapping."""
 
     @wraps(judge)
-    def convert_and_judge(declared: object, seen: object) -> T:
-        if isinstance(seen, Mapping):
-            seen = resolve_name("strongbox.roles.evidence.model:HostInspection")(seen).host
-        return judge(declared, seen)
+    def convert_and_judge(declared: object, observed: object) -> T:
+        if isinstance(observed, Mapping):
+            observed = resolve_name("strongbox.roles.evidence.model:HostInspection")(observed).host
+        return judge(declared, observed)
 
     module = getattr(judge, "__module__", None) or ""
     is_ours = module.startswith("strongbox.") and module.endswith("_checks")

@@ -33,18 +33,20 @@ NEEDS = DeployNeeds(kafka=True)
 
 def access() -> None:
     cluster = begin_deploy()
-    wanted = once_per_run("declared access", lambda: desired_access_state(cluster))
+    desired = once_per_run("declared access", lambda: desired_access_state(cluster))
     if get_run_options().dry and once_per_run("is new", lambda: _is_not_installed(cluster)):
         if host.name == once_per_run("host that lists the access", lambda: host.name):
-            _plan_access_of_new_cluster(name="Kafka: topics, ACLs and quotas", wanted=wanted)
+            _plan_access_of_new_cluster(name="Kafka: topics, ACLs and quotas", wanted=desired)
         return
     revoked = once_per_run("revocations", lambda: load_cluster_revocations(cluster))
     connections = build_broker_connections(cluster)
     deferred: list[Confirmation] = []
     restore_revocation_list_and_acls(revoked, connections, in_kafka=False, deferred=deferred)
-    apply_declared_access(wanted, connections, deferred)
+    apply_declared_access(desired, connections, deferred)
     broker = get_host_context(cluster, host.name).broker if host.name in cluster.brokers else None
-    sizes = (it.settings.get("max.message.bytes") for it in cluster.access_settings.topics.values())
+    sizes = (
+        topic.settings.get("max.message.bytes") for topic in cluster.access_settings.topics.values()
+    )
     # Brokers are asked only where a topic's message size decides their limit.
     if broker and broker.record_limit in map(int, filter(None, sizes)):
         kafka.advise_on_pending_record_limit(broker)

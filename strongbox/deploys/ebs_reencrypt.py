@@ -48,6 +48,6 @@ def ebs_reencrypt() -> None:
     )
 
 
-def _start_services(here: HostContext) -> Commands:
-    for item in here.active_services:
+def _start_services(context: HostContext) -> Commands:
+    for item in context.active_services:
         yield from item.service.life.start_and_wait(item.service_role_input, "start")

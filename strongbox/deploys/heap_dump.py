@@ -44,7 +44,7 @@ def heap_dump() -> None:
     require_services_checked(name="Check that the service was waited for")
 
 
-def _wait_until_serving(here: HostContext, unit: str) -> Commands:
-    for item in here.services:
+def _wait_until_serving(context: HostContext, unit: str) -> Commands:
+    for item in context.services:
         if item.node.unit == unit:
             yield from item.service.life.wait_after_pause(item.hosts_of_same_service)

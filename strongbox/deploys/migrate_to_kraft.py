@@ -62,27 +62,25 @@ def migrate_to_kraft() -> None:
             "the old cluster's plaintext ports are still open: first finish the takeover with "
             "deploys/adopt.py"
         )
-    host_site = get_host_context(cluster, host.name)
-    brokers_serve = partial(
-        kafka.is_cluster_serving, host_site.brokers, host_site.has_usable_keystores
-    )
+    context = get_host_context(cluster, host.name)
+    brokers_serve = partial(kafka.is_cluster_serving, context.brokers, context.has_usable_keystores)
     settings = cluster.any_host.migrate
     step = once_per_run("step", lambda: ProcedureStep("migration", settings.back, cluster.brokers))
     phase = migration.choose_migration_phase(
         partial(observe_migration_status, cluster, brokers_serve), settings, step
     )
-    timeout_s = max(node.settings.start_timeout_s for node in host_site.brokers.values())
+    timeout_s = max(node.settings.start_timeout_s for node in context.brokers.values())
     if phase is MigrationPhase.FINAL and step.before is not phase:
         warn_of_destructive_change("this run finalises the migration to KRaft")
     with step.recorded(phase):
         if phase < cluster.migration_phase and cluster.migration_phase >= MigrationPhase.HYBRID:
-            restart = controller.make_leader_restart_step(host_site.controllers)
-            ensemble = host_site.controller.ensemble if host_site.controller else None
+            restart = controller.make_leader_restart_step(context.controllers)
+            ensemble = context.controller.ensemble if context.controller else None
             migration.resync_zookeeper_metadata(restart, ensemble, timeout_s)
         next_cluster = once_per_run("cluster after", lambda: replace(cluster, migration=phase))
         site(next_cluster)  # type: ignore[operator]
         migration.wait_for_migration_phase(
-            bool(host_site.migration_zookeeper_access),
+            bool(context.migration_zookeeper_access),
             partial(observe_migration_status, next_cluster),
             timeout_s,
         )

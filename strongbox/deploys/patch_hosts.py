@@ -48,17 +48,17 @@ NEEDS = DeployNeeds(archive=ArchiveNeed.DIGEST, repeat_after_skip=True)
 
 def patch_hosts() -> None:
     cluster = begin_deploy()
-    host_site = get_host_context(cluster, host.name)
-    require_declared_services(host_site)
+    context = get_host_context(cluster, host.name)
+    require_declared_services(context)
     unlock(reports_missed_work=False)  # type: ignore[operator]
     node = PatchTarget(
-        unit=host_site.service.unit,
-        java=host_site.java,
+        unit=context.service.unit,
+        java=context.java,
         reboot=cluster.any_host.patch.reboot,
         gate=make_safe_to_stop_check(cluster, host.name),
-        check=partial(kafka.check_broker_restartable, host_site.brokers, host.name),
-        opens=partial(verify_volumes_can_reopen, host_site.volumes),
-        start_order=[item.node.unit for item in host_site.active_services],
+        check=partial(kafka.check_broker_restartable, context.brokers, host.name),
+        opens=partial(verify_volumes_can_reopen, context.volumes),
+        start_order=[item.node.unit for item in context.active_services],
     )
     drained = find_drained_brokers(cluster)
     if host.name not in drained:
@@ -66,37 +66,39 @@ def patch_hosts() -> None:
     order = [name for name in hosts_in_restart_order(cluster) if name not in drained]
     # A batch must not hold two members of a quorum, or two workers, so shared hosts are in none.
     brokers = [name for name in order if cluster.nodes[name].units == (KafkaSettings.unit,)]
-    rounds = KAFKA.get_restart_batch_schedule(host_site.brokers, brokers, "patch")
+    rounds = KAFKA.get_restart_batch_schedule(context.brokers, brokers, "patch")
     groups = groupby(order, key=lambda name: rounds if name in brokers else None)
     for batches, names in host.loop(groups):  # type: ignore[no-untyped-call]
         if batches:
-            _patch_brokers_in_batches(batches, host_site, node)
+            _patch_brokers_in_batches(batches, context, node)
         else:
-            _patch_hosts_one_at_a_time([*names], host_site, node)
+            _patch_hosts_one_at_a_time([*names], context, node)
 
 
-def _patch_hosts_one_at_a_time(names: list[str], here: HostContext, node: PatchTarget) -> None:
+def _patch_hosts_one_at_a_time(names: list[str], context: HostContext, node: PatchTarget) -> None:
     for name in loop_with_barriers(names, lambda name: f"{name} is up to date"):
         if host.name == name:
             install_updates(name=f"Packages on {name}", node=node)
-            volumes.unlock_volumes(here.volumes)
-            for item in host.loop(here.services):  # type: ignore[no-untyped-call]
+            volumes.unlock_volumes(context.volumes)
+            for item in host.loop(context.services):  # type: ignore[no-untyped-call]
                 if not item.is_idle:
                     item.service.life.start_on_current_host(item.hosts_of_same_service)
 
 
-def _patch_brokers_in_batches(rounds: BatchSchedule, here: HostContext, node: PatchTarget) -> None:
+def _patch_brokers_in_batches(
+    rounds: BatchSchedule, context: HostContext, node: PatchTarget
+) -> None:
     def resume() -> Commands:
-        if not here.volumes.settings.unencrypted:
-            yield from ensure_volumes_mounted._inner(volumes=here.volumes, set_up=False)
+        if not context.volumes.settings.unencrypted:
+            yield from ensure_volumes_mounted._inner(volumes=context.volumes, set_up=False)
         yield from ensure_service_started._inner(
-            service=here.service.life, hosts=here.hosts_of_same_service
+            service=context.service.life, hosts=context.hosts_of_same_service
         )
 
     for step in loop_with_barriers(
         rounds.steps, lambda step: f"{rounds.step_label(step)} is up to date"
     ):
-        if host.name in here.brokers:
+        if host.name in context.brokers:
             install_updates_in_batch(
                 name=f"Packages on brokers, {rounds.step_label(step)}",
                 node=node,

@@ -37,18 +37,18 @@ NEEDS = DeployNeeds(archive=ArchiveNeed.DIGEST, sets_exit_code=True, reports_dow
 def verify() -> None:
     unreachable = begin_read_only_run()
     current_cluster = get_cluster_in_current_phase(unreachable.keys())
-    here = get_host_context(current_cluster, host.name)
+    context = get_host_context(current_cluster, host.name)
     add_to_next_prefetch(
-        make_key_access_probe(list_forbidden_keys(here)),
+        make_key_access_probe(list_forbidden_keys(context)),
         make_recordings_probe(),
         make_tasks_probe(),
     )
     prefetch_revocation_state(current_cluster)
     warn_of_stale_folder(current_cluster, unreachable)
-    locked = find_locked_hosts(here, unreachable)
-    here.cluster_context.unavailable = {*unreachable, *locked}
+    locked = find_locked_hosts(context, unreachable)
+    context.cluster_context.unavailable = {*unreachable, *locked}
     skipped = {
-        *here.cluster_context.unavailable,
+        *context.cluster_context.unavailable,
         *(name for name in current_cluster.nodes if not is_host_in_limit(name)),
     }
     declared = once_per_run(
@@ -58,9 +58,9 @@ def verify() -> None:
         ),
     )
     if host.name in declared.keys() - skipped:
-        add_to_next_prefetch(*list_member_probes(here))
+        add_to_next_prefetch(*list_member_probes(context))
         with suppress(Exception):  # as from a damaged report: the audit checks then report it
-            add_to_next_prefetch(make_audit_logs_probe(here))
+            add_to_next_prefetch(make_audit_logs_probe(context))
     deploy.verify_cluster(
         current_cluster.name, declared, unreachable, current_cluster.evidence_dir, locked
     )

@@ -451,7 +451,10 @@ class HostContext:
             name
             for name, lines in baselines.get("audit.chain", {}).items()
             if name not in self.cluster.nodes
-            and any(it.log.split()[0] in hostnames for it in parse_checkpoints("\n".join(lines)))
+            and any(
+                checkpoint.log.split()[0] in hostnames
+                for checkpoint in parse_checkpoints("\n".join(lines))
+            )
         ]
         by_host = baselines.get(claim, {})
         return by_host.get(self.name, [line for name in former for line in by_host.get(name, ())])
@@ -609,15 +612,17 @@ def build_rotation_hosts(cluster: Cluster) -> RotationHosts:
 
     def needs_restart_to_load_keystores(name: str) -> bool:
         return any(
-            it.service.life.needs_restart_to_load_keystores(
-                it.observe_service(), it.service_role_input
+            service.service.life.needs_restart_to_load_keystores(
+                service.observe_service(), service.service_role_input
             )
-            for it in services[name]
+            for service in services[name]
         )
 
     def observe_most_outdated(name: str) -> ServiceState:
-        states: list[ServiceState] = [it.observe_service(now=True) for it in services[name]]
-        return min(states, key=lambda it: it.has_current_keystores)
+        states: list[ServiceState] = [
+            service.observe_service(now=True) for service in services[name]
+        ]
+        return min(states, key=lambda state: state.has_current_keystores)
 
     return RotationHosts(
         hosts={
@@ -636,9 +641,9 @@ def listener_addresses(cluster: Cluster, listener: str) -> list[str]:
     that has it.
     """
     return [
-        port.reached or f"{host_site.certificates.hostname}:{port.port}"
-        for host_site in _get_cluster_context(cluster).hosts.values()
-        for _, port in host_site.certificates.listeners
+        port.reached or f"{context.certificates.hostname}:{port.port}"
+        for context in _get_cluster_context(cluster).hosts.values()
+        for _, port in context.certificates.listeners
         if port.name == listener
     ]
 
@@ -662,7 +667,9 @@ def volumes_by_host(cluster: Cluster) -> dict[str, VolumesHost]:
 
 def hardening_by_host(cluster: Cluster) -> dict[str, HardenedHost]:
     """Return the hardening role's input for every host, by host name."""
-    return {name: here.hardening for name, here in _get_cluster_context(cluster).hosts.items()}
+    return {
+        name: context.hardening for name, context in _get_cluster_context(cluster).hosts.items()
+    }
 
 
 def hosts_in_restart_order(cluster: Cluster) -> list[str]:
@@ -693,13 +700,19 @@ def _order_shared_hosts(hosts: Sequence[HostContext]) -> list[str]:
     """
 
     def predict() -> list[str]:
-        services = {it.node.unit: it for here in hosts for it in here.active_services}.values()
-        leaders = {it.service.life.leader(it.hosts_of_same_service) for it in services}
+        services = {
+            service.node.unit: service for context in hosts for service in context.active_services
+        }.values()
+        leaders = {
+            service.service.life.leader(service.hosts_of_same_service) for service in services
+        }
         candidates = []
-        for here in hosts:
-            states = [item.observe_service() for item in here.active_services]
+        for context in hosts:
+            states = [item.observe_service() for item in context.active_services]
             serves = all(state.running and not state.silent for state in states)
-            candidates.append(TurnCandidate(here.name, serves=serves, leads=here.name in leaders))
+            candidates.append(
+                TurnCandidate(context.name, serves=serves, leads=context.name in leaders)
+            )
         return [name for (name,) in predict_restart_sequence(candidates)]
 
     return once_per_run("order of shared hosts", predict) if hosts else []

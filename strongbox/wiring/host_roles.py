@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyinfra import host, logger
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
@@ -45,76 +46,88 @@ if TYPE_CHECKING:
     from strongbox.wiring.host_context import HostContext
 
 
-def build_host_roles(here: HostContext) -> list[HostRole]:
+@accepts_former_args(here="context")
+def build_host_roles(context: HostContext) -> list[HostRole]:
     """Return a host's roles, in the order in which their files are written. Add a new role here.
 
     Every host has every role, so that pyinfra runs the same step on all hosts at once.
     """
-    name, node, is_idle = here.name, here.node, here.is_idle
-    others = here.further_services
+    name, node, is_idle = context.name, context.node, context.is_idle
+    others = context.further_services
     has_external_ca = node.tls.client_issuer == "external"
     return [
-        _build_common_role(here),
+        _build_common_role(context),
         HardeningHostRole(
             name=name,
             settings=node.hardening,
             unit=node.unit,
-            build_host=partial(_build_hardened_host, here),
+            build_host=partial(_build_hardened_host, context),
             further_units=[service.node.unit for service in others],
         ),
-        _build_service_role(here),  # the broker, controller, ZooKeeper server or Connect worker
-        VolumesHostRole(build_host=lambda: here.volumes, custody=node.custody),
+        _build_service_role(context),  # the broker, controller, ZooKeeper server or Connect worker
+        VolumesHostRole(build_host=lambda: context.volumes, custody=node.custody),
         MetricsHostRole(
-            host=_build_metrics_host(here),
+            host=_build_metrics_host(context),
             common=node.common,
-            root=here.root,
+            root=context.root,
             is_idle=is_idle,
-            get_certificates=lambda: here.certificates,
+            get_certificates=lambda: context.certificates,
         ),
         AuditHostRole(
             name=name,
             settings=node.audit,
             common=node.common,
-            root=here.root,
+            root=context.root,
             is_idle=is_idle,
-            build_host=partial(_build_audit_host, here),
-            list_broker_sans=partial(_list_broker_sans, here) if has_external_ca else None,
+            build_host=partial(_build_audit_host, context),
+            list_broker_sans=partial(_list_broker_sans, context) if has_external_ca else None,
         ),
-        TlsHostRole(get_certificates=lambda: here.certificates),
-        ConnectorsHostRole(host=here.connectors, get_archive=lambda: here.services[-1].archive),
+        TlsHostRole(get_certificates=lambda: context.certificates),
+        ConnectorsHostRole(
+            host=context.connectors, get_archive=lambda: context.services[-1].archive
+        ),
         KafkaCliHostRole(name, is_broker=bool(node.kafka)),
-        SuitabilityHostRole(here),
+        SuitabilityHostRole(context),
         # Last, so that the other roles have the same position on every host.
         *map(_build_common_role, others),
         *map(_build_service_role, others),
     ]
 
 
-def _build_common_role(here: HostContext) -> CommonHostRole:
+def _build_common_role(context: HostContext) -> CommonHostRole:
     return CommonHostRole(
-        here.name, here.node.common, lambda: here.archive, lambda: here.redactor.directory
+        context.name,
+        context.node.common,
+        lambda: context.archive,
+        lambda: context.redactor.directory,
     )
 
 
-def _build_service_role(here: HostContext) -> ServiceHostRole:
-    unit = here.node.unit
+def _build_service_role(context: HostContext) -> ServiceHostRole:
+    unit = context.node.unit
 
     def list_stores() -> Mapping[str, StoreSpec]:
-        stores = here.service.stores(here.cluster, here.node)
-        if unit == here.whole_host.node.unit:
+        stores = context.service.stores(context.cluster, context.node)
+        if unit == context.whole_host.node.unit:
             return stores
         return {base: replace(store, owner=unit) for base, store in stores.items()}
 
-    return ServiceHostRole(unit, here.service.life, lambda: here.service_role_input, list_stores)
+    return ServiceHostRole(
+        unit, context.service.life, lambda: context.service_role_input, list_stores
+    )
 
 
-def _build_hardened_host(here: HostContext) -> HardenedHost:
-    node, running = here.node, here.service_role_input
+def _build_hardened_host(context: HostContext) -> HardenedHost:
+    node, running = context.node, context.service_role_input
     root = running.layout.root
-    guard = here.build_start_guard(root)
+    guard = context.build_start_guard(root)
 
     def list_other_directories() -> list[ManagedDirectory]:
-        writable = {path for it in here.services for path in it.service_role_input.writable_folders}
+        writable = {
+            path
+            for service in context.services
+            for path in service.service_role_input.writable_folders
+        }
         # The keys in these folders have the service's group, although the folders do not.
         of_keys = (
             exporter_directory_paths(root)[0],
@@ -122,7 +135,7 @@ def _build_hardened_host(here: HostContext) -> HardenedHost:
         )
         return [
             replace(item, group=node.unit) if item.path in of_keys else item
-            for item in here.whole_host.managed_files_and_dirs
+            for item in context.whole_host.managed_files_and_dirs
             if isinstance(item, ManagedDirectory)
             and PurePosixPath(root).parent in PurePosixPath(item.path).parents
             and item.path not in writable
@@ -136,42 +149,42 @@ def _build_hardened_host(here: HostContext) -> HardenedHost:
         root=root,
         java=node.common.java,
         guard=guard.command if guard else "",
-        software=here.software_folders,
+        software=context.software_folders,
         other_directories=list_other_directories,
-        further=[*map(_build_hardened_host, here.further_services)],
+        further=[*map(_build_hardened_host, context.further_services)],
     )
 
 
-def _build_metrics_host(here: HostContext) -> MetricsHost | None:
-    node = here.node
+def _build_metrics_host(context: HostContext) -> MetricsHost | None:
+    node = context.node
     if node.metrics.port is None:
         return None
-    guard = here.build_start_guard(here.root)
+    guard = context.build_start_guard(context.root)
     return MetricsHost(
         port=node.metrics.port,
         service=node.unit,
-        root=here.root,
+        root=context.root,
         mounts=guard.mounts if guard else (),
         renew_fraction=jitter_renew_fraction(node.tls.renew_fraction, node.common.hostname),
         settings=node.metrics,
         # The redactor needs Kafka's archive, which commands that only list certificates lack.
-        redact=lambda text: here.redactor.redact(text),
-        further=[item.node.unit for item in here.further_services],
-        idle=[item.node.unit for item in here.further_services if item.is_idle],
+        redact=lambda text: context.redactor.redact(text),
+        further=[item.node.unit for item in context.further_services],
+        idle=[item.node.unit for item in context.further_services if item.is_idle],
         guard=guard.command if guard else "",
     )
 
 
-def _describe_audited_service(here: HostContext) -> AuditedService:
-    node, layout = here.node, here.service_role_input.layout
+def _describe_audited_service(context: HostContext) -> AuditedService:
+    node, layout = context.node, context.service_role_input.layout
     audit_log_dir = "" if node.zookeeper else layout.audit
     metrics_dir = f"{layout.root}/metrics" if node.metrics.port else ""
-    return AuditedService(node.unit, layout.root, audit_log_dir, metrics_dir, here.is_idle)
+    return AuditedService(node.unit, layout.root, audit_log_dir, metrics_dir, context.is_idle)
 
 
-def _build_audit_host(here: HostContext) -> AuditHost:
-    node, own = here.node, _describe_audited_service(here)
-    guard = here.build_start_guard(own.root)
+def _build_audit_host(context: HostContext) -> AuditHost:
+    node, own = context.node, _describe_audited_service(context)
+    guard = context.build_start_guard(own.root)
     absent = {ControllerSettings.unit, ConnectSettings.unit} - {*node.units} if node.kafka else ()
     return AuditHost(
         settings=node.audit,
@@ -181,30 +194,31 @@ def _build_audit_host(here: HostContext) -> AuditHost:
         mounts=guard.mounts if guard else (),
         records=own.records,
         told=own.told,
-        rules=[rule.pattern for rule in here.redactor.rules],
-        redact=here.redactor.redact,
+        rules=[rule.pattern for rule in context.redactor.rules],
+        redact=context.redactor.redact,
         replaces=node.volumes_host if node.volumes_host != node.common.hostname else "",
-        further=[*map(_describe_audited_service, here.further_services)],
+        further=[*map(_describe_audited_service, context.further_services)],
         former_records={unit: f"{node.common.base_dir}/{unit}/audit" for unit in sorted(absent)},
         guard=guard.command if guard else "",
     )
 
 
-def list_units_using_volumes(here: HostContext) -> list[str]:
+@accepts_former_args(here="context")
+def list_units_using_volumes(context: HostContext) -> list[str]:
     """Return the units that keep a shared host's volumes in use, in the order to stop them.
 
     The result is empty on any other host, where the forwarder and exporter stop with the service.
     """
-    if not here.further_services:
+    if not context.further_services:
         return []
-    helpers = [AUDIT_UNIT, *([METRICS_UNIT] if here.node.metrics.port else ())]
-    return [*(item.node.unit for item in reversed(here.active_services)), *helpers]
+    helpers = [AUDIT_UNIT, *([METRICS_UNIT] if context.node.metrics.port else ())]
+    return [*(item.node.unit for item in reversed(context.active_services)), *helpers]
 
 
-def _list_broker_sans(here: HostContext) -> Iterator[str]:
+def _list_broker_sans(context: HostContext) -> Iterator[str]:
     """Yield the SANs of the certificates that brokers present to applications."""
-    for name in here.brokers:
-        for store in here.cluster_context.hosts[name].certificates.stores.values():
+    for name in context.brokers:
+        for store in context.cluster_context.hosts[name].certificates.stores.values():
             if store.spec.authority is CaName.CLIENTS:
                 yield from (*store.spec.dns_names, *store.spec.addresses)
 
@@ -233,48 +247,50 @@ class SuitabilityHostRole(HostRole):
 
     @property
     def host_queries(self) -> Iterable[HostQuery[Any]]:
-        here = self.context
+        context = self.context
         return (
             self.restrictions_probe,
-            java_change_precheck.make_missing_java_probe(here.node.unit, here.java),
-            java_change_precheck.make_java_state_probe(here),
-            *hybrid_key_exchange_precheck.list_key_exchange_probes(here.cluster, here.node),
-            make_accounts_query(here.host_prerequisites.accounts),
+            java_change_precheck.make_missing_java_probe(context.node.unit, context.java),
+            java_change_precheck.make_java_state_probe(context),
+            *hybrid_key_exchange_precheck.list_key_exchange_probes(context.cluster, context.node),
+            make_accounts_query(context.host_prerequisites.accounts),
         )
 
     @property
     def prechecks(self) -> Iterable[Callable[[], object]]:
-        here = self.context
-        name, unit, needs = here.name, here.node.unit, here.host_prerequisites
+        context = self.context
+        name, unit, needs = context.name, context.node.unit, context.host_prerequisites
         return (
             self.refuse_if_os_blocks_service,
-            partial(java_change_precheck.require_java_or_packages, name, unit, here.java, needs),
-            partial(java_change_precheck.refuse_unsuitable_java, here),
-            partial(refuse_changed_classes, here),
-            *(RestartPrecheck(item).try_if_installed for item in here.services),
-            *(RestartPrecheck(item).warn_of_deleted_records for item in here.services),
-            *(RestartPrecheck(item).warn_of_sole_broker for item in here.services),
+            partial(java_change_precheck.require_java_or_packages, name, unit, context.java, needs),
+            partial(java_change_precheck.refuse_unsuitable_java, context),
+            partial(refuse_changed_classes, context),
+            *(RestartPrecheck(item).try_if_installed for item in context.services),
+            *(RestartPrecheck(item).warn_of_deleted_records for item in context.services),
+            *(RestartPrecheck(item).warn_of_sole_broker for item in context.services),
             partial(refuse_unfit_accounts, name, needs.accounts),
             self.warn_of_shared_main_volume,
         )
 
     def warn_of_shared_main_volume(self) -> None:
         """Warn if the broker's partitions can fill the volume that a quorum member needs."""
-        here, volumes = self.context, self.context.node.volumes
-        voters = [it.node.unit for it in here.further_services if not it.node.connect]
+        context, volumes = self.context, self.context.node.volumes
+        voters = [
+            service.node.unit for service in context.further_services if not service.node.connect
+        ]
         is_shared = not (volumes.unencrypted or volumes.log_dir_volume_names)
-        if voters and is_shared and len(here.cluster.nodes) > 1:
+        if voters and is_shared and len(context.cluster.nodes) > 1:
             logger.warning(
-                f"{here.name}: the broker's partitions are on the volume main, so filling it would "
-                f"stop {' and '.join(voters)} too: add a data volume to volumes_layout"
+                f"{context.name}: the broker's partitions are on the volume main, so filling it "
+                f"would stop {' and '.join(voters)} too: add a data volume to volumes_layout"
             )
 
     def refuse_if_os_blocks_service(self) -> None:
-        here = self.context
+        context = self.context
         os_restriction_precheck.refuse_if_os_blocks_service(
-            here.name,
-            here.node.unit,
+            context.name,
+            context.node.unit,
             self.restrictions_probe,
-            with_pkcs12=here.node.tls.store_type == "pkcs12",
-            is_worker=any(store.pkcs12 for store in here.certificates.stores.values()),
+            with_pkcs12=context.node.tls.store_type == "pkcs12",
+            is_worker=any(store.pkcs12 for store in context.certificates.stores.values()),
         )

@@ -36,15 +36,17 @@ def find_damaged_archives(cluster: Cluster) -> list[str]:
     return problems
 
 
-def _list_archives(here: HostContext) -> list[Archive]:
-    metrics = here.get_role(MetricsHostRole).host
+def _list_archives(context: HostContext) -> list[Archive]:
+    metrics = context.get_role(MetricsHostRole).host
     exporter = metrics and metrics.exporter_archive
-    plugins = resolve_plugin_archives(here.cluster, ArchiveNeed.NOTHING) if here.worker else {}
-    kafka = (item.archive for item in here.services)
+    plugins = (
+        resolve_plugin_archives(context.cluster, ArchiveNeed.NOTHING) if context.worker else {}
+    )
+    kafka = (item.archive for item in context.services)
     return [*kafka, *([exporter] if exporter else []), *plugins.values()]
 
 
 def _is_missing_on_host(archive: Archive, name: str) -> bool:
     marker = archive.installed_marker_path
-    seen = get_path_states([marker], name=name).get(marker)
-    return seen is not None and seen.kind is PathKind.ABSENT
+    marker_state = get_path_states([marker], name=name).get(marker)
+    return marker_state is not None and marker_state.kind is PathKind.ABSENT

@@ -100,8 +100,10 @@ def build_expected_hosts(
 def _find_audit_reset_problem(cluster: Cluster, uninspected: Collection[str]) -> str:
     """Return why the requested reset of audit checkpoints is refused; empty if it is not."""
     settings = [node.audit for node in cluster.nodes.values()]
-    given = {"audit_reset" for it in settings if it.reset}
-    given |= {"audit_reset_reason" for it in settings if it.reset_reason.strip()}
+    given = {"audit_reset" for role_settings in settings if role_settings.reset}
+    given |= {
+        "audit_reset_reason" for role_settings in settings if role_settings.reset_reason.strip()
+    }
     if not given:
         return ""
     if stored := [setting for setting in given if not is_on_command_line(setting)]:
@@ -176,13 +178,15 @@ def _load_ca_certificates(node: DeclaredHost) -> dict[str, Sequence[x509.Certifi
 def _build_expected_host(
     cluster: Cluster, node: DeclaredHost, issuers: dict[str, Sequence[x509.Certificate]]
 ) -> ExpectedHost:
-    host_site = get_host_context(cluster, node.name)
-    services = host_site.active_services
+    context = get_host_context(cluster, node.name)
+    services = context.active_services
     # Reports spell a setting as the cluster folder does, so the reports of a folder from an earlier
     # release keep their keys.
     weaker_lines = [
         *map(cluster.restore_former_keys_in_message, list_weaker_settings(node)),
-        *dict.fromkeys(line for it in services for line in _describe_takeover_risks(node.name, it)),
+        *dict.fromkeys(
+            line for service in services for line in _describe_takeover_risks(node.name, service)
+        ),
     ]
     weaker_lines += [
         f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records"
@@ -190,19 +194,20 @@ def _build_expected_host(
     ]
     if node.kafka and len(cluster.brokers) == node.kafka.default_replication_factor == 1:
         weaker_lines.append(f"kafka_default_replication_factor = 1: {NO_REDUNDANCY}")
-    metrics = host_site.get_role(MetricsHostRole).host
+    metrics = context.get_role(MetricsHostRole).host
     accepted = {
         cluster.restore_former_keys_in_message(FORMER_KEYS.get(name, name)): item.model_dump()
         for name, item in node.evidence.accepted.items()
     }
     by_unit = {
-        it.node.unit: replace(_build_expected_service(it), accepted=accepted) for it in services
+        service.node.unit: replace(_build_expected_service(service), accepted=accepted)
+        for service in services
     }
     main = by_unit.pop(node.unit)
     return replace(
         main,
         further=[*by_unit.values()],
-        other_units=_list_other_units(main, [it.node.unit for it in host_site.services]),
+        other_units=_list_other_units(main, [service.node.unit for service in context.services]),
         is_only_host=len(cluster.nodes) == 1,
         issuers=issuers,
         renew_fraction=jitter_renew_fraction(node.tls.renew_fraction, node.common.hostname),
@@ -213,24 +218,24 @@ def _build_expected_host(
                 "udp/68",
                 "udp/546",
                 *node.evidence.open_ports,
-                *(f"tcp/{port}" for port in _takeover_plaintext_ports(host_site).values()),
+                *(f"tcp/{port}" for port in _takeover_plaintext_ports(context).values()),
             }
         ),
         questions=[
-            *host_site.role_checks,
+            *context.role_checks,
             *bind_checks([check_accepted_risks], (node, weaker_lines)),
         ],
         metrics=metrics.textfile_directory if metrics else "",
         weaker=weaker_lines,
         texts=node.evidence.requirements,
         signing=cluster.any_host.evidence.signing,
-        installed=host_site.software_folders,
-        switched_off=_find_switched_off_checks(cluster, node, host_site),
+        installed=context.software_folders,
+        switched_off=_find_switched_off_checks(cluster, node, context),
         external_roots=_load_external_root_cas(cluster, node),
         company_roots=_load_company_roots(cluster, node),
         short_of=_find_compliance_shortfalls(node),
-        assets=lambda: host_site.crypto_assets,
-        cryptoperiods=host_site.cryptoperiods,
+        assets=lambda: context.crypto_assets,
+        cryptoperiods=context.cryptoperiods,
         ebs_only_volumes=[
             item.ebs_volume for item in node.volumes.layout.values() if item.encryption == "ebs"
         ],
@@ -249,12 +254,14 @@ def _list_other_units(main: ExpectedHost, services: Collection[str]) -> dict[str
         if isinstance(item, ManagedFile) and (match := _UNIT_PATH.fullmatch(item.path))
     }
     texts = "\n".join(item.content.decode() for item in files.values())
-    wanted = " ".join(re.findall(r"^Wants=(.*)", texts, re.MULTILINE)).split()
+    wanted_units = " ".join(re.findall(r"^Wants=(.*)", texts, re.MULTILINE)).split()
     units: dict[str, str] = {}
     for name, item in files.items():
         prefix, is_template, suffix = name.partition("@")
         if is_template:
-            instances = [it for it in wanted if it.startswith(f"{prefix}@") and "%" not in it]
+            instances = [
+                unit for unit in wanted_units if unit.startswith(f"{prefix}@") and "%" not in unit
+            ]
             units |= dict.fromkeys(instances or [f"{prefix}@any{suffix}"], item.path)
         elif name.removesuffix(".service") not in services:
             units[name] = item.path
@@ -265,20 +272,24 @@ def _is_root_on_encrypted_ebs(cluster: Cluster, node: DeclaredHost) -> bool | No
     """Return what AWS reports of a host's root volume; None if it cannot say, False outside AWS."""
     if not node.ebs.instance:
         layout = node.volumes.layout.values()
-        is_on_aws = any(it.ebs_volume or "Elastic_Block_Store" in it.device for it in layout)
+        is_on_aws = any(
+            volume.ebs_volume or "Elastic_Block_Store" in volume.device for volume in layout
+        )
         return None if is_on_aws else False
     from strongbox.roles.ebs.evidence import is_root_volume_encrypted  # boto3 is slow to import
 
-    in_region = [it.ebs for it in cluster.nodes.values() if it.ebs.region == node.ebs.region]
-    return is_root_volume_encrypted(node.ebs, [it.instance for it in in_region if it.instance])
+    in_region = [
+        other.ebs for other in cluster.nodes.values() if other.ebs.region == node.ebs.region
+    ]
+    return is_root_volume_encrypted(node.ebs, [ebs.instance for ebs in in_region if ebs.instance])
 
 
-def _build_expected_service(here: HostContext) -> ExpectedHost:
+def _build_expected_service(context: HostContext) -> ExpectedHost:
     """Return the expected state of one service, with the files and ports of its whole host."""
-    host, node = here.whole_host, here.node
-    lifecycle, role_input = here.service.life, here.service_role_input
+    host, node = context.whole_host, context.node
+    lifecycle, role_input = context.service.life, context.service_role_input
     root, certificates = role_input.layout.root, host.certificates
-    unit_file = _render_unit_file(here)
+    unit_file = _render_unit_file(context)
     other_roots = [path for path in role_input.writable_folders if not path.startswith(f"{root}/")]
     guard = role_input.guard
     return ExpectedHost(
@@ -296,10 +307,10 @@ def _build_expected_service(here: HostContext) -> ExpectedHost:
         command=parse_unit_java_command(unit_file, node.common.java),
         started_with=lifecycle.started_with(role_input),
         listeners=_list_open_listeners(host),
-        identities=_list_client_keystores(here, certificates),
+        identities=_list_client_keystores(context, certificates),
         stores=role_input.keystore_and_truststore_files if lifecycle.renews else (),
-        broker=_build_expected_broker(here),
-        controller=_build_expected_controller(here),
+        broker=_build_expected_broker(context),
+        controller=_build_expected_controller(context),
     )
 
 
@@ -391,7 +402,7 @@ def _load_company_roots(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
 
 
 def _find_switched_off_checks(
-    cluster: Cluster, node: DeclaredHost, here: HostContext
+    cluster: Cluster, node: DeclaredHost, context: HostContext
 ) -> dict[Check, list[str]]:
     """Return the checks that are switched off on a host by settings that give up a protection, with
     those settings.
@@ -402,18 +413,25 @@ def _find_switched_off_checks(
         ]: checks_lost_to_weak_settings.SWITCHED_OFF.get(parse_setting_name(choice), ())
         for choice in list_weaker_settings(node)
     }
-    if _takeover_plaintext_ports(here):
+    if _takeover_plaintext_ports(context):
         ids["kafka_joins (a port without TLS)"] = checks_lost_to_weak_settings.BY_PLAINTEXT_PORT
-    if _has_plaintext_zookeeper(here):
+    if _has_plaintext_zookeeper(context):
         ids["kafka_joins (ZooKeeper without TLS)"] = (
             checks_lost_to_weak_settings.BY_PLAINTEXT_ZOOKEEPER
         )
     # A role can cite fewer requirements for a check on this host, or on the broker that makes it.
-    role_checks = [*here.role_checks]
-    if _takeover_plaintext_ports(here) and here.brokers:
-        first = get_host_context(cluster, here.choose_available_host(here.brokers))
-        role_checks += (it for it in first.role_checks if it.check.id.startswith("access."))
-    checks = {check.id: check for check in (*list_all_checks(), *(it.check for it in role_checks))}
+    role_checks = [*context.role_checks]
+    if _takeover_plaintext_ports(context) and context.brokers:
+        first = get_host_context(cluster, context.choose_available_host(context.brokers))
+        role_checks += (
+            role_check
+            for role_check in first.role_checks
+            if role_check.check.id.startswith("access.")
+        )
+    checks = {
+        check.id: check
+        for check in (*list_all_checks(), *(role_check.check for role_check in role_checks))
+    }
     by_check = {
         check: [setting for setting, off in ids.items() if id in off]
         for id, check in checks.items()
@@ -421,10 +439,10 @@ def _find_switched_off_checks(
     return {check: settings for check, settings in by_check.items() if settings}
 
 
-def _has_plaintext_zookeeper(here: HostContext) -> bool:
+def _has_plaintext_zookeeper(context: HostContext) -> bool:
     """During a migration, controllers still write to ZooKeeper after the brokers have left it."""
-    clients = (here.broker, here.controller)
-    return any(it and it.ensemble and it.ensemble.store is None for it in clients)
+    clients = (context.broker, context.controller)
+    return any(client and client.ensemble and client.ensemble.store is None for client in clients)
 
 
 def parse_unit_java_command(unit: str, java: str) -> list[str]:
@@ -435,43 +453,43 @@ def parse_unit_java_command(unit: str, java: str) -> list[str]:
     return argv[argv.index(java) :]
 
 
-def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
-    if here.broker is None:
+def _build_expected_broker(context: HostContext) -> ExpectedBroker | None:
+    if context.broker is None:
         return None
-    config = here.broker.layout.config
+    config = context.broker.layout.config
     server_properties, log4j_properties = (
         parse_java_properties(item.content.decode())
         for name in ("server.properties", "log4j.properties")
-        for item in here.managed_files_and_dirs
+        for item in context.managed_files_and_dirs
         if item.path == f"{config}/{name}" and isinstance(item, ManagedFile)
     )
-    server = here.ensemble.get(here.choose_available_host(here.ensemble))
-    owner = certificate_profiles.zookeeper_client_cert_spec(here.broker.common.cluster).subject
+    server = context.ensemble.get(context.choose_available_host(context.ensemble))
+    owner = certificate_profiles.zookeeper_client_cert_spec(context.broker.common.cluster).subject
     return ExpectedBroker(
-        id=here.broker.settings.broker_id,
-        hostname=here.broker.common.hostname,
-        port=here.broker.settings.internal_port,
+        id=context.broker.settings.broker_id,
+        hostname=context.broker.common.hostname,
+        port=context.broker.settings.internal_port,
         # Each session costs ZooKeeper two transactions, so only the first broker reads the znode
         # ACLs.
         zookeeper=(server.common.hostname, server.settings.client_port)
-        if server and here.is_first_broker
+        if server and context.is_first_broker
         else None,
         chroot=CHROOT,
         owner=owner.rfc4514_string(),
         properties=server_properties,
-        levels=here.broker.log.parse_logger_levels(log4j_properties),
-        is_config_complete=here.broker.settings.config_complete,
+        levels=context.broker.log.parse_logger_levels(log4j_properties),
+        is_config_complete=context.broker.settings.config_complete,
     )
 
 
-def _build_expected_controller(here: HostContext) -> ExpectedBroker | None:
-    node = here.controller
-    if node is None or here.node.unit != node.layout.service:
+def _build_expected_controller(context: HostContext) -> ExpectedBroker | None:
+    node = context.controller
+    if node is None or context.node.unit != node.layout.service:
         return None
     properties, log4j_properties = (
         parse_java_properties(item.content.decode())
         for path in (node.properties, f"{node.layout.config}/log4j.properties")
-        for item in here.service_role.files
+        for item in context.service_role.files
         if item.path == path and isinstance(item, ManagedFile)
     )
     return ExpectedBroker(
@@ -519,10 +537,10 @@ def list_weaker_settings(node: DeclaredHost) -> list[str]:
     return [*map(str, find_weaker_settings(node))]
 
 
-def _takeover_plaintext_ports(here: HostContext) -> Mapping[str, int]:
+def _takeover_plaintext_ports(context: HostContext) -> Mapping[str, int]:
     """Return the plaintext ports that a host opens during a takeover, by listener name."""
-    ports = {**here.broker.settings.plaintext_listener_ports} if here.broker else {}
-    if (quorum := here.controller and here.controller.quorum) and quorum.plain:
+    ports = {**context.broker.settings.plaintext_listener_ports} if context.broker else {}
+    if (quorum := context.controller and context.controller.quorum) and quorum.plain:
         ports[quorum.plain] = quorum.listeners[quorum.plain]
     return ports
 
@@ -542,22 +560,24 @@ def _fetch_takeover_join_date(name: str, folder: str) -> str | None:
     return None
 
 
-def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
+def _describe_takeover_risks(name: str, context: HostContext) -> Iterator[str]:
     """Yield a line for each protection that a host gives up during a takeover, such as TLS."""
-    if ports := _takeover_plaintext_ports(here):
-        folder = here.broker.log_dirs[0] if here.broker else here.service_role_input.layout.data
+    if ports := _takeover_plaintext_ports(context):
+        folder = (
+            context.broker.log_dirs[0] if context.broker else context.service_role_input.layout.data
+        )
         yield (
             f"kafka_joins: port {', '.join(map(str, ports.values()))} is open without TLS since "
             f"{_fetch_takeover_join_date(name, folder) or 'an unknown day'}, and anyone who can "
             "reach it has full access"
         )
-    broker = here.broker
+    broker = context.broker
     if (
         broker
         and (least := broker.settings.effective_min_isr) < broker.settings.min_insync_replicas
     ):
         yield f"kafka_joins: min_insync_replicas = {least}, as on the old brokers"
-    if _has_plaintext_zookeeper(here):
+    if _has_plaintext_zookeeper(context):
         yield (
             "kafka_joins: the old ZooKeeper has no TLS, so anyone who can reach it can change "
             "Kafka's ACLs"

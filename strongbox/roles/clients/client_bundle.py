@@ -314,8 +314,8 @@ class ClientCertIssuer:
 
         :param given: those of ``days`` and ``location`` that the renewal does not take from it.
         """
-        told = {"days": identity.told.days, "location": identity.told.location}
-        taken = [f"--{key}" for key, value in told.items() if value and key not in given]
+        recorded = {"days": identity.told.days, "location": identity.told.location}
+        taken = [f"--{key}" for key, value in recorded.items() if value and key not in given]
         if taken and (problem := self.records.find_problem(identity)):
             raise BundleError(
                 f"the record of {identity.bundle_name} in {self.authorities.folder} {problem}, so "
@@ -569,7 +569,7 @@ def _read_store_password(folder: Path) -> str:
 
 
 def _keep_edits_from_old_bundle(
-    client: BundleClient, folder: Path, told: RecordedBundleOptions
+    client: BundleClient, folder: Path, recorded: RecordedBundleOptions
 ) -> BundleClient:
     """Return the client with the compression and OIDC settings that its owner edited in the old
     bundle.
@@ -580,12 +580,14 @@ def _keep_edits_from_old_bundle(
         with suppress(FileNotFoundError, ValueError):
             former.append(parse_client_properties(path.read_bytes()))
     chosen = [settings.get(COMPRESSION, "") for settings in former]
-    compression = next((it for it in chosen if it != told.compression), told.compression)
+    compression = next(
+        (value for value in chosen if value != recorded.compression), recorded.compression
+    )
     login = client.login
     if isinstance(login, OAuthClientConfig):
         login = next(filter(None, map(login.with_credentials_from, former)), login)
         login = login.with_previous_subject_claim(
-            next((it for it in former if not is_java_config(it)), {})
+            next((settings for settings in former if not is_java_config(settings)), {})
         )
     return replace(client, compression=compression, login=login)
 
@@ -882,10 +884,10 @@ def guessed_install_path_warning(folder: Path) -> str:
     """Return the warning that a renewed bundle's install folder was guessed from the old bundle's
     files, and may be outdated.
     """
-    here = shlex.quote(str(folder.absolute()))
+    context = shlex.quote(str(folder.absolute()))
     return (
         "that path comes from the previous bundle: if it is used here, run this again with "
-        f"--location {here}"
+        f"--location {context}"
     )
 
 

@@ -26,7 +26,10 @@ class CheckInput:
 
     @property
     def declared_racks(self) -> dict[int, str]:
-        return {it.settings.broker_id: it.settings.broker_rack for it in self.brokers.values()}
+        return {
+            broker.settings.broker_id: broker.settings.broker_rack
+            for broker in self.brokers.values()
+        }
 
 
 def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) -> CheckResult:
@@ -43,7 +46,9 @@ def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) ->
             f"the brokers with these IDs run without a rack: {abbreviate(without)}: set kafka_rack "
             "for them, and run deploys/site.py"
         )
-    if lost := sorted({broker for it in told.partitions for broker in it.replicas} - racks.keys()):
+    if lost := sorted(
+        {broker for partition in told.partitions for broker in partition.replicas} - racks.keys()
+    ):
         findings.append(
             "the brokers with these IDs hold replicas, but are neither running nor in the "
             f"inventory: {abbreviate(lost)}: put them back into the inventory, then start them or "
@@ -68,7 +73,7 @@ def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) ->
     "kafka.racks",
     "Every broker has a rack, and the replicas of each partition are in as many racks as possible",
     "CM-6",
-    where=lambda it: any(it.declared_racks.values()),
+    where=lambda check_input: any(check_input.declared_racks.values()),
 )
 def check_racks(it: CheckInput) -> CheckResult:
     report = fetch_cluster_partition_state(it.name, it.brokers)

@@ -88,7 +88,9 @@ def set_scram_passwords(brokers: Brokers, deferred: list[Confirmation] | None = 
 
     :param deferred: see `require_confirmations`.
     """
-    if host.name != select_broker_of_run(brokers, lambda it: build_broker_connection(brokers[it])):
+    if host.name != select_broker_of_run(
+        brokers, lambda name: build_broker_connection(brokers[name])
+    ):
         return
     node, settings = brokers[host.name], brokers[host.name].settings
     if settings.scram_listeners and (settings.users or settings.users_complete):
@@ -131,20 +133,20 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
         )
 
 
-def _describe_undersized_defaults(seen: ObservedBroker, node: BrokerHost) -> str:
+def _describe_undersized_defaults(observed: ObservedBroker, node: BrokerHost) -> str:
     """Return a note if the host has room for twice the default heap or network threads; else an
     empty string. A declared value is never questioned.
     """
-    if not seen.resources:
+    if not observed.resources:
         return ""
     heap, advice = node.settings.heap, []
-    fitting = _sizing.choose_broker_heap(seen.resources)
+    fitting = _sizing.choose_broker_heap(observed.resources)
     is_default = "heap" not in node.settings.model_fields_set
     if is_default and parse_heap_mib(fitting) > parse_heap_mib(heap):
         advice.append(f'kafka_heap = "{fitting}"')
         heap = fitting
-    threads = _sizing.choose_broker_threads(seen.resources, heap)[_sizing.NETWORK_THREADS]
-    configured = {*node.settings.config, *(item.name for item in seen.dynamic)}
+    threads = _sizing.choose_broker_threads(observed.resources, heap)[_sizing.NETWORK_THREADS]
+    configured = {*node.settings.config, *(item.name for item in observed.dynamic)}
     if _sizing.NETWORK_THREADS not in configured and threads >= 6:
         advice.append(f'"{_sizing.NETWORK_THREADS}": {threads} in kafka_config')
     if not advice:
@@ -155,9 +157,9 @@ def _describe_undersized_defaults(seen: ObservedBroker, node: BrokerHost) -> str
     )
 
 
-def _advise_on_new_client_ports(seen: ObservedBroker, node: BrokerHost) -> None:
+def _advise_on_new_client_ports(observed: ObservedBroker, node: BrokerHost) -> None:
     for listener in node.settings.client_listeners:
-        if seen.ports.get(listener.name, listener.port) != listener.port:
+        if observed.ports.get(listener.name, listener.port) != listener.port:
             add_next_step(
                 f"give the clients of the listener {listener.name} its new port, {listener.port}: "
                 "open it in firewalls, and replace their bundles with `strongbox clients renew "
@@ -165,12 +167,13 @@ def _advise_on_new_client_ports(seen: ObservedBroker, node: BrokerHost) -> None:
             )
 
 
-def describe_lowered_record_limit(seen: ObservedBroker, node: BrokerHost) -> str:
+@accepts_former_args(seen="observed")
+def describe_lowered_record_limit(observed: ObservedBroker, node: BrokerHost) -> str:
     """Return a warning if this run applies a new or lower record size limit to stored records,
     including those of a cluster that the broker joins; else an empty string.
     """
-    has_records = seen.with_partitions or node.settings.has_adopted_cluster_brokers
-    if not has_records or (seen.record_limit and seen.record_limit <= node.record_limit):
+    has_records = observed.with_partitions or node.settings.has_adopted_cluster_brokers
+    if not has_records or (observed.record_limit and observed.record_limit <= node.record_limit):
         return ""
     return (
         f"this run limits compressed records to {node.record_limit} bytes after decompression "
@@ -181,30 +184,31 @@ def describe_lowered_record_limit(seen: ObservedBroker, node: BrokerHost) -> str
     )
 
 
-def describe_pending_record_limit(seen: ObservedBroker, node: BrokerHost) -> str:
+@accepts_former_args(seen="observed")
+def describe_pending_record_limit(observed: ObservedBroker, node: BrokerHost) -> str:
     """Return a line if a broker's record size limit is below the one that the declared message
     sizes need; else an empty string.
     """
-    if not seen.record_limit or seen.record_limit >= node.record_limit:
+    if not observed.record_limit or observed.record_limit >= node.record_limit:
         return ""
     return (
-        f"compressed records above {seen.record_limit} bytes are rejected until a rolling restart "
-        f"raises max.decompressed.message.bytes to {node.record_limit}"
+        f"compressed records above {observed.record_limit} bytes are rejected until a rolling "
+        f"restart raises max.decompressed.message.bytes to {node.record_limit}"
     )
 
 
 def advise_on_pending_record_limit(node: BrokerHost) -> None:
     """Have the run end with the next step if the current host's broker has too low a limit."""
-    seen = get_cached_or_query(KAFKA.make_probe(node))
-    if seen and (line := describe_pending_record_limit(seen, node)):
+    observed = get_cached_or_query(KAFKA.make_probe(node))
+    if observed and (line := describe_pending_record_limit(observed, node)):
         add_next_step(f"{line}: pyinfra INVENTORY deploys/site.py")
 
 
-def _check_config_would_start(seen: ObservedBroker, node: BrokerHost) -> None:
+def _check_config_would_start(observed: ObservedBroker, node: BrokerHost) -> None:
     """Raise OperationError if the broker is due to restart and Kafka rejects its new
     configuration.
     """
-    if not KAFKA.needs_restart(seen, node):
+    if not KAFKA.needs_restart(observed, node):
         return
     if reason := require_fact(
         get_cached_or_query(config_precheck.make_config_check_probe(node)),
@@ -262,20 +266,20 @@ def check_broker_restartable(brokers: Brokers, name: str) -> None:
 
 
 def _check_planned_restarts(
-    seen: Mapping[str, ObservedBroker], brokers: Brokers, stores_usable: OfHost
+    observed: Mapping[str, ObservedBroker], brokers: Brokers, stores_usable: OfHost
 ) -> None:
     """Raise OperationError if an outdated broker can never restart safely; warn of new racks.
 
     The query needs a broker with usable keystores. If there is none yet, the health check before
     each restart still applies.
     """
-    running = [name for name, item in seen.items() if item.running]
+    running = [name for name, item in observed.items() if item.running]
     stale = [
         name
         for name in filter(is_host_in_limit, running)
-        if KAFKA.needs_restart(seen[name], brokers[name])
+        if KAFKA.needs_restart(observed[name], brokers[name])
     ]
-    serving = (name for name in running if not seen[name].silent)
+    serving = (name for name in running if not observed[name].silent)
     if stale:
         query_host = next(filter(stores_usable, serving), None)
         check_restarts_possible(stale, query_host, brokers)

@@ -83,14 +83,17 @@ _GIB = 1 << 30
 _MAX_QUERY_HOSTS = 3  # each of these hosts tries all brokers
 
 
-def find_unsafe_broker_changes(seen: Mapping[str, ObservedBroker], brokers: Brokers) -> list[str]:
+@accepts_former_args(seen="observed")
+def find_unsafe_broker_changes(
+    observed: Mapping[str, ObservedBroker], brokers: Brokers
+) -> list[str]:
     """Return one message per declared change that the brokers' present state does not allow.
 
     Examples are a new broker ID for existing data, or a new internal port while brokers run. Only
     the brokers of this run are checked.
     """
-    running = sorted(name for name, broker in seen.items() if broker.running)
-    in_this_run = {name: seen[name] for name in sorted(seen) if is_host_in_limit(name)}
+    running = sorted(name for name, broker in observed.items() if broker.running)
+    in_this_run = {name: observed[name] for name in sorted(observed) if is_host_in_limit(name)}
     problems = [
         *_find_removed_controllers(in_this_run, brokers),
         *_find_removed_joins(in_this_run, brokers),
@@ -181,20 +184,20 @@ def init_new_log_dirs(node: BrokerHost) -> Commands:
     Otherwise the broker would seem to have lost its data, and with KRaft it would not start.
     """
 
-    def find_new_dirs(seen: ObservedBroker) -> list[str]:
-        configured = seen.log_dirs if seen.has_data else ()
+    def find_new_dirs(observed: ObservedBroker) -> list[str]:
+        configured = observed.log_dirs if observed.has_data else ()
         return [path for path in node.log_dirs if configured and path not in configured]
 
-    seen = KAFKA.observe_fresh_if_change_due(node, lambda seen: bool(find_new_dirs(seen)))
-    if not find_new_dirs(seen):
+    observed = KAFKA.observe_fresh_if_change_due(node, lambda current: bool(find_new_dirs(current)))
+    if not find_new_dirs(observed):
         host.noop("there are no new log directories")
         return
-    report_change(f"initialise {', '.join(find_new_dirs(seen))}")
+    report_change(f"initialise {', '.join(find_new_dirs(observed))}")
     user, file = node.layout.service, "meta.properties"
     # Kafka assigns a new directory.id to each directory that lacks one.
     script = (
-        f"umask 077; for d in {' '.join(find_new_dirs(seen))}; do [ -s $d/{file} ] || {{ "
-        f"grep -v ^directory.id= {seen.log_dirs[0]}/{file} >$d/{file}.new && "
+        f"umask 077; for d in {' '.join(find_new_dirs(observed))}; do [ -s $d/{file} ] || {{ "
+        f"grep -v ^directory.id= {observed.log_dirs[0]}/{file} >$d/{file}.new && "
         f"sync -d $d/{file}.new && mv $d/{file}.new $d/{file}; }} || exit; done"
     )
     yield StringCommand(
@@ -317,7 +320,8 @@ def _is_a_broker_the_controller(brokers: Brokers) -> bool:
     if node.quorum is None:
         return True
     return not (
-        node.is_kraft_mode or all(it.has_quorum for it in KAFKA.observe_all(brokers).values())
+        node.is_kraft_mode
+        or all(broker.has_quorum for broker in KAFKA.observe_all(brokers).values())
     )
 
 
@@ -333,7 +337,7 @@ def _find_controller_broker(brokers: Brokers) -> str | None:
         if state.is_executing
         else get_cached_partition_state(first, brokers)
     ).controller
-    return next((name for name, it in brokers.items() if it.settings.broker_id == leader), None)
+    return next((name for name, node in brokers.items() if node.settings.broker_id == leader), None)
 
 
 def _max_restart_batch_size(brokers: Brokers) -> int:
@@ -368,7 +372,9 @@ def _fetch_partitions_trying_hosts(names: Sequence[str], brokers: Brokers) -> Cl
 def _fetch_replica_placement(brokers: Brokers) -> ReplicaPlacement | None:
     """Return which brokers share partitions, their racks and the controller; None if unknown."""
     serving = [
-        name for name, it in KAFKA.observe_all(brokers).items() if it.running and not it.silent
+        name
+        for name, broker in KAFKA.observe_all(brokers).items()
+        if broker.running and not broker.silent
     ]
     report = _fetch_partitions_trying_hosts(serving, brokers)
     if report.partitions is None:
@@ -458,16 +464,16 @@ def report_dynamic_overrides(node: BrokerHost) -> Commands:
 
 
 def _describe_dynamic_settings(node: BrokerHost) -> DynamicFindings:
-    seen = KAFKA.observe_host_state(host.name, {host.name: node})
-    if seen.dynamic_problem:
-        return DynamicFindings([describe_unread(host.name, seen.dynamic_problem)], [])
-    if not seen.dynamic:
+    observed = KAFKA.observe_host_state(host.name, {host.name: node})
+    if observed.dynamic_problem:
+        return DynamicFindings([describe_unread(host.name, observed.dynamic_problem)], [])
+    if not observed.dynamic:
         return DynamicFindings([], [])
     declared = parse_java_properties(render_server_properties(node).decode())
-    defaults = {name: value for name, value, is_own in seen.dynamic if not is_own}
+    defaults = {name: value for name, value, is_own in observed.dynamic if not is_own}
     settings = [
         (name, value, node.settings.broker_id if is_own else None, declared, defaults)
-        for name, value, is_own in sorted(seen.dynamic, key=lambda item: item.name)
+        for name, value, is_own in sorted(observed.dynamic, key=lambda item: item.name)
         # The controllers keep this default, and a run sets it to the declared value.
         if is_own or name != MIN_ISR or not node.is_kraft_mode
     ]
@@ -486,13 +492,13 @@ def sync_scram_users(node: BrokerHost) -> Commands:
 
     + node: the broker through which the changes are made
     """
-    target, wanted = build_scram_target(node), select_credentials_to_send(node)
+    target, desired = build_scram_target(node), select_credentials_to_send(node)
     # During planning, the SCRAM listener may not exist yet.
-    diff = ScramDiff([*wanted], [])
-    if wanted or target.complete:
+    diff = ScramDiff([*desired], [])
+    if desired or target.complete:
         with suppress(HostCallError):
-            diff = host_call(compare_credentials, target, wanted).run_on(host)
-    to_set = [slot for slot in wanted if slot in diff.to_set]
+            diff = host_call(compare_credentials, target, desired).run_on(host)
+    to_set = [slot for slot in desired if slot in diff.to_set]
     if not to_set and not diff.to_remove:
         host.noop(
             "no password is set during this phase of the takeover"
@@ -503,7 +509,7 @@ def sync_scram_users(node: BrokerHost) -> Commands:
     changes = _list_credential_changes(ScramDiff(to_set, diff.to_remove))
     _report_changes(changes)
     approved = list_texts_approved_for_host(changes)
-    yield CallCommand(host_call(set_credentials, target, wanted, approved))
+    yield CallCommand(host_call(set_credentials, target, desired, approved))
 
 
 def confirm_scram_users(brokers: Brokers, wait_s: int) -> list[str]:
@@ -511,13 +517,13 @@ def confirm_scram_users(brokers: Brokers, wait_s: int) -> list[str]:
 
     Only a login shows that, so every broker's host receives the salted passwords.
     """
-    wanted = select_credentials_to_send(brokers[host.name])
-    if not (wanted or brokers[host.name].settings.users_complete):
+    desired = select_credentials_to_send(brokers[host.name])
+    if not (desired or brokers[host.name].settings.users_complete):
         return []
 
     def make_call(name: str, seconds: int) -> HostCall[BrokerReport]:
         target, broker_id = build_scram_target(brokers[name]), brokers[name].settings.broker_id
-        return host_call(confirm_credentials, target, wanted, broker_id, seconds)
+        return host_call(confirm_credentials, target, desired, broker_id, seconds)
 
     names = [name for name, node in brokers.items() if node.settings.scram_listeners]
     return confirm_on_brokers_of_run("the SCRAM passwords", names, make_call, wait_s)
@@ -585,13 +591,14 @@ def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
     except HostCallError:  # no broker is up to replicate from
         return ""
     free, topics = estimate.free, Counter(estimate.topics)
-    comes = sum(topics.values())
-    if comes <= free:
+    needed = sum(topics.values())
+    if needed <= free:
         return ""
     largest = ", ".join(topic for topic, _ in topics.most_common(3))
     return (
         f"{name}: the broker cannot catch up, as it has too little disk space: {free / _GIB:.3g} "
-        f"GiB are free, and {comes / _GIB:.3g} GiB would be replicated to it, mostly of {largest}\n"
+        f"GiB are free, and {needed / _GIB:.3g} GiB would be replicated to it, mostly of "
+        f"{largest}\n"
         "    If you have shortened the retention of these topics, run again in six minutes, when "
         "the other brokers have deleted the old segments.\n"
         '    Otherwise see "When a disk is full" in `strongbox help outages`. To start it '
@@ -609,7 +616,9 @@ KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     refuses=_explain_unsafe_restart,
     leader=_find_controller_broker,
     prepare=_prepare_empty_broker_start,
-    has_declared_port=lambda seen, node: seen.internal_port in (None, node.settings.internal_port),
+    has_declared_port=lambda observed, node: (
+        observed.internal_port in (None, node.settings.internal_port)
+    ),
     describe_disk_use=_describe_largest_topics,
     explain_lack_of_space=_find_resync_space_problem,
     batching=BatchRestartHooks(

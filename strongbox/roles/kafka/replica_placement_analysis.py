@@ -91,5 +91,8 @@ def find_rack_violations(
     :param racks: of every broker, by ID; an empty string for none.
     """
     available = max(2, len({*racks.values()}))
-    placed = ((item, [racks[it] for it in item.replicas if it in racks]) for item in partitions)
+    placed = (
+        (item, [racks[replica] for replica in item.replicas if replica in racks])
+        for item in partitions
+    )
     return [item for item, used in placed if len({*used}) < min(len(used), available)]

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import abbreviate
 from strongbox.services.systemd_commands import ServiceState
 
@@ -181,8 +182,9 @@ def explain_dependence_on_skipped_brokers(
     )
 
 
+@accepts_former_args(seen="observed")
 def select_brokers_to_start_last(
-    seen: Mapping[str, ServiceState], complete: bool = True
+    observed: Mapping[str, ServiceState], complete: bool = True
 ) -> set[str]:
     """Return the stopped brokers without data, which may start only once the others serve.
 
@@ -192,11 +194,11 @@ def select_brokers_to_start_last(
     together with the others while its directory is empty (an unmounted volume, say) may become
     leader again, and its followers then truncate their logs.
 
-    :param complete: all brokers are in *seen*. One that is left out might be the only one with
+    :param complete: all brokers are in *observed*. One that is left out might be the only one with
         data.
     """
-    empty = {name for name, item in seen.items() if not (item.has_data or item.running)}
-    return set() if complete and len(empty) == len(seen) else empty
+    empty = {name for name, item in observed.items() if not (item.has_data or item.running)}
+    return set() if complete and len(empty) == len(observed) else empty
 
 
 def find_partitions_with_isr_member(

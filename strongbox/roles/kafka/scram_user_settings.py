@@ -106,7 +106,7 @@ def describe_short_passwords(passwords: Mapping[str, Mapping[str, Secret]]) -> s
     names = [
         name
         for name, by_mechanism in passwords.items()
-        if any(len(it.reveal()) < FIPS_PASSWORD_LENGTH for it in by_mechanism.values())
+        if any(len(names.reveal()) < FIPS_PASSWORD_LENGTH for names in by_mechanism.values())
     ]
     if not names:
         return ""

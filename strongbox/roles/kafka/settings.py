@@ -299,7 +299,10 @@ class ListenerSettings(Settings):
         names = data.get("applications")
         if not isinstance(names, dict):
             return data
-        values = {name: it if isinstance(it, dict) else {"value": it} for name, it in names.items()}
+        values = {
+            name: value if isinstance(value, dict) else {"value": value}
+            for name, value in names.items()
+        }
         return data | {"applications": values}
 
     @model_validator(mode="after")
@@ -628,7 +631,9 @@ class KafkaSettings(KafkaNodeSettings):
             }
             prefix = (f"{host}: " if host else "") + "kafka_config: "
             more = release.config_problems(rest, new=new) + find_missing_classes(rest, archive)
-            raise SettingsError("\n".join([str(error), *(prefix + it for it in more)])) from None
+            raise SettingsError(
+                "\n".join([str(error), *(prefix + problem for problem in more)])
+            ) from None
 
     @model_validator(mode="after")
     def _validate_consistency(self) -> Self:
@@ -753,7 +758,11 @@ class KafkaSettings(KafkaNodeSettings):
     @property
     def new_config(self) -> dict[str, str]:
         """The part of kafka_config that kafka_new_properties names."""
-        return {name: it for name, it in sorted(self.config.items()) if name in self.new_properties}
+        return {
+            name: value
+            for name, value in sorted(self.config.items())
+            if name in self.new_properties
+        }
 
     @property
     def broker_rack(self) -> str:

@@ -33,31 +33,36 @@ _NO_SETTING = {
 
 
 def keep_deployed_settings(
-    seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
+    observed: ObservedStore, desired: DesiredStore, now: datetime.datetime
 ) -> DesiredStore:
     """Return the desired state, with the host's truststore and what its certificate proves."""
-    wanted, leaf = replace(wanted, trusted=seen.trusted or wanted.trusted), seen.leaf_certificate
-    if wanted.external or not (leaf and is_issued_by(leaf, wanted.issuer)):
-        return wanted
-    if leaf.subject != wanted.spec.subject or now > leaf.not_valid_after_utc:
-        return wanted
+    desired, leaf = (
+        replace(desired, trusted=observed.trusted or desired.trusted),
+        observed.leaf_certificate,
+    )
+    if desired.external or not (leaf and is_issued_by(leaf, desired.issuer)):
+        return desired
+    if leaf.subject != desired.spec.subject or now > leaf.not_valid_after_utc:
+        return desired
     sans = find_extension(leaf, x509.SubjectAlternativeName) or ()
     spec = replace(
-        wanted.spec,
-        dns_names=tuple(str(it.value) for it in sans),
+        desired.spec,
+        dns_names=tuple(str(san.value) for san in sans),
         addresses=(),
         legacy_names=(),
-        key_type=detect_key_type(leaf.public_key()) or wanted.spec.key_type,
+        key_type=detect_key_type(leaf.public_key()) or desired.spec.key_type,
     )
     days = max(1, (leaf.not_valid_after_utc - leaf.not_valid_before_utc).days)
-    return replace(wanted, spec=spec, lifetime=min(wanted.lifetime, datetime.timedelta(days=days)))
+    return replace(
+        desired, spec=spec, lifetime=min(desired.lifetime, datetime.timedelta(days=days))
+    )
 
 
 def describe_change_beyond_renewal(decision: StoreDecision) -> str:
     """Return what a decision changes besides the key and the dates; empty if nothing."""
-    changes = [str(it) for it in decision.findings if it.reason not in _NO_SETTING]
-    wanted, leaf = decision.wanted, decision.current_certificate
-    is_replaced = wanted.external and (decision.issue or decision.request)
-    if is_replaced and leaf and list_undeclared_sans(leaf, wanted.spec):
+    changes = [str(finding) for finding in decision.findings if finding.reason not in _NO_SETTING]
+    desired, leaf = decision.desired, decision.current_certificate
+    is_replaced = desired.external and (decision.issue or decision.request)
+    if is_replaced and leaf and list_undeclared_sans(leaf, desired.spec):
         changes.append("it has SANs that are not declared")
     return ", ".join(changes)

@@ -108,7 +108,7 @@ def build_ca_request(
 
 def _is_supported_by_go(constraints: x509.NameConstraints) -> bool:
     names = (*(constraints.permitted_subtrees or ()), *(constraints.excluded_subtrees or ()))
-    return all(isinstance(it, _GO_CONSTRAINTS) for it in names)
+    return all(isinstance(name, _GO_CONSTRAINTS) for name in names)
 
 
 def has_same_key(one: x509.Certificate, other: x509.Certificate) -> bool:
@@ -143,8 +143,14 @@ def list_paths_to_roots(
 
     @cache
     def list_signers(below: x509.Certificate) -> list[x509.Certificate]:
-        signers = [it for it in others if it.subject == below.issuer and is_issued_by(below, it)]
-        return sorted(signers, key=lambda it: (not _is_valid(it, now), not _is_root(it)))
+        signers = [
+            other
+            for other in others
+            if other.subject == below.issuer and is_issued_by(below, other)
+        ]
+        return sorted(
+            signers, key=lambda signer: (not _is_valid(signer, now), not _is_root(signer))
+        )
 
     paths: list[Chain] = []
     dead_ends: list[Chain] = []
@@ -158,8 +164,8 @@ def list_paths_to_roots(
             problems.append(problem)
         elif len(path) > 1 and _is_root(path[-1]):
             paths.append(path)
-        elif signers := [it for it in list_signers(path[-1]) if not _is_loop(path, it)]:
-            pending += [(*path, it) for it in reversed(signers)]
+        elif signers := [signer for signer in list_signers(path[-1]) if not _is_loop(path, signer)]:
+            pending += [(*path, signer) for signer in reversed(signers)]
         else:
             dead_ends.append(path)
     if paths:
@@ -169,13 +175,13 @@ def list_paths_to_roots(
             "these CAs certify each other in too many ways: name only the certificates of one path "
             "to the root"
         )
-    problems += (_describe_missing_issuer(it, others) for it in dead_ends[:_MAX_LENGTH])
+    problems += (_describe_missing_issuer(dead_end, others) for dead_end in dead_ends[:_MAX_LENGTH])
     raise ExternalCaError(". On another path, ".join(dict.fromkeys(problems)))
 
 
 def _is_loop(path: Chain, issuer: x509.Certificate) -> bool:
     """Whether the issuer's CA is in the path already. Its root certificate may end the path."""
-    is_repeated = any(it.subject == issuer.subject and has_same_key(it, issuer) for it in path)
+    is_repeated = any(ca.subject == issuer.subject and has_same_key(ca, issuer) for ca in path)
     return is_repeated and not _is_root(issuer)
 
 
@@ -186,15 +192,15 @@ def _describe_missing_issuer(path: Chain, others: Sequence[x509.Certificate]) ->
     which = ""
     if key_id and key_id.key_identifier:
         which = f" (its key identifier is {key_id.key_identifier.hex(':')})"
-    named = [it for it in others if it.subject == last.issuer and it not in path]
-    if not named or any(is_issued_by(last, it) for it in named):
+    named = [other for other in others if other.subject == last.issuer and other not in path]
+    if not named or any(is_issued_by(last, candidate) for candidate in named):
         return (
             f"the certificate of its CA {name} is missing{which}: name the files with all "
             "intermediate CAs and the self-signed root too"
         )
     if problem := find_unsupported_algorithm([last, named[0]]):
         return problem
-    if all(it.subject.public_bytes() != last.issuer.public_bytes() for it in named):
+    if all(candidate.subject.public_bytes() != last.issuer.public_bytes() for candidate in named):
         return (
             f"{subject} encodes its issuer {name} differently from that CA's certificate, which "
             f"not all clients accept: ask for the CA's certificate with that encoding{which}"
@@ -212,7 +218,7 @@ def needs_link(own: x509.Certificate, path: Chain) -> bool:
 
 def issue_link(own: x509.Certificate, path: Chain, key: PrivateKey) -> x509.Certificate:
     """Have the CA, under the subject that the company gave it, certify its own subject."""
-    extensions = [it.value for it in own.extensions]
+    extensions = [extension.value for extension in own.extensions]
     if key_id := find_extension(path[0], x509.SubjectKeyIdentifier):
         extensions.append(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(key_id))
     builder = make_certificate_builder(
@@ -237,7 +243,7 @@ def list_chain_problems(
         yield from _list_issuer_match_problems(own, path[0])
     if forbidden := _describe_forbidden_names_with_fix(own, path, specs):
         yield forbidden
-    size = sum(len(it.public_bytes(Encoding.DER)) for it in path)
+    size = sum(len(ca.public_bytes(Encoding.DER)) for ca in path)
     if len(path) > _MAX_LENGTH or size > _MAX_BYTES:
         yield (
             f"the chain has {len(path)} certificates with {size} bytes: ask for one with at most "
@@ -350,7 +356,7 @@ def _list_ca_problems(ca: x509.Certificate, now: datetime.datetime) -> Iterator[
 def describe_trusted_superior(file: str, issuers: Chain, path: Chain) -> str:
     """Refuse a listener's CA through which the cluster's own certificates would be valid there."""
     for ca in issuers:
-        if any(has_same_key(ca, it) for it in path):
+        if any(has_same_key(ca, link) for link in path):
             return (
                 f"{file} trusts {ca.subject.rfc4514_string()}, which is above this CA, so the "
                 "listener would trust its certificates too: list only the CAs that sign your "
@@ -373,20 +379,22 @@ def list_chain_warnings(
             f"and OpenSSL accept the root alone. To avoid that, {_KEEP_SUBJECT}"
         )
     constraints = filter(None, map(get_name_constraints, path))
-    subtrees = [it for item in constraints for it in item.permitted_subtrees or ()]
-    domains = [it.value for it in subtrees if isinstance(it, x509.DNSName)]
+    subtrees = [subtree for item in constraints for subtree in item.permitted_subtrees or ()]
+    domains = [subtree.value for subtree in subtrees if isinstance(subtree, x509.DNSName)]
     if any(
-        it.critical and not _is_supported_by_go(it.value)
+        extension.critical and not _is_supported_by_go(extension.value)
         for ca in path
-        for it in ca.extensions
-        if isinstance(it.value, x509.NameConstraints)
+        for extension in ca.extensions
+        if isinstance(extension.value, x509.NameConstraints)
     ):
         yield (
             "the chain has critical name constraints on subjects or other names that Go does not "
             "support, so Go clients need a bundle's truststore: to avoid that, ask for them "
             "non-critical"
         )
-    if dotted := [it for it in domains if it.startswith(".") and it[1:] not in domains]:
+    if dotted := [
+        domain for domain in domains if domain.startswith(".") and domain[1:] not in domains
+    ]:
         yield (
             f"older Java clients that trust only the root match no name against {dotted[0]}: ask "
             "for name constraints without a leading dot"
@@ -424,7 +432,7 @@ def list_replaced_chain_warnings(ca: CertificateAuthority, now: datetime.datetim
         cas = _get_constraining_cas(chain)
         has_clients = list_permitted_clients(ca.certificate, cas) or _has_client_usage(cas)
         if has_clients and _is_unexpired(chain, now):
-            end = min(it.not_valid_after_utc for it in chain)
+            end = min(ca.not_valid_after_utc for ca in chain)
             yield (
                 f"with the replaced chain {ca.get_chain_path(number).name}, servers that trust the "
                 f"root can accept this CA's clients until {end:%Y-%m-%d}: have the company revoke "
@@ -457,9 +465,9 @@ def _list_excess_permissions(
     # A link needs one level, with which the key can already create any number of CAs.
     if _get_path_length(path) != 0 and not needs_link(own, cas):
         excess.append("has no path length 0, so this CA's key can create further CAs")
-    unrestricted = [it for it in names if it in (ANY_DOMAIN, *ALL_ADDRESSES)]
+    unrestricted = [name for name in names if name in (ANY_DOMAIN, *ALL_ADDRESSES)]
     if unrestricted:
-        kinds = ("DNS names" if it == ANY_DOMAIN else "IP addresses" for it in unrestricted)
+        kinds = ("DNS names" if kind == ANY_DOMAIN else "IP addresses" for kind in unrestricted)
         excess.append(
             f"does not restrict {' or '.join(dict.fromkeys(kinds))}, so this CA's key can "
             "impersonate other servers to whoever trusts the root"
@@ -471,8 +479,8 @@ def _list_excess_permissions(
         )
     if requested:
         asked = [*unrestricted, *(requested.permitted_subtrees or ())]
-        hosts = (it for it in names if not isinstance(it, x509.DirectoryName))
-        if more := [format_name(it) for it in hosts if not is_within_any(it, asked)]:
+        hosts = (name for name in names if not isinstance(name, x509.DirectoryName))
+        if more := [format_name(host) for host in hosts if not is_within_any(host, asked)]:
             yield (
                 f"the chain also permits {abbreviate(more)}, so this CA's key can impersonate "
                 "servers there: unless you requested that, ask for the CSR's name constraints"
@@ -498,10 +506,12 @@ def _get_path_length(chain: Chain) -> int | None:
 def _list_usages(cas: Chain) -> list[x509.ObjectIdentifier] | None:
     """Return the extended key usages that all these CAs permit; None if none restricts them."""
     found = filter(None, (find_extension(ca, x509.ExtendedKeyUsage) for ca in cas))
-    limits = [it for it in found if ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE not in it]
+    limits = [
+        subtree for subtree in found if ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE not in subtree
+    ]
     if not limits:
         return None
-    return [usage for usage in limits[0] if all(usage in it for it in limits)]
+    return [usage for usage in limits[0] if all(usage in limit for limit in limits)]
 
 
 def _has_client_usage(cas: Chain) -> bool:
@@ -512,11 +522,11 @@ def _has_client_usage(cas: Chain) -> bool:
 def _format_usages(usages: Sequence[x509.ObjectIdentifier] | None) -> str:
     if usages is None:
         return "any extended key usage"
-    return " and ".join(_USAGE_NAMES.get(it, it.dotted_string) for it in usages)
+    return " and ".join(_USAGE_NAMES.get(usage, usage.dotted_string) for usage in usages)
 
 
 def _is_unexpired(chain: Chain, now: datetime.datetime) -> bool:
-    return all(now <= it.not_valid_after_utc for it in chain)
+    return all(now <= ca.not_valid_after_utc for ca in chain)
 
 
 def _is_valid(ca: x509.Certificate, now: datetime.datetime) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from cryptography import x509
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
 from strongbox.roles.tls.pki import signed_directory_manifest
 from strongbox.roles.tls.pki.ca_directory import CaDirectory
@@ -19,9 +20,10 @@ from strongbox.roles.tls.store_specs import HostCertificates
 ObservedStoresByPath = Mapping[str, ObservedStore]
 
 
+@accepts_former_args(seen="observed")
 def load_manifests_with_anchors(
     certificates: HostCertificates,
-    seen: ObservedStoresByPath,
+    observed: ObservedStoresByPath,
     authorities: ClusterCas,
     now: datetime.datetime,
 ) -> list[tuple[CaManifest, list[x509.Certificate]]]:
@@ -34,14 +36,14 @@ def load_manifests_with_anchors(
     directory = CaDirectory(authorities, CaKeyring.from_settings(certificates.settings), now)
     by_ca = {}
     if not directory.read_anchor():
-        reject_earlier_format(directory, seen)
+        reject_earlier_format(directory, observed)
         load = signed_directory_manifest.load_manifest_covering_ca_dir
         by_ca = {name: load(authorities, name, now) for name in authorities.generations}
     anchored = []
     for name in dict.fromkeys(store.spec.authority for store in certificates.stores.values()):
         generations = authorities.generations[name]
         ca_stores = [
-            seen[base]
+            observed[base]
             for base, entry in certificates.stores.items()
             if entry.spec.authority is name
         ]
@@ -62,11 +64,12 @@ def load_manifests_with_anchors(
     return anchored
 
 
-def reject_earlier_format(directory: CaDirectory, seen: ObservedStoresByPath) -> None:
+@accepts_former_args(seen="observed")
+def reject_earlier_format(directory: CaDirectory, observed: ObservedStoresByPath) -> None:
     """For a directory without an anchor, raise if a host's marker is of a later data format."""
-    if any(store.ca_anchored for store in seen.values()):
+    if any(store.ca_anchored for store in observed.values()):
         raise directory.make_missing_anchor_error()
-    if not any(store.ca_signed for store in seen.values()):
+    if not any(store.ca_signed for store in observed.values()):
         return
     for name in directory.cas.generations:
         path = signed_directory_manifest.manifest_path(directory.cas.folder, name)
@@ -78,12 +81,12 @@ def _reject_dropped_cas(
     directory: CaDirectory, name: CaName, trusted: list[CertificateAuthority]
 ) -> None:
     """Raise if the directory trusts a CA that the host has dropped, as an outdated clone does."""
-    wanted = directory.cas.trusted_certificates(name, directory.now)
+    desired = directory.cas.trusted_certificates(name, directory.now)
     if not trusted:
         return
     for ca in directory.cas.generations[name]:
         if (
-            ca.certificate in wanted
+            ca.certificate in desired
             and ca not in trusted
             and ca.generation < trusted[-1].generation
         ):
@@ -94,13 +97,16 @@ def _reject_dropped_cas(
             )
 
 
+@accepts_former_args(seen="observed")
 def authenticate_host_cas(
     certificates: HostCertificates,
-    seen: ObservedStoresByPath,
+    observed: ObservedStoresByPath,
     authorities: ClusterCas,
     now: datetime.datetime,
     keyring: CaKeyring,
 ) -> None:
     """Verify that each CA that the host uses is genuine, or raise OperatorError."""
-    for ca_manifest, anchors in load_manifests_with_anchors(certificates, seen, authorities, now):
+    for ca_manifest, anchors in load_manifests_with_anchors(
+        certificates, observed, authorities, now
+    ):
         ca_manifest.authenticate(keyring, anchors)

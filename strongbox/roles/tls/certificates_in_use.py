@@ -74,9 +74,11 @@ def judge_certificates_in_use(
     for item in issued:
         records[item.certificate.subject.rfc4514_string()].append(item)
     judged = (
-        _judge(serial, by_subject[it], records[it], external.get(it, ""), now, revoked)
-        for it in sorted(by_subject.keys() - own_subjects)
-        for serial in sorted({use.serial for _, use in by_subject[it]})
+        _judge(
+            serial, by_subject[subject], records[subject], external.get(subject, ""), now, revoked
+        )
+        for subject in sorted(by_subject.keys() - own_subjects)
+        for serial in sorted({use.serial for _, use in by_subject[subject]})
     )
     return [*filter(None, judged)]
 

@@ -52,7 +52,9 @@ def find_unauthenticated_ca_files(
             for item in ca_manifest.list_unauthenticated_generations(trusted)
         ]
         missing = [ca_manifest for ca_manifest, _ in manifests if not ca_manifest.signed]
-        unsigned = [it for item in missing for it in item.external_root_and_writer_entries.values()]
+        unsigned = [
+            text for item in missing for text in item.external_root_and_writer_entries.values()
+        ]
         anchor = directory.read_anchor()
         gone = anchor.entries - directory.list_entries(anchor).keys() if anchor else set()
     except OperatorError as error:
@@ -83,13 +85,19 @@ def find_unauthenticated_ca_files(
 def check_certificates(host: HostCertificates) -> CheckResult:
     plan = get_cached_keystore_plan(host)
     unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
-    due = [f"{base}: {it}" for base, it in plan.decisions.items() if not it.is_up_to_date]
+    due = [
+        f"{base}: {decision}"
+        for base, decision in plan.decisions.items()
+        if not decision.is_up_to_date
+    ]
     count = len(plan.decisions)
-    wanted = [it.wanted for it in plan.decisions.values()]
-    chains = dict.fromkeys(filter(None, (it.chains.get(it.issuer) for it in wanted)))
+    desired = [decision.desired for decision in plan.decisions.values()]
+    chains = dict.fromkeys(filter(None, (store.chains.get(store.issuer) for store in desired)))
     examined = [count_with_noun(count, "keystore")]
-    examined += (f"{summarize_chain(it)}, which {describe_chain_scope(it)}" for it in chains)
-    if any(it.chains for it in wanted):
+    examined += (
+        f"{summarize_chain(chain)}, which {describe_chain_scope(chain)}" for chain in chains
+    )
+    if any(store.chains for store in desired):
         examined += _warn_of_permissive_chains(host)
     return CheckResult(
         find_unauthenticated_ca_files(host, plan.seen.stores)
@@ -105,7 +113,7 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
 
     It is no finding: it grants no access to the cluster, and the company decides what it signs.
     """
-    names = {it.spec.authority for it in host.stores.values()}
+    names = {store.spec.authority for store in host.stores.values()}
     warnings = [
         f"CA {ca.id}: {text}"
         for ca in load_cluster_cas(host.settings.authority_dir, host.cluster).all_generations()
@@ -119,7 +127,9 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
 
 def _find_chain_problems(host: HostCertificates) -> list[str]:
     cas = load_cluster_cas(host.settings.authority_dir, host.cluster)
-    names = {it.spec.authority for base, it in host.stores.items() if host.presents_ca_chain(base)}
+    names = {
+        store.spec.authority for base, store in host.stores.items() if host.presents_ca_chain(base)
+    }
     return [
         f"CA {entry.name}: {entry.problem}: {entry.remedy}"
         for name in sorted(names)

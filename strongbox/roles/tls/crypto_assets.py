@@ -111,10 +111,10 @@ def list_keystore_inventory_entries(
     """
     own_cas, unreadable = authorities.all_certificates(), []
     chained = {
-        it
+        link
         for ca in authorities.all_generations()
         if ca.stage is not RotationStage.RETIRED
-        for it in ca.chain
+        for link in ca.chain
     }
     for base, store in certificates.stores.items():
         observed, name = seen.stores[base], base.rpartition("/")[2]
@@ -161,7 +161,7 @@ def list_ca_inventory_entries(
             ):  # with rotate=ca, a repeated run would start another
                 rotation = f"run `{RENEW}`, which finishes its rotation or lists what it waits for"
             yield replace(asset, is_on_host=False, kind=KeyKind.CA, rotation=rotation)
-            for item in (it for it in ca.chain if it not in listed):
+            for item in (link for link in ca.chain if link not in listed):
                 listed.add(item)
                 use = "company's root" if item == ca.chain[-1] else "chain to the company's root"
                 asset = make_cert_inventory_entry(

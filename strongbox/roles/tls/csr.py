@@ -12,6 +12,7 @@ from pyinfra import host, state
 from pyinfra.api.command import FileUploadCommand, FunctionCommand, StringCommand
 from pyinfra.api.operation import operation
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import (
     Commands,
@@ -53,8 +54,8 @@ def sign_with_external_signer(
     saved.
     """
     observed, desired, signer_settings = (
-        decision.seen,
-        decision.wanted,
+        decision.observed,
+        decision.desired,
         certificates.settings.external_signer,
     )
     exchange, failed = desired.external, get_signing_failures()
@@ -116,19 +117,20 @@ def sign_with_external_signer(
         return unchanged
 
 
-def describe_shortened_lifetime(leaf: x509.Certificate, wanted: DesiredStore) -> str:
+@accepts_former_args(wanted="desired")
+def describe_shortened_lifetime(leaf: x509.Certificate, desired: DesiredStore) -> str:
     """Return a notice if the external CA signed for less time than tls_leaf_days; otherwise an
     empty string.
     """
     end, day = leaf.not_valid_after_utc, datetime.timedelta(days=1)
     lifetime = end - leaf.not_valid_before_utc
-    if lifetime + day / 2 > wanted.lifetime:
+    if lifetime + day / 2 > desired.lifetime:
         return ""
     return (
         f"the external CA signed for {round(lifetime / day, 1):g} days, not tls_leaf_days "
-        f"({wanted.lifetime.days}): renewal is due from "
-        f"{format_certificate_time(renewal_due_time(leaf, wanted.renew_fraction))}, and it expires "
-        f"on {format_certificate_time(end)}"
+        f"({desired.lifetime.days}): renewal is due from "
+        f"{format_certificate_time(renewal_due_time(leaf, desired.renew_fraction))}, and it "
+        f"expires on {format_certificate_time(end)}"
     )
 
 

@@ -71,9 +71,9 @@ def deploy_key_and_trust_stores(
 
     # 3. Open the keys of the CAs that must issue.
     issuers = {
-        decision.wanted.spec.authority
+        decision.desired.spec.authority
         for decision in plan.decisions.values()
-        if decision.issue and not decision.wanted.external
+        if decision.issue and not decision.desired.external
     }
     preload_ca_private_keys(certificates, issuers)
 
@@ -84,9 +84,9 @@ def deploy_key_and_trust_stores(
     )
 
 
-@accepts_former_args("name", "certificates", "seen")
+@accepts_former_args("name", "certificates", "observed", seen="observed")
 def require_ca_dir_matches_host(
-    certificates: HostCertificates, seen: Mapping[str, ObservedStore]
+    certificates: HostCertificates, observed: Mapping[str, ObservedStore]
 ) -> None:
     """Check that the CA directory on the operator's machine matches the CAs that the host uses.
 
@@ -97,7 +97,7 @@ def require_ca_dir_matches_host(
         certificates.settings.authority_dir, certificates.cluster
     )
     for base, mismatch in find_ca_directory_mismatches(
-        certificates, seen, authorities, get_renewal_reference_time()
+        certificates, observed, authorities, get_renewal_reference_time()
     ).items():
         if mismatch:
             raise CertificateError(
@@ -106,12 +106,12 @@ def require_ca_dir_matches_host(
                 "or this host is moving here from another cluster, see `strongbox help "
                 "certificate-rotation`. Nothing was changed on any host"
             )
-    _authenticate_for_host(certificates, seen, authorities)
+    _authenticate_for_host(certificates, observed, authorities)
 
 
 def _authenticate_for_host(
     certificates: HostCertificates,
-    seen: ca_directory_authentication.ObservedStoresByPath,
+    observed: ca_directory_authentication.ObservedStoresByPath,
     authorities: ClusterCas,
 ) -> None:
     """Authenticate the CA directory for a host.
@@ -121,9 +121,9 @@ def _authenticate_for_host(
     """
     try:
         manifests = ca_directory_authentication.load_manifests_with_anchors(
-            certificates, seen, authorities, get_renewal_reference_time()
+            certificates, observed, authorities, get_renewal_reference_time()
         )
-        trusted_issuers.require_listed_issuers(certificates, seen, get_renewal_reference_time())
+        trusted_issuers.require_listed_issuers(certificates, observed, get_renewal_reference_time())
         if not get_run_options().dry:
             for ca_manifest, trusted in manifests:
                 ca_manifest.authenticate(get_shared_ca_keyring(certificates.settings), trusted)
@@ -135,7 +135,7 @@ def _authenticate_for_host(
         for ca_manifest, trusted in manifests
         for ca in ca_manifest.list_unauthenticated_generations(trusted)
     ]
-    if get_run_options().dry and any(store.trusted for store in seen.values()):
+    if get_run_options().dry and any(store.trusted for store in observed.values()):
         for ca in unproven:
             proof = (
                 "a key service has its key" if ca.reference else "the passphrase decrypts its key"
@@ -144,7 +144,7 @@ def _authenticate_for_host(
                 f"{certificates.name}: no CA that it trusts has signed {ca.path}: without --dry, "
                 f"the run is refused unless {proof}"
             )
-    get_cas_trusted_by_hosts().extend(it for _, trusted in manifests for it in trusted)
+    get_cas_trusted_by_hosts().extend(ca for _, trusted in manifests for ca in trusted)
 
 
 def authenticate_ca_directory(certificates: HostCertificates, name: CaName) -> TrustAnchor:

@@ -224,9 +224,13 @@ def report_ca_chains(
         since = issuing.certificate.not_valid_before_utc
         problem = "there is none, so clients that trust only the company's root cannot connect"
         yield entry(f"{name} g{issuing.generation} chain", None, since, problem, remedy)
-    for ca in (it for it in cas.generations[name] if it.chain and it not in former):
+    for ca in (
+        generation
+        for generation in cas.generations[name]
+        if generation.chain and generation not in former
+    ):
         # In reverse, so that the company's certificate is shown and not a link with its dates.
-        first = min(reversed(ca.chain[:-1]), key=lambda it: it.not_valid_after_utc)
+        first = min(reversed(ca.chain[:-1]), key=lambda link: link.not_valid_after_utc)
         for part, certificate in (("chain", first), ("root", ca.chain[-1])):
             due = max(
                 renewal_due_time(certificate, settings.renew_fraction),

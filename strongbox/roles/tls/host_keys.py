@@ -38,7 +38,7 @@ def certify_new_host_keys(
     if not due:
         return {}
     key_types = {
-        keystores.next_key_path(base): decision.wanted.spec.key_type.value
+        keystores.next_key_path(base): decision.desired.spec.key_type.value
         for base, decision in due.items()
     }
     requests = host_call(create_keys, key_types).run_on(host)
@@ -47,16 +47,16 @@ def certify_new_host_keys(
     public_keys = {}
     for base, decision in due.items():
         request = requests.get(keystores.next_key_path(base), b"")
-        public_keys[base] = _read_new_key(base, request, decision.wanted.spec.key_type, in_use)
+        public_keys[base] = _read_new_key(base, request, decision.desired.spec.key_type, in_use)
         in_use.append(public_keys[base])
     chains = {}
     for base, public_key in public_keys.items():
-        wanted = due[base].wanted
-        issuer = cas.get_host_cert_issuer(wanted.spec.authority, now)
+        desired = due[base].desired
+        issuer = cas.get_host_cert_issuer(desired.spec.authority, now)
         leaf = keyring.issue_certificate_for_key(
-            wanted.spec, public_key, issuer, wanted.lifetime, now
+            desired.spec, public_key, issuer, desired.lifetime, now
         )
-        chains[base] = (leaf, *wanted.get_intermediates(issuer.certificate))
+        chains[base] = (leaf, *desired.get_intermediates(issuer.certificate))
     return chains
 
 

@@ -16,6 +16,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.tls.pki import keystores, private_keys
 from strongbox.roles.tls.pki.certificate_profiles import (
@@ -154,20 +155,21 @@ class DesiredStore:
         return self.issuer not in self.trusted
 
 
+@accepts_former_args(seen="observed", wanted="desired")
 def compare_keystore(
-    seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
+    observed: ObservedStore, desired: DesiredStore, now: datetime.datetime
 ) -> list[StoreDifference]:
     """Return the differences between a keystore's key and certificate and the desired ones."""
-    if not seen.keystore:
+    if not observed.keystore:
         return [StoreDifference(StoreChangeReason.MISSING)]
     try:
-        leaf, *chain = seen.chain
-        findings = list(_compare_certificate(leaf, chain, wanted, now))
+        leaf, *chain = observed.chain
+        findings = list(_compare_certificate(leaf, chain, desired, now))
     # Extensions are parsed lazily, so a malformed certificate can fail during the comparison.
     except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension):
         return [StoreDifference(StoreChangeReason.UNREADABLE)]
-    if seen.key_spki_sha256 != private_keys.spki_sha256(leaf):
-        detail = "" if seen.key_spki_sha256 else "the key cannot be read"
+    if observed.key_spki_sha256 != private_keys.spki_sha256(leaf):
+        detail = "" if observed.key_spki_sha256 else "the key cannot be read"
         findings.insert(0, StoreDifference(StoreChangeReason.KEY_MISMATCH, detail))
     return findings
 
@@ -175,25 +177,25 @@ def compare_keystore(
 def _compare_certificate(
     leaf: x509.Certificate,
     chain: Sequence[x509.Certificate],
-    wanted: DesiredStore,
+    desired: DesiredStore,
     now: datetime.datetime,
 ) -> Iterator[StoreDifference]:
-    if wanted.external:
-        yield from _compare_external_certificate(leaf, chain, wanted, wanted.external, now)
+    if desired.external:
+        yield from _compare_external_certificate(leaf, chain, desired, desired.external, now)
         return
-    spec, issuer = wanted.spec, wanted.issuer
-    signer = next((it for it in (issuer, *wanted.successors) if is_issued_by(leaf, it)), None)
+    spec, issuer = desired.spec, desired.issuer
+    signer = next((ca for ca in (issuer, *desired.successors) if is_issued_by(leaf, ca)), None)
     if not signer:
         # Only an externally signed certificate comes with a chain of CAs that are not in the CA
         # directory.
-        if any(is_issued_by(leaf, item) for item in (*wanted.known, *chain)):
+        if any(is_issued_by(leaf, item) for item in (*desired.known, *chain)):
             yield StoreDifference(
                 StoreChangeReason.WRONG_ISSUER, _format_dn_change(leaf.issuer, issuer.subject)
             )
         else:
             yield StoreDifference(StoreChangeReason.FOREIGN, leaf.issuer.rfc4514_string())
-    if tuple(chain) != wanted.get_intermediates(signer or issuer):
-        path = wanted.chains.get(signer or issuer)
+    if tuple(chain) != desired.get_intermediates(signer or issuer):
+        path = desired.chains.get(signer or issuer)
         yield StoreDifference(
             StoreChangeReason.CHAIN_CHANGED,
             f"new {summarize_chain(path)}" if path else f"{len(chain)} more than expected",
@@ -202,9 +204,14 @@ def _compare_certificate(
         yield StoreDifference(
             StoreChangeReason.SUBJECT_CHANGED, _format_dn_change(leaf.subject, spec.subject)
         )
-    have, want = _formatted_sans(leaf), {format_san(item) for item in spec.subject_alt_names}
-    if have != want:
-        yield StoreDifference(StoreChangeReason.NAMES_CHANGED, _format_set_change(have, want))
+    present_sans, declared_sans = (
+        _formatted_sans(leaf),
+        {format_san(item) for item in spec.subject_alt_names},
+    )
+    if present_sans != declared_sans:
+        yield StoreDifference(
+            StoreChangeReason.NAMES_CHANGED, _format_set_change(present_sans, declared_sans)
+        )
     if _extended_key_usages(leaf) != set(spec.usages) or not _has_leaf_constraints(leaf, spec):
         yield StoreDifference(
             StoreChangeReason.USAGE_CHANGED,
@@ -216,13 +223,13 @@ def _compare_certificate(
         yield StoreDifference(
             StoreChangeReason.KEY_TYPE_CHANGED, f"{key_type or 'another'} -> {spec.key_type}"
         )
-    yield from _check_validity_and_renewal(leaf, wanted, now)
+    yield from _check_validity_and_renewal(leaf, desired, now)
 
 
 def _compare_external_certificate(
     leaf: x509.Certificate,
     chain: Sequence[x509.Certificate],
-    wanted: DesiredStore,
+    desired: DesiredStore,
     external: ExternalCaExchange,
     now: datetime.datetime,
 ) -> Iterator[StoreDifference]:
@@ -231,20 +238,20 @@ def _compare_external_certificate(
     The subject and any additional SANs are ignored: external CAs set them freely, and nothing
     relies on them.
     """
-    problems = list(_check_validity_and_renewal(leaf, wanted, now))
-    if any(is_issued_by(leaf, item) for item in wanted.known):
+    problems = list(_check_validity_and_renewal(leaf, desired, now))
+    if any(is_issued_by(leaf, item) for item in desired.known):
         problems.append(
             StoreDifference(
                 StoreChangeReason.WRONG_ISSUER, f"{leaf.issuer.rfc4514_string()} -> external CA"
             )
         )
     if missing := {
-        format_san(item) for item in external.required_sans(wanted.spec)
+        format_san(item) for item in external.required_sans(desired.spec)
     } - _formatted_sans(leaf):
         problems.append(
             StoreDifference(StoreChangeReason.NAMES_CHANGED, _format_set_change(set(), missing))
         )
-    if missing_usages := set(wanted.spec.usages) - _extended_key_usages(leaf):
+    if missing_usages := set(desired.spec.usages) - _extended_key_usages(leaf):
         problems.append(
             StoreDifference(
                 StoreChangeReason.USAGE_CHANGED, f"+{_format_key_usages(missing_usages)}"
@@ -265,7 +272,7 @@ def _compare_external_certificate(
 
 
 def _check_validity_and_renewal(
-    leaf: x509.Certificate, wanted: DesiredStore, now: datetime.datetime
+    leaf: x509.Certificate, desired: DesiredStore, now: datetime.datetime
 ) -> Iterator[StoreDifference]:
     start, end = leaf.not_valid_before_utc, leaf.not_valid_after_utc
     if now < start:
@@ -275,26 +282,31 @@ def _check_validity_and_renewal(
     if now > end:
         yield StoreDifference(StoreChangeReason.EXPIRED, format_certificate_time(end))
         return
-    due = now > renewal_due_time(leaf, wanted.renew_fraction)
+    due = now > renewal_due_time(leaf, desired.renew_fraction)
     # Shortly before the CA expires, a new certificate would expire no later than this one.
-    if due and (wanted.external or compute_leaf_expiry(wanted.issuer, wanted.lifetime, now) > end):
+    if due and (
+        desired.external or compute_leaf_expiry(desired.issuer, desired.lifetime, now) > end
+    ):
         yield StoreDifference(
             StoreChangeReason.DUE,
             f"{(end - now).days} days left, until {format_certificate_time(end)}",
         )
-    elif is_issued_before(leaf, wanted.renew_before, bool(wanted.external), wanted.spec.backdated):
+    elif is_issued_before(
+        leaf, desired.renew_before, bool(desired.external), desired.spec.backdated
+    ):
         yield StoreDifference(StoreChangeReason.FORCED)
 
 
-def compare_truststore(seen: ObservedStore, wanted: DesiredStore) -> Iterator[StoreDifference]:
-    have = seen.trusted
-    if not have:
+@accepts_former_args(seen="observed", wanted="desired")
+def compare_truststore(observed: ObservedStore, desired: DesiredStore) -> Iterator[StoreDifference]:
+    present = observed.trusted
+    if not present:
         yield StoreDifference(StoreChangeReason.TRUST_MISSING)
         return
     # By fingerprint: PKCS#12 files differ in their salt each time they are written.
-    if certificate_fingerprints(have) != certificate_fingerprints(wanted.trusted):
-        before = {certificate.subject.rfc4514_string() for certificate in have}
-        after = {certificate.subject.rfc4514_string() for certificate in wanted.trusted}
+    if certificate_fingerprints(present) != certificate_fingerprints(desired.trusted):
+        before = {certificate.subject.rfc4514_string() for certificate in present}
+        after = {certificate.subject.rfc4514_string() for certificate in desired.trusted}
         detail = (
             _format_set_change(before, after)
             if before != after
@@ -434,19 +446,20 @@ def summarize_certificate(certificate: x509.Certificate) -> list[str]:
     ]
 
 
-def summarize_desired_certificate(wanted: DesiredStore, now: datetime.datetime) -> list[str]:
+@accepts_former_args(wanted="desired")
+def summarize_desired_certificate(desired: DesiredStore, now: datetime.datetime) -> list[str]:
     """Return diff lines for the certificate that would be issued now, which has no serial or
     fingerprint yet.
     """
-    spec = wanted.spec
+    spec = desired.spec
     return [
         f"subject {spec.subject.rfc4514_string()}",
-        f"issuer {wanted.issuer.subject.rfc4514_string()}",
+        f"issuer {desired.issuer.subject.rfc4514_string()}",
         f"SANs {' '.join(sorted(format_san(item) for item in spec.subject_alt_names)) or 'none'}",
         f"usages {_format_key_usages(set(spec.usages))}",
         f"key {spec.key_type}",
         "expires "
-        f"{format_certificate_time(compute_leaf_expiry(wanted.issuer, wanted.lifetime, now))}",
+        f"{format_certificate_time(compute_leaf_expiry(desired.issuer, desired.lifetime, now))}",
         "serial (new)",
         "sha256 (new)",
     ]
@@ -454,7 +467,7 @@ def summarize_desired_certificate(wanted: DesiredStore, now: datetime.datetime) 
 
 def summarize_chain(chain: Chain) -> str:
     """Name a chain's root and earliest expiry."""
-    root, end = chain[-1].subject.rfc4514_string(), min(it.not_valid_after_utc for it in chain)
+    root, end = chain[-1].subject.rfc4514_string(), min(ca.not_valid_after_utc for ca in chain)
     return f"chain to {escape_unprintable(root)} until {format_certificate_time(end)}"
 
 

@@ -119,9 +119,10 @@ def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHost
     return observed
 
 
+@accepts_former_args(seen="observed")
 def plan_host_keystore_actions(
     certificates: HostCertificates,
-    seen: ObservedHostStores,
+    observed: ObservedHostStores,
     renew_before: Mapping[CaName, datetime.datetime] | None = None,
 ) -> HostStorePlan:
     """Decide for each of a host's keystores and truststores whether to keep or rewrite it, given
@@ -137,17 +138,18 @@ def plan_host_keystore_actions(
     desired = build_desired_stores(certificates, now, cutoffs)
     if is_folder_outdated():
         desired = {
-            base: keep_deployed_settings(seen.stores[base], it, now) for base, it in desired.items()
+            base: keep_deployed_settings(observed.stores[base], store, now)
+            for base, store in desired.items()
         }
     decisions = {
         base: decide_keystore_action(
-            seen.stores[base],
+            observed.stores[base],
             desired_store,
-            _validity_check_time(seen.stores[base].leaf_certificate),
+            _validity_check_time(observed.stores[base].leaf_certificate),
         )
         for base, desired_store in desired.items()
     }
-    return HostStorePlan(seen, replace_revoked_certificates(certificates, decisions, now))
+    return HostStorePlan(observed, replace_revoked_certificates(certificates, decisions, now))
 
 
 def _validity_check_time(leaf: x509.Certificate | None) -> datetime.datetime:
@@ -279,9 +281,10 @@ def _java_keystore_decisions(certificates: HostCertificates, unit: str) -> list[
     return [decisions[base] for base in certificates.list_service_stores(unit)]
 
 
+@accepts_former_args(seen="observed")
 def find_ca_directory_mismatches(
     certificates: HostCertificates,
-    seen: Mapping[str, ObservedStore],
+    observed: Mapping[str, ObservedStore],
     authorities: ClusterCas,
     now: datetime.datetime,
 ) -> dict[str, str]:
@@ -293,14 +296,14 @@ def find_ca_directory_mismatches(
     roots = pki_external_ca.read_external_roots(authorities.folder, now)
     return {
         base: describe_ca_directory_mismatch(
-            seen[base],
+            observed[base],
             authorities.all_certificates(),
             authorities.trusted_certificates(store.spec.authority, now),
             certificates.is_externally_signed(base)
-            or any(is_issued_by(leaf, root) for leaf in seen[base].chain[:1] for root in roots),
+            or any(is_issued_by(leaf, root) for leaf in observed[base].chain[:1] for root in roots),
         )
         or (
-            _describe_unknown_chain(seen[base], authorities)
+            _describe_unknown_chain(observed[base], authorities)
             if certificates.presents_ca_chain(base)
             else ""
         )

@@ -164,7 +164,7 @@ def _split_keystores_by_issuer(
         # truststore that rejects its own certificate.
         if only_trust and not decision.needs_immediate_reissue:
             continue
-        if decision.wanted.external:
+        if decision.desired.external:
             for_external_ca[base] = decision
         elif decision.issue:
             for_own_cas[base] = decision
@@ -206,27 +206,27 @@ def _write_externally_signed_store(
 
 
 def _authenticate_newly_trusted_cas(
-    certificates: HostCertificates, reading: HostStorePlan, authorities: ClusterCas
+    certificates: HostCertificates, plan: HostStorePlan, authorities: ClusterCas
 ) -> None:
     """Authenticate the CAs that are added to truststores and chains, as the CA directory may have
     changed during the run.
     """
-    for base, decision in reading.decisions.items():
+    for base, decision in plan.decisions.items():
         if certificates.stores[base].issuers and decision.is_truststore_outdated:
             trusted_issuers.require_listed(
-                certificates, base, decision.wanted.trusted, decision.seen.trusted
+                certificates, base, decision.desired.trusted, decision.observed.trusted
             )
     gained = [
         ca
-        for base, decision in reading.decisions.items()
-        for ca in decision.wanted.trusted
-        if ca not in decision.seen.trusted and not certificates.stores[base].issuers
+        for base, decision in plan.decisions.items()
+        for ca in decision.desired.trusted
+        if ca not in decision.observed.trusted and not certificates.stores[base].issuers
     ]
     chains = {
-        it
-        for item in reading.decisions.values()
+        chain
+        for item in plan.decisions.values()
         if item.issue
-        for it in item.wanted.chains.values()
+        for chain in item.desired.chains.values()
     }
     if not gained and not chains:
         return
@@ -244,7 +244,7 @@ def _authenticate_newly_trusted_cas(
         )
     keys = get_shared_ca_keyring(certificates.settings)
     ca_directory_authentication.authenticate_host_cas(
-        certificates, reading.seen.stores, authorities, get_renewal_reference_time(), keys
+        certificates, plan.seen.stores, authorities, get_renewal_reference_time(), keys
     )
 
 
@@ -253,8 +253,9 @@ def get_shared_ca_keyring(settings: TlsSettings) -> CaKeyring:
     return once_per_run("keyring", lambda: CaKeyring.from_settings(settings))
 
 
+@accepts_former_args(seen="observed")
 def find_wrong_store_permissions(
-    seen: ObservedHostStores, owner: str | Callable[[str], str]
+    observed: ObservedHostStores, owner: str | Callable[[str], str]
 ) -> list[str]:
     """Return the paths of the store files whose owner, group or mode is wrong.
 
@@ -264,7 +265,7 @@ def find_wrong_store_permissions(
     :param owner: the files' group, or a function that returns it for a path.
     """
     paths = []
-    for path, file in seen.files.items():
+    for path, file in observed.files.items():
         if file.kind is not PathKind.FILE:
             raise host_error(
                 f"{path} is a {file.kind.value}, but must be a regular file with a key or "
@@ -277,10 +278,10 @@ def find_wrong_store_permissions(
 
 
 def _report_store_changes(
-    seen: ObservedHostStores, due: Mapping[str, StoreDecision], untidy: Sequence[str]
+    observed: ObservedHostStores, due: Mapping[str, StoreDecision], wrong_permissions: Sequence[str]
 ) -> None:
-    for path in untidy:
-        item = seen.files[path]
+    for path in wrong_permissions:
+        item = observed.files[path]
         report_change(f"{path}: {item.owner}:{item.group} {item.mode} -> mode {MODE}")
     for base, decision in due.items():
         how = (
@@ -301,20 +302,20 @@ def _report_store_changes(
             new = (
                 summarize_certificate(signed[0])
                 if signed
-                else summarize_desired_certificate(decision.wanted, get_renewal_reference_time())
+                else summarize_desired_certificate(decision.desired, get_renewal_reference_time())
             )
             show_diff(base, old, new)
         if decision.writes_truststore:
-            store = decision.seen
+            store = decision.observed
             damaged = store.truststore and not store.trusted
             old = ["unreadable"] if damaged else summarize_truststore(store.trusted)
-            show_diff(f"{base}-trust", old, summarize_truststore(decision.wanted.trusted))
+            show_diff(f"{base}-trust", old, summarize_truststore(decision.desired.trusted))
 
 
 def _list_store_writes(
     certificates: HostCertificates,
     due: Mapping[str, StoreDecision],
-    seen: ObservedHostStores,
+    observed: ObservedHostStores,
     chains: Mapping[str, Chain],
 ) -> Iterator[tuple[str, StringCommand]]:
     """Yield the path and command for each store's missing PKCS#12 password file, its truststore if
@@ -327,12 +328,12 @@ def _list_store_writes(
             convert = partial(
                 keystores.truststore_import_command, certificates.java, paths.password
             )
-            if paths.password not in seen.files:
+            if paths.password not in observed.files:
                 password = keystores.generate_store_password().encode()
                 yield paths.password, write(paths.password, password)
         if decision.writes_truststore:
             content = keystores.encode_truststore_for_upload(
-                certificates.get_store_type(base), decision.wanted.trusted
+                certificates.get_store_type(base), decision.desired.trusted
             )
             yield paths.truststore, write(paths.truststore, content, convert)
         if base in chains:
@@ -343,9 +344,9 @@ def _write_external_keystore_or_csr(
     certificates: HostCertificates, base: str, decision: StoreDecision
 ) -> Commands:
     """Yield the commands that install an external CA's certificate, or create a CSR for it."""
-    desired, spec = decision.wanted, decision.wanted.spec
+    desired, spec = decision.desired, decision.desired.spec
     if desired.external and decision.request:  # the CSR is signed manually
-        make_key = not decision.seen.key_awaiting_cert_sha256
+        make_key = not decision.observed.key_awaiting_cert_sha256
         trust_dir = certificates.settings.trust_dir
         yield from create_host_csr(base, spec, desired.external, make_key, trust_dir)
     elif decision.signed:

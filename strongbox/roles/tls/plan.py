@@ -12,6 +12,10 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
+from strongbox.compat_support.former_argument_names import (
+    accepts_former_args,
+    accepts_former_fields,
+)
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.keystore_diff import (
@@ -54,6 +58,7 @@ _MISPLACED = {
 }
 
 
+@accepts_former_fields(seen="observed", wanted="desired")
 @dataclass(frozen=True)
 class StoreDecision:
     """The planned action for one keystore and its truststore.
@@ -67,8 +72,8 @@ class StoreDecision:
         a name that the chain to a company's root forbids.
     """
 
-    seen: ObservedStore
-    wanted: DesiredStore
+    observed: ObservedStore
+    desired: DesiredStore
     findings: tuple[StoreDifference, ...]
     issue: bool
     signed: Chain = ()
@@ -82,13 +87,13 @@ class StoreDecision:
         return (
             None
             if StoreChangeReason.UNREADABLE in self.change_reasons
-            else self.seen.leaf_certificate
+            else self.observed.leaf_certificate
         )
 
     @property
     def needs_external_signer(self) -> bool:
         """Whether the external signer must be called before a certificate can be installed."""
-        return self.issue and self.wanted.external is not None and not self.signed
+        return self.issue and self.desired.external is not None and not self.signed
 
     @property
     def is_up_to_date(self) -> bool:
@@ -122,12 +127,12 @@ class StoreDecision:
     @property
     def needs_immediate_reissue(self) -> bool:
         """Whether peers no longer accept the store's certificate, and a new one is to be issued."""
-        trusted = self.wanted.trusted
+        trusted = self.desired.trusted
         dropped = (
             StoreChangeReason.WRONG_ISSUER in self.change_reasons
-            and not self.wanted.trusts_external_cas
+            and not self.desired.trusts_external_cas
             and not any(
-                is_issued_by(leaf, item) for leaf in self.seen.chain[:1] for item in trusted
+                is_issued_by(leaf, item) for leaf in self.observed.chain[:1] for item in trusted
             )
         )
         return self.issue and (dropped or not self.is_current_store_usable)
@@ -139,7 +144,7 @@ class StoreDecision:
             self.refused
             or self.needs_immediate_reissue
             or self.change_reasons & (_UNUSABLE | _MISPLACED)
-            or {*self.seen.trusted} - {*self.wanted.trusted}
+            or {*self.observed.trusted} - {*self.desired.trusted}
         )
 
     @property
@@ -150,20 +155,21 @@ class StoreDecision:
         return ", ".join(str(finding) for finding in self.findings) or "nothing to do"
 
 
+@accepts_former_args(seen="observed", wanted="desired")
 def decide_keystore_action(
-    seen: ObservedStore, wanted: DesiredStore, now: datetime.datetime
+    observed: ObservedStore, desired: DesiredStore, now: datetime.datetime
 ) -> StoreDecision:
     """Compare a store's observed and desired state, and return the action to take."""
-    wanted = replace(wanted, spec=wanted.spec.make_renewal_spec(seen.leaf_certificate))
-    findings = [*compare_keystore(seen, wanted, now), *compare_truststore(seen, wanted)]
-    if seen.left_over:
+    desired = replace(desired, spec=desired.spec.make_renewal_spec(observed.leaf_certificate))
+    findings = [*compare_keystore(observed, desired, now), *compare_truststore(observed, desired)]
+    if observed.left_over:
         findings.append(StoreDifference(StoreChangeReason.LEFT_OVER))
     issue = any(finding.reason not in _KEEPS_KEY for finding in findings)
-    decision = StoreDecision(seen, wanted, tuple(findings), issue)
-    if wanted.external:
-        return _decide_with_external_ca(decision, wanted.external, now)
-    for ca in (wanted.issuer, *wanted.successors):
-        if forbidden := describe_forbidden_names(wanted.chains.get(ca, ()), [wanted.spec]):
+    decision = StoreDecision(observed, desired, tuple(findings), issue)
+    if desired.external:
+        return _decide_with_external_ca(decision, desired.external, now)
+    for ca in (desired.issuer, *desired.successors):
+        if forbidden := describe_forbidden_names(desired.chains.get(ca, ()), [desired.spec]):
             return replace(
                 decision,
                 findings=(*findings, StoreDifference(StoreChangeReason.UNTRUSTED, forbidden)),
@@ -180,7 +186,7 @@ def _decide_with_external_ca(
     """Adapt a decision to an external CA: install its response if usable, or else request a
     certificate if needed.
     """
-    observed, desired, needed = decision.seen, decision.wanted, decision.issue
+    observed, desired, needed = decision.observed, decision.desired, decision.issue
     decision = replace(decision, issue=False)
     request, answer = external.csr_path, external.signed_chain_path
     pending = observed.key_awaiting_cert_sha256
@@ -240,8 +246,12 @@ def _decide_with_external_ca(
     return replace(decision, waits=waits, refused=bool(problem))
 
 
+@accepts_former_args(seen="observed", wanted="desired")
 def validate_external_ca_response(
-    seen: ObservedStore, wanted: DesiredStore, external: ExternalCaExchange, now: datetime.datetime
+    observed: ObservedStore,
+    desired: DesiredStore,
+    external: ExternalCaExchange,
+    now: datetime.datetime,
 ) -> tuple[Chain, str]:
     """Validate the external CA's response for the host's pending key, and return ``(chain,
     problem)``.
@@ -249,21 +259,21 @@ def validate_external_ca_response(
     The chain includes the root, and is empty if the response is unusable. Both are empty if no
     response has arrived for that key.
     """
-    if not seen.key_awaiting_cert_sha256 or not external.answer:
+    if not observed.key_awaiting_cert_sha256 or not external.answer:
         return (), ""
     try:
-        chain = external.find_signed_chain(seen.key_awaiting_cert_sha256)
+        chain = external.find_signed_chain(observed.key_awaiting_cert_sha256)
         if not chain:
-            in_use = external.find_signed_chain(seen.key_spki_sha256)
+            in_use = external.find_signed_chain(observed.key_spki_sha256)
             return (
                 (),
                 "" if in_use else "it is for another key than the one that the host generated",
             )
         # Check it as if it were already installed in the keystore.
         candidate = replace(
-            seen, keystore=True, chain=chain, key_spki_sha256=seen.key_awaiting_cert_sha256
+            observed, keystore=True, chain=chain, key_spki_sha256=observed.key_awaiting_cert_sha256
         )
-        findings = compare_keystore(candidate, wanted, now)
+        findings = compare_keystore(candidate, desired, now)
         problems = [str(item) for item in findings if item.reason not in EARLY_RENEWAL_REASONS]
         return ((), ", ".join(problems)) if problems else (external.verify_chain(chain, now), "")
     except ExternalCaError as error:
@@ -271,7 +281,7 @@ def validate_external_ca_response(
 
 
 def _list_client_renewal_commands(
-    seen: ObservedStore, external: ExternalCaExchange, root: Chain, now: datetime.datetime
+    observed: ObservedStore, external: ExternalCaExchange, root: Chain, now: datetime.datetime
 ) -> list[str]:
     """Return the renewal commands of the applications that do not trust the new certificate's root.
 
@@ -280,7 +290,7 @@ def _list_client_renewal_commands(
     roots = {*(root or external.roots)}
     try:
         # If the current certificate has that root, applications must already trust it.
-        if external.verify_chain(seen.chain, now)[-1] in roots:
+        if external.verify_chain(observed.chain, now)[-1] in roots:
             return []
     except ExternalCaError:
         pass

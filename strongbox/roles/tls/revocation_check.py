@@ -33,22 +33,22 @@ class CheckInput:
     "Former hosts are revoked, the services have loaded every revocation, and no CRL is stale",
     "PCI 4.2.1",
     "SC-17",
-    where=lambda it: it.certificates.name in it.scope.hosts,
+    where=lambda check_input: check_input.certificates.name in check_input.scope.hosts,
 )
 def check_revoked_certificates(it: CheckInput) -> CheckResult:
     name = it.certificates.name
     probe = make_keystores_probe(it.certificates)
     for attempt, _ in enumerate(poll(RELOAD_S, 3, gevent.sleep)):
         report = query_uncached(probe, name) if attempt else get_cached_or_query(probe, name)
-        seen = require_fact(report, "the list of revoked certificates").revocations
-        if not seen.lagging:
+        observed = require_fact(report, "the list of revoked certificates").revocations
+        if not observed.lagging:
             break
     plan = get_revocation_plan(it.scope, it.certificates)
-    findings = [f"it {line}: run deploys/site.py" for line in plan.plan_host(name, seen)[0]]
-    findings += describe_unenforced_revocations(seen)
+    findings = [f"it {line}: run deploys/site.py" for line in plan.plan_host(name, observed)[0]]
+    findings += describe_unenforced_revocations(observed)
     if name in it.scope.brokers:
         findings += [*plan.problems, *plan.stale, *it.describe_unrevoked()]
-    entries = count_with_noun(len(seen.entries), "entry", "entries")
+    entries = count_with_noun(len(observed.entries), "entry", "entries")
     return CheckResult(
-        findings, f"its list has {entries} and {count_with_noun(len(seen.crls), 'CRL')}"
+        findings, f"its list has {entries} and {count_with_noun(len(observed.crls), 'CRL')}"
     )

@@ -114,12 +114,12 @@ class RevocationPlan:
     ) -> tuple[list[str], HostCall[HostRevocations]]:
         """Return how a host's list differs, and the call that corrects it."""
         missing = sorted({*map(str, self.entries)}.difference(seen.entries))
-        wanted = self.crls if name in self.scope.brokers else {}
+        desired = self.crls if name in self.scope.brokers else {}
         present = _list_credible_crls(seen, self.now)
         crls = {
             key: line
-            for key, (it, line) in wanted.items()
-            if key not in present or not (it == present[key] or it.is_older_than(present[key]))
+            for key, (crl, line) in desired.items()
+            if key not in present or not (crl == present[key] or crl.is_older_than(present[key]))
         }
         postdated = sorted(crls.keys() & seen.crls.keys() - present.keys())
         differences = ["has a damaged list of revoked certificates"] if seen.is_damaged else []
@@ -136,7 +136,9 @@ class RevocationPlan:
         return not (seen.is_damaged and self.frozen and name in self.scope.brokers)
 
     def list_undeclared_crls(self, seen: HostRevocations) -> list[str]:
-        return sorted(it for it in seen.crls.keys() - self.crls if it.split()[0] not in self.frozen)
+        return sorted(
+            key for key in seen.crls.keys() - self.crls if key.split()[0] not in self.frozen
+        )
 
 
 def plan_revocations(
@@ -164,11 +166,12 @@ def plan_revocations(
         _add_host_entries(plan, name, seen[name])
     _report_unanchored_entries(plan, seen)
     enforced = {
-        it: _list_credible_crls(seen[it], now) for it in sorted(seen.keys() & scope.brokers)
+        broker: _list_credible_crls(seen[broker], now)
+        for broker in sorted(seen.keys() & scope.brokers)
     }
     for listener in scope.crls:
         of_listener = {
-            name: {key: it for key, it in crls.items() if key.split()[0] == listener}
+            name: {key: crl for key, crl in crls.items() if key.split()[0] == listener}
             for name, crls in enforced.items()
         }
         try:
@@ -189,9 +192,9 @@ def withhold_unenforced_crls(plan: RevocationPlan, seen: Mapping[str, HostRevoca
 
     That of a CA which has left ``issuers`` would admit its clients again, through its root.
     """
-    brokers = [seen[it] for it in seen.keys() & plan.scope.brokers]
+    brokers = [seen[broker] for broker in seen.keys() & plan.scope.brokers]
     for key in sorted(plan.crls):
-        if 2 * sum(key in it.crls or it.is_damaged for it in brokers) < len(brokers):
+        if 2 * sum(key in broker.crls or broker.is_damaged for broker in brokers) < len(brokers):
             del plan.crls[key]
             plan.problems.append(
                 f"a CRL of {key.split()[0]} is new to the brokers, and is not deployed from a "
@@ -204,7 +207,7 @@ def _add_anchored_entries(plan: RevocationPlan) -> None:
     if anchor is None:
         return
     for name, entries in revoked_hosts.load_revoked_hosts(anchor).items():
-        valid = [it for it in entries if it and it.before <= latest]
+        valid = [entry for entry in entries if entry and entry.before <= latest]
         plan.anchored.update(valid)
         if len(valid) < len(entries):
             plan.problems.append(
@@ -227,7 +230,7 @@ def _restore_client_entries(plan: RevocationPlan) -> None:
     except OperatorError as error:
         plan.problems.append(str(error))
         return
-    valid = {it for it in parsed if it and plan.scope.allows(it, plan.now)}
+    valid = {entry for entry in parsed if entry and plan.scope.allows(entry, plan.now)}
     if valid != parsed:
         plan.problems.append(
             f"{trust_anchor.locate_list(anchor, revoked_clients.KIND, name)} has a line that is "
@@ -237,20 +240,28 @@ def _restore_client_entries(plan: RevocationPlan) -> None:
     plan.entries |= valid
 
 
-def _report_unanchored_entries(plan: RevocationPlan, seen: Mapping[str, HostRevocations]) -> None:
+def _report_unanchored_entries(
+    plan: RevocationPlan, observed: Mapping[str, HostRevocations]
+) -> None:
     """Report hosts' entries that are not copied, unless a later revocation has replaced them."""
-    cutoffs = {it.subject: it.before for it in sorted(plan.anchored, key=lambda it: it.before)}
+    cutoffs = {
+        entry.subject: entry.before
+        for entry in sorted(plan.anchored, key=lambda entry: entry.before)
+    }
     names, subjects = [], set[str]()
-    for name in sorted(seen.keys() & plan.scope.hosts):
-        parsed = {*filter(None, map(parse_revocation_entry, seen[name].entries))}
+    for name in sorted(observed.keys() & plan.scope.hosts):
+        parsed = {*filter(None, map(parse_revocation_entry, observed[name].entries))}
         if unknown := {
-            it
-            for it in parsed - plan.entries
-            if plan.scope.is_of_host(it) and not 0 < it.before <= cutoffs.get(it.subject, 0)
+            entry
+            for entry in parsed - plan.entries
+            if plan.scope.is_of_host(entry)
+            and not 0 < entry.before <= cutoffs.get(entry.subject, 0)
         }:
             names.append(name)
-            subjects |= {it.subject for it in unknown}
-            plan.removed |= {it.subject for it in unknown if it.kept == (revoked_hosts.NO_SERIAL,)}
+            subjects |= {entry.subject for entry in unknown}
+            plan.removed |= {
+                entry.subject for entry in unknown if entry.kept == (revoked_hosts.NO_SERIAL,)
+            }
     if names:
         removed_hosts = revoked_hosts.select_whole_hosts(plan.scope.cluster, plan.removed)
         what = f"the removed host {min(removed_hosts)}" if removed_hosts else min(subjects)
@@ -262,11 +273,15 @@ def _report_unanchored_entries(plan: RevocationPlan, seen: Mapping[str, HostRevo
         plan.stale.append(plan.unanchored)
 
 
-def _add_host_entries(plan: RevocationPlan, name: str, seen: HostRevocations) -> None:
-    parsed = {*filter(None, map(parse_revocation_entry, seen.entries))}
-    new = {it for it in parsed - plan.entries if plan.scope.allows(it, plan.now)}
-    new = {it for it in new if not plan.scope.is_of_host(it)}
-    if new and sum(len(str(it).encode()) for it in plan.entries | new) > _MAX_MIB_WITH_HOSTS << 20:
+def _add_host_entries(plan: RevocationPlan, name: str, observed: HostRevocations) -> None:
+    parsed = {*filter(None, map(parse_revocation_entry, observed.entries))}
+    new = {entry for entry in parsed - plan.entries if plan.scope.allows(entry, plan.now)}
+    new = {entry for entry in new if not plan.scope.is_of_host(entry)}
+    if (
+        new
+        and sum(len(str(entry).encode()) for entry in plan.entries | new)
+        > _MAX_MIB_WITH_HOSTS << 20
+    ):
         plan.problems.append(
             f"{name} has {len(new):,} revocations that this folder lacks, and the list would pass "
             f"{_MAX_MIB_WITH_HOSTS} MiB: run `git pull`, or find out who added them, and remove "
@@ -277,10 +292,10 @@ def _add_host_entries(plan: RevocationPlan, name: str, seen: HostRevocations) ->
     plan.entries |= new
 
 
-def _list_credible_crls(seen: HostRevocations, now: datetime.datetime) -> dict[str, CrlSummary]:
+def _list_credible_crls(observed: HostRevocations, now: datetime.datetime) -> dict[str, CrlSummary]:
     """Leave out a host's CRLs that are dated in the future, and would outrank every real one."""
     latest = (now + CLOCK_SKEW).timestamp()
-    return {key: it for key, it in seen.crls.items() if it.this_update <= latest}
+    return {key: crl for key, crl in observed.crls.items() if crl.this_update <= latest}
 
 
 def _add_crls(
@@ -315,7 +330,7 @@ def _add_crls(
                     "CA publishes one"
                 )
     due = datetime.datetime.fromtimestamp(
-        min(it.next_update for it, _ in crls.values()), datetime.UTC
+        min(crl.next_update for crl, _ in crls.values()), datetime.UTC
     )
     if due < plan.now:
         plan.stale.append(

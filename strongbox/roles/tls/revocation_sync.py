@@ -43,10 +43,14 @@ def get_revocation_plan(scope: RevocationScope, certificates: HostCertificates) 
     """Return the run's plan, from the lists that the hosts had when it was first needed."""
 
     def make_plan() -> RevocationPlan:
-        seen = {it.name: _read(it) for it in certificates.all_hosts() if it.name in scope.hosts}
-        plan = plan_revocations(scope, seen, get_renewal_reference_time())
+        observed = {
+            member.name: _read(member)
+            for member in certificates.all_hosts()
+            if member.name in scope.hosts
+        }
+        plan = plan_revocations(scope, observed, get_renewal_reference_time())
         if is_folder_outdated():
-            withhold_unenforced_crls(plan, seen)
+            withhold_unenforced_crls(plan, observed)
         return plan
 
     return once_per_run("revoked certificates", make_plan)
@@ -78,7 +82,7 @@ def sync_revoked_certificates(
                 work=_update_host,
                 argument=call,
             )
-    in_run = (it.name for it in certificates.all_hosts() if is_host_in_limit(it.name))
+    in_run = (member.name for member in certificates.all_hosts() if is_host_in_limit(member.name))
     if plan.unlisted and host.name == min(in_run):
         # Nobody commits after such a run, and a changed list would stop the next `git pull`.
         is_local = is_essential_run() and _is_tracked(scope.folder)
@@ -182,10 +186,10 @@ def require_enforced_revocations(plan: RevocationPlan, certificates: HostCertifi
     """
     if state.is_executing:
         lines = [
-            f"{it.name}: {line}"
-            for it in certificates.all_hosts()
-            if it.name in plan.scope.hosts
-            for line in describe_unenforced_revocations(_read(it))
+            f"{member.name}: {line}"
+            for member in certificates.all_hosts()
+            if member.name in plan.scope.hosts
+            for line in describe_unenforced_revocations(_read(member))
         ]
         if plan.problems:
             lines += [*plan.problems, "The hosts keep their previous revocations."]

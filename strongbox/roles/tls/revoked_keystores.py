@@ -28,19 +28,22 @@ def replace_revoked_certificates(
     anchor = locate_anchor(Path(settings.authority_dir) / certificates.cluster, settings.trust_dir)
     listed = revoked_hosts.load_revoked_hosts(anchor).values()
     entries = [entry for of_name in listed for entry in of_name if entry]
-    return {base: _decide(it, entries, now) if entries else it for base, it in decisions.items()}
+    return {
+        base: _decide(decision, entries, now) if entries else decision
+        for base, decision in decisions.items()
+    }
 
 
 def _decide(
     decision: StoreDecision, entries: Collection[RevocationEntry], now: datetime.datetime
 ) -> StoreDecision:
-    if decision.wanted.external or decision.refused:
+    if decision.desired.external or decision.refused:
         return decision
     leaf = decision.current_certificate
     if leaf and is_certificate_revoked(leaf, entries):
         revoked = StoreDifference(StoreChangeReason.REVOKED)
         decision = replace(decision, findings=(*decision.findings, revoked), issue=True)
-    if decision.issue and (wait_s := _count_seconds_until_valid(decision.wanted, entries, now)):
+    if decision.issue and (wait_s := _count_seconds_until_valid(decision.desired, entries, now)):
         return replace(
             decision,
             issue=False,
@@ -52,11 +55,11 @@ def _decide(
 
 
 def _count_seconds_until_valid(
-    wanted: DesiredStore, entries: Collection[RevocationEntry], now: datetime.datetime
+    desired: DesiredStore, entries: Collection[RevocationEntry], now: datetime.datetime
 ) -> int:
     """Return by how much a certificate that is issued now would precede a revocation's time."""
-    subject = wanted.spec.subject.rfc4514_string()
-    start = max(now - wanted.spec.backdated, wanted.issuer.not_valid_before_utc)
-    end = compute_leaf_expiry(wanted.issuer, wanted.lifetime, now)
+    subject = desired.spec.subject.rfc4514_string()
+    start = max(now - desired.spec.backdated, desired.issuer.not_valid_before_utc)
+    end = compute_leaf_expiry(desired.issuer, desired.lifetime, now)
     issued = infer_issue_time(int(start.timestamp()), int(end.timestamp()), subject)
-    return max([0, *(it.before - issued for it in entries if it.subject == subject)])
+    return max([0, *(entry.before - issued for entry in entries if entry.subject == subject)])

@@ -66,7 +66,9 @@ class HostCertificates:
         The stores in one folder belong to one service.
         """
         folder = path.rpartition("/")[0]
-        owners = (it.owner for base, it in self.stores.items() if base.rpartition("/")[0] == folder)
+        owners = (
+            store.owner for base, store in self.stores.items() if base.rpartition("/")[0] == folder
+        )
         return next(owners, "") or self.owner
 
     def list_service_stores(self, unit: str = "") -> list[str]:

@@ -100,7 +100,9 @@ def update_anchor_and_mark_host(
     )
     if has_anchor and state.is_executing:
         _record_issuers(certificates, may_add=convert)
-    folders = [PurePosixPath(it).parent for it in certificates.stores if it not in certificates.pem]
+    folders = [
+        PurePosixPath(base).parent for base in certificates.stores if base not in certificates.pem
+    ]
     if recorded or not has_anchor or not folders:
         host.noop("nothing to record about the CA directory")
         return
@@ -112,13 +114,13 @@ def update_anchor_and_mark_host(
 def _record_issuers(certificates: HostCertificates, may_add: bool) -> None:
     """List the CAs of an ``issuers`` file at its first use, and later drop those that it loses."""
     anchor = trusted_issuers.locate_anchor(certificates)
-    seen, now = get_keystores_at_run_start(certificates).stores, get_renewal_reference_time()
+    observed, now = get_keystores_at_run_start(certificates).stores, get_renewal_reference_time()
     for base, store in certificates.stores.items():
         if not store.issuers:
             continue
         try:
             cas = trusted_issuers.read_issuers_in_use(store.issuers, now)
-            trusted_issuers.require_listed(certificates, base, cas, seen[base].trusted)
+            trusted_issuers.require_listed(certificates, base, cas, observed[base].trusted)
             listed = trusted_issuers.read_listed(anchor, store.issuers)
             entries = trusted_issuers.describe_issuers(store.issuers, cas)
             if listed == entries.keys() or not (listed or may_add):

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from cryptography import x509
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import external_ca, trust_anchor
@@ -66,7 +67,7 @@ def reject_unlisted(
 ) -> None:
     """Raise TrustError for CAs whose digest is not *known*. If none is, this is the first use."""
     entries = describe_issuers(file, cas)
-    if known and (unlisted := [text for it, text in entries.items() if it not in known]):
+    if known and (unlisted := [text for entry, text in entries.items() if entry not in known]):
         raise TrustError(
             f"{anchor} does not list {abbreviate(unlisted)}: find out who changed that file, and "
             f"restore it from Git. If the change is yours, run `{SIGN}`"
@@ -89,11 +90,12 @@ def require_listed(
         reject_unlisted(anchor, file, cas, known)
 
 
+@accepts_former_args(seen="observed")
 def require_listed_issuers(
-    certificates: HostCertificates, seen: Mapping[str, ObservedStore], now: datetime.datetime
+    certificates: HostCertificates, observed: Mapping[str, ObservedStore], now: datetime.datetime
 ) -> None:
     """Raise OperatorError if a listener of the host would trust a CA that nobody has accepted."""
     for base, store in certificates.stores.items():
         if store.issuers:
             cas = read_issuers_in_use(store.issuers, now)
-            require_listed(certificates, base, cas, seen[base].trusted)
+            require_listed(certificates, base, cas, observed[base].trusted)

@@ -70,7 +70,7 @@ def _decode_bech32(text: str, prefix: str) -> bytes:
     if not match or text not in (text.lower(), text.upper()):
         return b""
     digits = [_BECH32_ALPHABET.index(letter) for letter in match[1]]
-    expanded = [ord(it) >> 5 for it in prefix] + [0] + [ord(it) & 31 for it in prefix]
+    expanded = [ord(char) >> 5 for char in prefix] + [0] + [ord(char) & 31 for char in prefix]
     checksum = 1
     for digit in expanded + digits:
         top, checksum = checksum >> 25, (checksum & 0x1FFFFFF) << 5 ^ digit

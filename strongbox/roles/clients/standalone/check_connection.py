@@ -668,9 +668,9 @@ def send_authenticated_request(
     """
     try:
         with open_tls_connection(server, using) as secure:
-            talk = partial(_exchange_or_raise_alert, secure)
-            authenticate_client(talk, settings)
-            return talk(frame)
+            send = partial(_exchange_or_raise_alert, secure)
+            authenticate_client(send, settings)
+            return send(frame)
     except ssl.SSLCertVerificationError as error:
         what = (
             "its certificate is not signed by a CA in "

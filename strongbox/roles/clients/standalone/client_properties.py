@@ -103,7 +103,7 @@ def _drop_free_text(name: str, value: str) -> str:
     """Return a value without the inside of its passwords and paths, which may hold anything."""
 
     def ends(text: str) -> str:
-        return "".join(it for it in text[:1] + text[-1:] if it not in _TYPOGRAPHIC_QUOTES)
+        return "".join(char for char in text[:1] + text[-1:] if char not in _TYPOGRAPHIC_QUOTES)
 
     if name.endswith("sasl.jaas.config"):
         return re.sub(r'"((?:\\.|[^"\\])*)"', lambda quoted: ends(quoted[1]), value)
@@ -126,7 +126,9 @@ def _add_librdkafka_names(java: Mapping[str, str]) -> dict[str, str]:
     """
     if any(name.startswith(_SPRING) for name in java):
         servers = java.get("spring.kafka.bootstrap-servers", "")
-        java = {name.replace(_SPRING, ""): it.replace("${:$}", "$") for name, it in java.items()}
+        java = {
+            name.replace(_SPRING, ""): value.replace("${:$}", "$") for name, value in java.items()
+        }
         java.setdefault("bootstrap.servers", servers)
     # Kafka trims spaces and control characters around a value.
     settings = {name: value.strip("".join(map(chr, range(33)))) for name, value in java.items()}

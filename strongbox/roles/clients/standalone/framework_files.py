@@ -54,7 +54,9 @@ def _list_imports(path: Path, data: bytes) -> list[str]:
         values = _YAML_LOCATION.findall(data.decode("utf-8", "replace"))
     else:
         properties = _parse_or_empty(data)
-        values = [it for name, it in properties.items() if name.startswith("spring.config.import")]
+        values = [
+            value for name, value in properties.items() if name.startswith("spring.config.import")
+        ]
     return [location for value in values for location in value.split(",")]
 
 

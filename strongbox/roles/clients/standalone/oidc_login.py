@@ -65,14 +65,14 @@ class UserLoginSession:
     def __init__(self, bundle: Path) -> None:
         text = (bundle / "librdkafka.properties").read_text()
         self.settings = parse_librdkafka_properties(text)
-        wanted = parse_token_requirements(text)
-        if not wanted:
+        requirements = parse_token_requirements(text)
+        if not requirements:
             raise ClientSetupError(
                 f"{bundle} is not a bundle for user login",
                 "ask the cluster's operator for the bundle of an OIDC listener with `people`",
             )
-        self.text, self.wanted = text, wanted
-        self.issuer, audience, self.claim, _ = wanted
+        self.text, self.wanted = text, requirements
+        self.issuer, audience, self.claim, _ = requirements
         self.client = self.settings["sasl.oauthbearer.client.id"]
         ca_location = self.settings.get("https.ca.location", "probe")
         self.authorities = "" if ca_location == "probe" else str(bundle / Path(ca_location).name)
@@ -227,17 +227,17 @@ def start_redirect_and_token_server(
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            came = dict(parse_qsl(urlsplit(self.path).query))
-            if "state" in came and not login.tokens:
-                login.came = came
+            redirect_query = dict(parse_qsl(urlsplit(self.path).query))
+            if "state" in redirect_query and not login.tokens:
+                login.came = redirect_query
                 login.back.set()
             self.answer(200, "text/plain", b"Go back to your shell. This page can be closed.")
 
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers.get("Content-Length", 0)))
             own = base64.b64encode(f"{login.client}:{password}".encode()).decode()
-            said = self.headers.get("Authorization", "")
-            if not hmac.compare_digest(said.encode(), f"Basic {own}".encode()):
+            authorization = self.headers.get("Authorization", "")
+            if not hmac.compare_digest(authorization.encode(), f"Basic {own}".encode()):
                 self.answer(401, "application/json", b'{"error": "invalid_client"}')
                 return
             try:
@@ -245,8 +245,10 @@ def start_redirect_and_token_server(
                     200, "application/json", json.dumps(login.current_token_response()).encode()
                 )
             except ClientSetupError as problem:
-                said = json.dumps({"error": "invalid_grant", "error_description": problem.args[0]})
-                self.answer(400, "application/json", said.encode())
+                response_text = json.dumps(
+                    {"error": "invalid_grant", "error_description": problem.args[0]}
+                )
+                self.answer(400, "application/json", response_text.encode())
 
         def answer(self, status: int, kind: str, body: bytes) -> None:
             self.send_response(status)

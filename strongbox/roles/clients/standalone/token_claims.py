@@ -107,14 +107,14 @@ def _check_token_validity_period(claims: Mapping[str, Any]) -> None:
         )
 
 
-def _matches_claim_value(said: object, value: str) -> bool:
+def _matches_claim_value(claim: object, value: str) -> bool:
     """Return whether a claim equals *value*, or is an e-mail address in it if *value* is an
     ``@domain``.
     """
-    if said == value:
+    if claim == value:
         return True
     address = rf"[a-z0-9][a-z0-9._+'-]{{0,63}}{re.escape(value)}"
-    return value[0] == "@" and bool(re.fullmatch(address, str(said), re.ASCII | re.IGNORECASE))
+    return value[0] == "@" and bool(re.fullmatch(address, str(claim), re.ASCII | re.IGNORECASE))
 
 
 def check_scopes_and_required_claims(claims: Mapping[str, Any], properties: str) -> None:
@@ -127,11 +127,13 @@ def check_scopes_and_required_claims(claims: Mapping[str, Any], properties: str)
             what = f"its tokens lack the scope {scope}, which brokers require"
             raise ClientSetupError(what, f"{_ASK_ADMINISTRATOR} to grant it")
     for name, value in _parse_required_claims_comment(properties).items():
-        wanted = value and re.sub(r"\{([^{}]+)\}", lambda at: str(claims.get(at[1], at[0])), value)
-        if claims.get(name) != wanted:
+        expected = value and re.sub(
+            r"\{([^{}]+)\}", lambda at: str(claims.get(at[1], at[0])), value
+        )
+        if claims.get(name) != expected:
             has = f"{name} = {claims[name]}" if name in claims else f"no {name}"
             raise ClientSetupError(
-                f"its tokens have {has}, but brokers expect {wanted or 'none'} in an "
+                f"its tokens have {has}, but brokers expect {expected or 'none'} in an "
                 "application's token",
                 f"{_ASK_OPERATOR} to check `application_proof` of the listener's provider",
             )

@@ -181,7 +181,11 @@ def fetch_dynamic_settings(ask: Transport, broker: str) -> tuple[DynamicSetting,
     """Return the cluster-wide defaults, also those that the broker overrides, and its own."""
     defaults = fetch_configs(ask, BROKER, "")
     return (
-        *(DynamicSetting(it.name, it.value, False) for it in defaults if it.source in DYNAMIC),
+        *(
+            DynamicSetting(default.name, default.value, False)
+            for default in defaults
+            if default.source in DYNAMIC
+        ),
         *fetch_own_dynamic_settings(broker, ask),
     )
 

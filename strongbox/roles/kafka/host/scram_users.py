@@ -189,7 +189,7 @@ def apply_credentials(
         raise CallError(refusal)
     for part in batch_without_repeated_users([*diff.to_set, *diff.to_remove]):
         new = {slot: wanted[slot] for slot in part if slot in wanted}
-        send_credential_changes(target.connection, [it for it in part if it not in new], new)
+        send_credential_changes(target.connection, [slot for slot in part if slot not in new], new)
     for _ in poll(_SETTLES_S, _PAUSE_S):
         if compare_credentials(target, wanted) == ScramDiff([], []):
             return

@@ -34,8 +34,10 @@ class CertificateUse:
 
 def parse_certificate_uses(text: str) -> list[CertificateUse]:
     return [
-        CertificateUse(it[1], it[2], it[3], it[4], it[5], *map(int, it.groups()[5:]))
-        for it in filter(None, map(_LINE.fullmatch, text.split("\n")[:-1]))
+        CertificateUse(
+            match[1], match[2], match[3], match[4], match[5], *map(int, match.groups()[5:])
+        )
+        for match in filter(None, map(_LINE.fullmatch, text.split("\n")[:-1]))
     ]
 
 

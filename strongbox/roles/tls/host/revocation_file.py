@@ -106,9 +106,12 @@ def parse_revocation_entry(line: str) -> RevocationEntry | None:
 def index_crl_lines(lines: Iterable[str]) -> dict[str, tuple[CrlSummary, str]]:
     """Return the summary and text of each ``crl`` line, by ``LISTENER CA_ID``."""
     return {
-        it[1]: (CrlSummary(int(it[2]), int(it[3]), int(it[4]), _sha256(it[0].encode())), it[0])
-        for it in filter(None, map(_CRL.fullmatch, lines))
-        if len(it[6]) % int(it[5]) == 0
+        match[1]: (
+            CrlSummary(int(match[2]), int(match[3]), int(match[4]), _sha256(match[0].encode())),
+            match[0],
+        )
+        for match in filter(None, map(_CRL.fullmatch, lines))
+        if len(match[6]) % int(match[5]) == 0
     }
 
 
@@ -169,7 +172,9 @@ def _read(path: Path) -> tuple[bytes, list[str], dict[str, tuple[CrlSummary, str
 
 
 def _render(entries: Iterable[str], crls: dict[str, tuple[CrlSummary, str]]) -> bytes:
-    return "\n".join([*sorted({*entries}), *(crls[it][1] for it in sorted(crls)), "end\n"]).encode()
+    return "\n".join(
+        [*sorted({*entries}), *(crls[key][1] for key in sorted(crls)), "end\n"]
+    ).encode()
 
 
 def _sha256(content: bytes) -> str:

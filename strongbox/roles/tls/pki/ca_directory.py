@@ -128,18 +128,22 @@ class CaDirectory:
             ).authenticate(self.keyring, trusted)
             entries |= {f"lost {ca.id}" for ca in manifest.lost_key_generations}
             if manifest.signed:
-                entries |= {it for it in manifest.signed.entries if it.startswith("output ")}
+                entries |= {
+                    entry for entry in manifest.signed.entries if entry.startswith("output ")
+                }
             else:
                 unproven |= manifest.external_root_and_writer_entries
         return TrustAnchor(self.anchor_path, frozenset(entries), tuple(unproven.values()))
 
     def count_manifests(self) -> int:
         folder, names = self.cas.folder, self.cas.generations
-        return sum(signed_directory_manifest.manifest_path(folder, it).exists() for it in names)
+        return sum(signed_directory_manifest.manifest_path(folder, name).exists() for name in names)
 
     def list_lost_key_ids(self) -> set[str]:
         if anchor := trust_anchor.read_anchor(self.anchor_path):
-            return {it.removeprefix("lost ") for it in anchor.entries if it.startswith("lost ")}
+            return {
+                entry.removeprefix("lost ") for entry in anchor.entries if entry.startswith("lost ")
+            }
         read = signed_directory_manifest.read_ca_manifest
         manifests = (read(self.cas, name, self.now) for name in self.cas.generations)
         return {ca.id for manifest in manifests for ca in manifest.lost_key_generations}
@@ -219,4 +223,7 @@ def _find_newest_commit_with(anchor: Path) -> str:
     ask, folder = partial(git.run_git, root, "--literal-pathspecs"), anchor.resolve()
     options = ("--full-history", "--date-order", "--ignore-missing")  # HEAD may have no commit
     commits = ask("rev-list", *options, "HEAD", "--", folder).decode().split()
-    return next((it for it in commits if ask("ls-tree", it, folder / trust_anchor.MAIN_FILE)), "")
+    return next(
+        (commit for commit in commits if ask("ls-tree", commit, folder / trust_anchor.MAIN_FILE)),
+        "",
+    )

@@ -38,9 +38,12 @@ class CertifiedHost:
 
 
 def load_certified_host(anchor: Path, hostname: str) -> CertifiedHost:
-    lines = [it.partition(" ") for it in trust_anchor.read_list(anchor, KIND, hostname)]
+    lines = [line.partition(" ") for line in trust_anchor.read_list(anchor, KIND, hostname)]
     return CertifiedHost(
-        *({value for word, _, value in lines if word == it.name} for it in fields(CertifiedHost))
+        *(
+            {value for word, _, value in lines if word == field.name}
+            for field in fields(CertifiedHost)
+        )
     )
 
 

@@ -133,7 +133,7 @@ def _unwrap(data: bytes, depth: int = 0) -> tuple[list[str], list[bytes]]:
             bare.append(decoded)
         elif depth < _MAX_WRAPPINGS:
             inner_texts, inner_bare = _unwrap(decoded, depth + 1)
-            texts += [it for it in inner_texts if "-----BEGIN" in it]
+            texts += [inner_text for inner_text in inner_texts if "-----BEGIN" in inner_text]
             bare += inner_bare
     return texts, bare
 

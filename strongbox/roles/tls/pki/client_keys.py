@@ -56,7 +56,9 @@ class CertifiedKey:
         return cls(record.principal, spki_sha256(certificate), serial, issued, expires, subject)
 
     def is_revoked(self, entries: Iterable[RevocationEntry | None]) -> bool:
-        return any(it and it.revokes(self.subject, self.serial, self.issued) for it in entries)
+        return any(
+            entry and entry.revokes(self.subject, self.serial, self.issued) for entry in entries
+        )
 
 
 @dataclass(frozen=True)
@@ -80,8 +82,11 @@ class ClientKeys:
     def add_own_key(self, record: ClientIdentity) -> None:
         """List a certificate for a CSR, before anyone gets it."""
         trust_anchor.write_list(self.anchor, _OWN, record.bundle_name, ["yes"])
-        it = CertifiedKey.from_record(record)
-        line = f"{it.key} {it.serial} {it.issued} {it.expires} {it.subject}"
+        certified = CertifiedKey.from_record(record)
+        line = (
+            f"{certified.key} {certified.serial} {certified.issued} {certified.expires} "
+            f"{certified.subject}"
+        )
         self._extend(_CERTIFIED, record.principal, {line})
 
     def allow_generated_key(self, bundle_name: str) -> None:
@@ -95,21 +100,27 @@ class ClientKeys:
                 *issued_client_certs.load_issued_cert_records(self.folder),
                 *issued_client_certs.load_superseded_certificates(self.folder, now),
             )
-            found |= {CertifiedKey.from_record(it) for it in records if it.has_certificate}
+            found |= {
+                CertifiedKey.from_record(record) for record in records if record.has_certificate
+            }
         return sorted(found)
 
     def list_first_certifications(self) -> dict[str, datetime.date]:
         """Return the day on which each key from a CSR was first certified."""
-        newest_first = sorted(self._read_certified(), key=lambda it: -it.issued)
+        newest_first = sorted(self._read_certified(), key=lambda certified: -certified.issued)
         return {
-            it.key: datetime.datetime.fromtimestamp(it.issued, datetime.UTC).date()
-            for it in newest_first
+            certified.key: datetime.datetime.fromtimestamp(certified.issued, datetime.UTC).date()
+            for certified in newest_first
         }
 
     def revoke_by_name(self, principal: str) -> None:
         """List all of a principal's keys as revoked."""
         certified = self.list_certified(datetime.datetime.now(datetime.UTC))
-        self._extend(_REVOKED, principal, {it.key for it in certified if it.principal == principal})
+        self._extend(
+            _REVOKED,
+            principal,
+            {record.key for record in certified if record.principal == principal},
+        )
 
     def revoke_by_entries(
         self,
@@ -124,15 +135,21 @@ class ClientKeys:
         :return: whether it has any, and a line for each valid certificate with one of these keys.
         """
         certified = self.list_certified(now)
-        keys = {it.key for it in certified if it.principal == principal and it.is_revoked(entries)}
+        keys = {
+            record.key
+            for record in certified
+            if record.principal == principal and record.is_revoked(entries)
+        }
         if not dry:
             self._extend(_REVOKED, principal, keys)
         return bool(keys), [
-            f"certificate {it.serial} of {it.principal} has the key of a revoked one, and stays "
-            "valid: if it is in use, renew it with a CSR for a new key. Then run "
-            f"`strongbox revoke -i INVENTORY {it.principal} --serial 0x{it.serial}`"
-            for it in certified
-            if it.key in keys and it.expires >= now.timestamp() and not it.is_revoked(entries)
+            f"certificate {record.serial} of {record.principal} has the key of a revoked one, "
+            "and stays valid: if it is in use, renew it with a CSR for a new key. Then run "
+            f"`strongbox revoke -i INVENTORY {record.principal} --serial 0x{record.serial}`"
+            for record in certified
+            if record.key in keys
+            and record.expires >= now.timestamp()
+            and not record.is_revoked(entries)
         ]
 
     def find_revoked_owner(self, key: str, blocked: Collection[str], now: datetime.datetime) -> str:
@@ -145,9 +162,9 @@ class ClientKeys:
                 return principal
         # Revocations by earlier releases, and those that were merged from the hosts.
         entries = list_known_revocations(self.folder)
-        for it in self.list_certified(now):
-            if it.key == key and (it.principal in blocked or it.is_revoked(entries)):
-                return it.principal
+        for record in self.list_certified(now):
+            if record.key == key and (record.principal in blocked or record.is_revoked(entries)):
+                return record.principal
         return ""
 
     def _extend(self, kind: str, principal: str, lines: set[str]) -> None:
@@ -157,7 +174,9 @@ class ClientKeys:
     def _read_certified(self) -> Iterator[CertifiedKey]:
         for principal in trust_anchor.list_subjects(self.anchor, _CERTIFIED):
             for line in trust_anchor.read_list(self.anchor, _CERTIFIED, principal):
-                if not (it := _LINE.fullmatch(line)):
+                if not (match := _LINE.fullmatch(line)):
                     file = trust_anchor.locate_list(self.anchor, _CERTIFIED, principal)
                     raise TrustError(f"{file} is damaged: restore it from Git")
-                yield CertifiedKey(principal, it[1], it[2], int(it[3]), int(it[4]), it[5])
+                yield CertifiedKey(
+                    principal, match[1], match[2], int(match[3]), int(match[4]), match[5]
+                )

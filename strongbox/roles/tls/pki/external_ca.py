@@ -178,10 +178,10 @@ class ExternalCaExchange:
         """
         cas, cert_path = (*self.roots, *chain[1:]), [chain[0]]
         while (last := cert_path[-1]) not in self.roots:
-            named = [it for it in cas if it.subject == last.issuer and it not in cert_path]
+            named = [ca for ca in cas if ca.subject == last.issuer and ca not in cert_path]
             if not named:
                 break
-            signers = [it for it in named if not is_signed_by_another_key(last, it)]
+            signers = [ca for ca in named if not is_signed_by_another_key(last, ca)]
             cert_path.append((signers or named)[0])
         return tuple(cert_path)
 

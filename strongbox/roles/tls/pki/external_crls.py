@@ -138,7 +138,7 @@ def verify_listener_crls(
     :param complete_urls: the distribution points that are declared not to be partitions.
     """
     found = [_Crl(file, crl) for file in files for crl in _read_crls(file)]
-    found.sort(key=lambda it: it.rank, reverse=True)
+    found.sort(key=lambda crl: crl.rank, reverse=True)
 
     # 1. Group the CRLs by the CA that has signed them.
     by_ca: dict[str, list[_Crl]] = {}
@@ -221,16 +221,18 @@ def _require_crl_of_each_ca(
     now: datetime.datetime,
 ) -> None:
     # Brokers check nothing on a listener without any CRL, so expired CAs then need one too.
-    for ca in [it for it in cas if now <= it.not_valid_after_utc or not keys]:
+    for ca in [ca for ca in cas if now <= ca.not_valid_after_utc or not keys]:
         if format_crl_key(listener, ca) in keys:
             continue
         lack = f"{listener} has no CRL of {_describe_ca(ca, cas)}"
-        if renewed := [it for it in surplus if it.crl.issuer == ca.subject]:
+        if renewed := [crl for crl in surplus if crl.crl.issuer == ca.subject]:
             raise CrlError(
                 f"{lack}, as {_describe_surplus(renewed[0], cas)}: if the CA was renewed, add its "
                 "new certificate there, and name a CRL of each key in 'crl'"
             )
-        if any(it.subject == ca.subject and format_crl_key(listener, it) in keys for it in cas):
+        if any(
+            other.subject == ca.subject and format_crl_key(listener, other) in keys for other in cas
+        ):
             raise CrlError(
                 f"{lack}, only of that CA's other key: add the last CRL that this key signed to "
                 "'crl', even if it is stale, or remove the certificate from 'issuers' if no "
@@ -264,8 +266,8 @@ def _select_base_and_delta(items: Sequence[_Crl]) -> tuple[_Crl, _Crl | None]:
 
     :param items: those of one CA, the newest first.
     """
-    base = next((it for it in items if it.base_number is None), None)
-    delta = next((it for it in items if it.base_number is not None), None)
+    base = next((crl for crl in items if crl.base_number is None), None)
+    delta = next((crl for crl in items if crl.base_number is not None), None)
     if not base:
         raise CrlError(
             f"{items[0].file} is a delta CRL without its base: add the CA's complete CRL to 'crl' "
@@ -348,8 +350,8 @@ def _format_line(
         "crl",
         key,
         base64.b64encode(ca.subject.public_bytes()).decode(),
-        max(it.this_update for it in parts),
-        max(it.number for it in parts),
+        max(part.this_update for part in parts),
+        max(part.number for part in parts),
         due,
         width,
         "".join(sorted(serial.rjust(width, "0") for serial in serials)),
@@ -504,7 +506,7 @@ def _describe_surplus(item: _Crl, cas: Sequence[x509.Certificate]) -> str:
 
 def _describe_ca(ca: x509.Certificate, cas: Sequence[x509.Certificate]) -> str:
     name = ca.subject.rfc4514_string()
-    has_namesake = any(it.subject == ca.subject and it != ca for it in cas)
+    has_namesake = any(other.subject == ca.subject and other != ca for other in cas)
     return f"{name} (serial {ca.serial_number:x})" if has_namesake else name
 
 
@@ -526,14 +528,17 @@ def _find_issuer_key_id(signed: x509.Certificate | x509.CertificateRevocationLis
 def _find_extension(
     signed: x509.Certificate | x509.CertificateRevocationList, kind: type[_E]
 ) -> _E | None:
-    return next((it.value for it in signed.extensions if isinstance(it.value, kind)), None)
+    return next(
+        (extension.value for extension in signed.extensions if isinstance(extension.value, kind)),
+        None,
+    )
 
 
 def _list_urls(names: Sequence[x509.GeneralName]) -> list[str]:
     """Return the URLs among some names, with those for HTTP first."""
-    urls = (it.value for it in names if isinstance(it, x509.UniformResourceIdentifier))
+    urls = (name.value for name in names if isinstance(name, x509.UniformResourceIdentifier))
     return sorted(urls, key=lambda url: not url.startswith("http"))
 
 
 def _join_files(items: Sequence[_Crl]) -> str:
-    return " with ".join(dict.fromkeys(str(it.file) for it in items))
+    return " with ".join(dict.fromkeys(str(crl.file) for crl in items))

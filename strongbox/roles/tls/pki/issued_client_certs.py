@@ -190,15 +190,15 @@ def save_issued_cert_record(folder: Path, identity: ClientIdentity) -> None:
     """Write the record of a client's newest certificate. The previous one is kept as superseded."""
     path = _issued_cert_record_path(folder, identity.name, identity.operator, identity.listener)
     path.parent.mkdir(mode=0o755, exist_ok=True)
-    told, local = identity.told, _local_out_path(path)
-    if told.out.startswith("/"):
+    recorded, local = identity.told, _local_out_path(path)
+    if recorded.out.startswith("/"):
         local.parent.mkdir(mode=0o755, exist_ok=True)
         atomic_write.write_atomically(local.with_name(".gitignore"), b"*\n", 0o644)
-        atomic_write.write_atomically(local, f"out: {told.out}\n".encode(), 0o644)
-        told = replace(told, out="")
+        atomic_write.write_atomically(local, f"out: {recorded.out}\n".encode(), 0o644)
+        recorded = replace(recorded, out="")
     else:
         local.unlink(missing_ok=True)
-    options = "".join(f"{name}: {value}\n" for name, value in vars(told).items() if value)
+    options = "".join(f"{name}: {value}\n" for name, value in vars(recorded).items() if value)
     certificates = keystores.encode_pem_certificates((identity.certificate, *identity.trusts))
     _supersede_record(folder, path, identity.certificate)
     atomic_write.write_atomically(path, options.encode() + certificates, 0o644)
@@ -256,11 +256,18 @@ def load_superseded_certificates(folder: Path, now: datetime.datetime) -> list[C
 
     They include those of forgotten clients. Their `trusts` and `told` are empty.
     """
-    current = {it.certificate for it in load_issued_cert_records(folder)}
+    current = {record.certificate for record in load_issued_cert_records(folder)}
     kept = _read_records(_find_superseded_files(folder))
     return sorted(
-        (it for it in kept if it.certificate not in current and not it.is_expired(now)),
-        key=lambda it: (it.certificate.not_valid_before_utc, it.certificate.not_valid_after_utc),
+        (
+            record
+            for record in kept
+            if record.certificate not in current and not record.is_expired(now)
+        ),
+        key=lambda record: (
+            record.certificate.not_valid_before_utc,
+            record.certificate.not_valid_after_utc,
+        ),
     )
 
 
@@ -324,7 +331,9 @@ def delete_issued_cert_records(
 def load_issued_cert_records(folder: Path) -> Sequence[ClientIdentity]:
     _reject_linked_folders(folder)
     paths = sorted((folder / FOLDER).glob("[!.]*.pem"))
-    return [*_read_records((it, match) for it in paths if (match := _FILE.fullmatch(it.name)))]
+    return [
+        *_read_records((path, match) for path in paths if (match := _FILE.fullmatch(path.name)))
+    ]
 
 
 @contextmanager
@@ -426,8 +435,14 @@ def load_certs_issued_to_principal(
     """
     _reject_linked_folders(folder)
     name = principal.partition("@")[0]
-    files = (_FILE.fullmatch(it) for it in _list_names(folder / FOLDER) if name in it)
-    own = _read_records((folder / FOLDER / it[0], it) for it in files if it and it[2] == name)
+    files = (
+        _FILE.fullmatch(file_name)
+        for file_name in _list_names(folder / FOLDER)
+        if name in file_name
+    )
+    own = _read_records(
+        (folder / FOLDER / file[0], file) for file in files if file and file[2] == name
+    )
     records = [identity for identity in own if identity.principal == principal]
     records = records or [get_client_by_principal(load_issued_cert_records(folder), principal)]
     matching = [identity for identity in records if listener in (None, identity.listener)]

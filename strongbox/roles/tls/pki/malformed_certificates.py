@@ -77,7 +77,7 @@ def _format_address(value: bytes) -> str:
     half = len(value) // 2
     parts = (value[:half], value[half:]) if len(value) in (8, 32) else (value,)
     return "IP:" + "/".join(
-        str(ipaddress.ip_address(it)) if len(it) in (4, 16) else it.hex(":") for it in parts
+        str(ipaddress.ip_address(part)) if len(part) in (4, 16) else part.hex(":") for part in parts
     )
 
 

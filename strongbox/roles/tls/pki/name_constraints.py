@@ -23,7 +23,7 @@ _SYNTAX: dict[type, str] = {
     x509.RFC822Name: rf"([\w.+-]+@|\.)?{_DOMAIN}",
     x509.UniformResourceIdentifier: rf"(?![\d.]+$)\.?{_DOMAIN}",
 }
-ALL_ADDRESSES = [x509.IPAddress(ipaddress.ip_network(it)) for it in ("0.0.0.0/0", "::/0")]
+ALL_ADDRESSES = [x509.IPAddress(ipaddress.ip_network(network)) for network in ("0.0.0.0/0", "::/0")]
 ANY_DOMAIN, _ANY_SUBJECT = x509.DNSName(""), x509.DirectoryName(x509.Name([]))
 
 
@@ -31,22 +31,26 @@ def propose_name_constraints(
     specs: Iterable[LeafSpec], more: Iterable[x509.GeneralName] = ()
 ) -> x509.NameConstraints:
     """Permit the servers' SANs, and further hosts in their domains and subnets."""
-    wanted = {*more}
+    desired = {*more}
     for spec in specs:
         for name in spec.subject_alt_names:
             if isinstance(name, x509.IPAddress):
                 network = (str(name.value), _PREFIX_LENGTHS[name.value.version])
-                wanted.add(x509.IPAddress(ipaddress.ip_network(network, strict=False)))
+                desired.add(x509.IPAddress(ipaddress.ip_network(network, strict=False)))
             # Other names, such as a load balancer's, may be in a domain of someone else.
             elif name.value == spec.common_name and name.value.count(".") > 1:
-                wanted.add(x509.DNSName(name.value.partition(".")[2].lower()))
+                desired.add(x509.DNSName(name.value.partition(".")[2].lower()))
             else:
-                wanted.add(x509.DNSName(name.value.lower()))
-    permitted = [it for it in wanted if not any(_is_within(it, other) for other in wanted - {it})]
+                desired.add(x509.DNSName(name.value.lower()))
+    permitted = [
+        subtree
+        for subtree in desired
+        if not any(_is_within(subtree, other) for other in desired - {subtree})
+    ]
     # A type of name that is not mentioned would be unrestricted.
-    if not any(isinstance(it, x509.DNSName) for it in permitted):
+    if not any(isinstance(subtree, x509.DNSName) for subtree in permitted):
         permitted.append(x509.DNSName("invalid"))
-    has_addresses = any(isinstance(it, x509.IPAddress) for it in permitted)
+    has_addresses = any(isinstance(subtree, x509.IPAddress) for subtree in permitted)
     return x509.NameConstraints(
         sorted(permitted, key=format_name), None if has_addresses else ALL_ADDRESSES
     )
@@ -60,8 +64,10 @@ def add_subject_constraints(
     Java ignores a CA's extended key usage, so only this makes it refuse those clients. The servers'
     units are not listed as permitted: below another constrained CA, Java would keep only the first.
     """
-    servers = [x509.DirectoryName(it.subject) for it in specs]
-    clients = [it for it in _list_client_subtrees(own) if not is_within_any(it, servers)]
+    servers = [x509.DirectoryName(spec.subject) for spec in specs]
+    clients = [
+        subtree for subtree in _list_client_subtrees(own) if not is_within_any(subtree, servers)
+    ]
     return x509.NameConstraints(
         [*(constraints.permitted_subtrees or ()), _get_cluster_subtree(own)],
         [*(constraints.excluded_subtrees or ()), *clients] or None,
@@ -84,7 +90,7 @@ def _list_client_subtrees(own: x509.Certificate) -> list[x509.DirectoryName]:
         profiles.audit_forwarder_cert_spec,
     )
     specs = [profile(cluster, "any") for profile in with_any_name]
-    subtrees = {it: x509.Name(it.subject.rdns[:-1]) for it in specs}
+    subtrees = {spec: x509.Name(spec.subject.rdns[:-1]) for spec in specs}
     # These share their unit with servers.
     for spec in (profiles.prometheus(cluster), profiles.zookeeper_client_cert_spec(cluster)):
         subtrees[spec] = spec.subject
@@ -101,19 +107,23 @@ def list_permitted_names(chain: Sequence[x509.Certificate]) -> list[x509.General
     names: list[x509.GeneralName] = [ANY_DOMAIN, *ALL_ADDRESSES, _ANY_SUBJECT]
     for constraints in filter(None, map(get_name_constraints, chain)):
         permitted = constraints.permitted_subtrees or ()
-        narrower = [it for it in permitted if is_within_any(it, names)]
-        kept = [it for it in names if _is_allowed(it, constraints)]
+        narrower = [subtree for subtree in permitted if is_within_any(subtree, names)]
+        kept = [name for name in names if _is_allowed(name, constraints)]
         names = [*dict.fromkeys((*kept, *narrower))]
     excluded = list_excluded_names(chain)
-    return [it for it in names if not is_within_any(it, excluded)]
+    return [name for name in names if not is_within_any(name, excluded)]
 
 
 def list_excluded_names(chain: Sequence[x509.Certificate]) -> list[x509.GeneralName]:
     """Return the domains, networks and subjects that any of these CAs excludes."""
     constraints = filter(None, map(get_name_constraints, chain))
-    names = dict.fromkeys(it for item in constraints for it in item.excluded_subtrees or ())
+    names = dict.fromkeys(
+        subtree for item in constraints for subtree in item.excluded_subtrees or ()
+    )
     return [
-        it for it in names if isinstance(it, x509.DNSName | x509.IPAddress | x509.DirectoryName)
+        name
+        for name in names
+        if isinstance(name, x509.DNSName | x509.IPAddress | x509.DirectoryName)
     ]
 
 
@@ -123,21 +133,21 @@ def list_permitted_clients(
     """Return the subtrees of the CA *own*'s clients that these CAs permit, in whole or in part."""
     permitted, excluded = list_permitted_names(chain), list_excluded_names(chain)
     return [
-        it
-        for it in _list_client_subtrees(own)
-        if any(_is_within(it, other) or _is_within(other, it) for other in permitted)
-        and not is_within_any(it, excluded)
+        subtree
+        for subtree in _list_client_subtrees(own)
+        if any(_is_within(subtree, other) or _is_within(other, subtree) for other in permitted)
+        and not is_within_any(subtree, excluded)
     ]
 
 
 def has_foreign_subjects(own: x509.Certificate, names: Iterable[x509.GeneralName]) -> bool:
     """Whether the names include subjects outside the cluster of the CA *own*."""
-    subjects = (it for it in names if isinstance(it, x509.DirectoryName))
-    return not all(_is_within(it, _get_cluster_subtree(own)) for it in subjects)
+    subjects = (name for name in names if isinstance(name, x509.DirectoryName))
+    return not all(_is_within(subject, _get_cluster_subtree(own)) for subject in subjects)
 
 
 def is_within_any(name: x509.GeneralName, subtrees: Iterable[x509.GeneralName]) -> bool:
-    return any(_is_within(name, it) for it in subtrees)
+    return any(_is_within(name, subtree) for subtree in subtrees)
 
 
 def get_name_constraints(ca: x509.Certificate) -> x509.NameConstraints | None:
@@ -156,20 +166,25 @@ def list_subtrees(ca: x509.Certificate) -> list[x509.GeneralName]:
 def list_malformed_constraints(ca: x509.Certificate) -> list[str]:
     """Return the constraints that are not in the syntax of RFC 5280."""
     return [
-        it.value
-        for it in list_subtrees(ca)
-        if type(it) in _SYNTAX and not re.fullmatch(_SYNTAX[type(it)], it.value, re.ASCII)
+        subtree.value
+        for subtree in list_subtrees(ca)
+        if type(subtree) in _SYNTAX
+        and not re.fullmatch(_SYNTAX[type(subtree)], subtree.value, re.ASCII)
     ]
 
 
 def describe_forbidden_names(chain: Sequence[x509.Certificate], specs: Iterable[LeafSpec]) -> str:
     """Say which names of these certificates a CA in the chain forbids; empty if none does."""
     names = [
-        it for spec in specs for it in (*spec.subject_alt_names, x509.DirectoryName(spec.subject))
+        name
+        for spec in specs
+        for name in (*spec.subject_alt_names, x509.DirectoryName(spec.subject))
     ]
     for ca in chain:
         constraints = get_name_constraints(ca)
-        if forbidden := [it for it in names if constraints and not _is_allowed(it, constraints)]:
+        if forbidden := [
+            name for name in names if constraints and not _is_allowed(name, constraints)
+        ]:
             return escape_unprintable(
                 f"the name constraints of {ca.subject.rfc4514_string()} do not permit "
                 f"{abbreviate([*dict.fromkeys(map(format_name, forbidden))])}"
@@ -188,13 +203,18 @@ def format_name(name: x509.GeneralName) -> str:
 
 def normalize_subject(name: x509.Name) -> list[set[tuple[x509.ObjectIdentifier, str]]]:
     """Return a name as OpenSSL and Java compare it: without case, spacing and string types."""
-    return [{(it.oid, " ".join(str(it.value).lower().split())) for it in rdn} for rdn in name.rdns]
+    return [
+        {(attribute.oid, " ".join(str(attribute.value).lower().split())) for attribute in rdn}
+        for rdn in name.rdns
+    ]
 
 
 def _is_allowed(name: x509.GeneralName, constraints: x509.NameConstraints) -> bool:
     if is_within_any(name, constraints.excluded_subtrees or ()):
         return False
-    permitted = [it for it in constraints.permitted_subtrees or () if type(it) is type(name)]
+    permitted = [
+        subtree for subtree in constraints.permitted_subtrees or () if type(subtree) is type(name)
+    ]
     return not permitted or is_within_any(name, permitted)
 
 

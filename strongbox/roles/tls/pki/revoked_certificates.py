@@ -69,7 +69,7 @@ def load_revoked_certificates(folder: Path) -> dict[int, RevocationEntry | None]
 def list_known_revocations(folder: Path) -> set[RevocationEntry]:
     """Return the valid entries of the list, and those from `remember_revocations`."""
     lists = map(load_revoked_certificates, (folder, folder / _LOCAL))
-    return {entry for it in lists for entry in it.values() if entry}
+    return {entry for entries in lists for entry in entries.values() if entry}
 
 
 def remember_revocations(folder: Path, entries: Iterable[RevocationEntry]) -> None:
@@ -81,7 +81,9 @@ def remember_revocations(folder: Path, entries: Iterable[RevocationEntry]) -> No
     try:
         local.mkdir(mode=0o755, exist_ok=True)
         atomic_write.write_atomically(local / ".gitignore", b"*\n", 0o644)
-        text = "".join(sorted(f"{it}\n" for it in {*entries, *list_known_revocations(folder)}))
+        text = "".join(
+            sorted(f"{entry}\n" for entry in {*entries, *list_known_revocations(folder)})
+        )
         atomic_write.write_atomically(local / FILE, text.encode(), 0o644)
     except OSError as error:
         raise RevokedCertificatesError(

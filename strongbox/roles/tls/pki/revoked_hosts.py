@@ -26,9 +26,11 @@ def list_own_subjects(cluster: str, hostname: str) -> list[str]:
 
 def select_whole_hosts(cluster: str, subjects: Collection[str]) -> set[str]:
     """Return the hosts of which all own subjects are among *subjects*."""
-    names = {it.partition(",")[0].removeprefix("CN=") for it in subjects}
+    names = {subject.partition(",")[0].removeprefix("CN=") for subject in subjects}
     return {
-        name for name in names if all(it in subjects for it in list_own_subjects(cluster, name))
+        name
+        for name in names
+        if all(subject in subjects for subject in list_own_subjects(cluster, name))
     }
 
 

@@ -143,8 +143,8 @@ class CaManifest:
             if item in self.trusted_generations or not entry.startswith(_TRUSTED)
         }
         lost = {
-            _make_lost_key_entry(it): f"the loss of the key of {it.id}"
-            for it in self.lost_key_generations
+            _make_lost_key_entry(ca): f"the loss of the key of {ca.id}"
+            for ca in self.lost_key_generations
         }
         return own | lost | self.external_root_and_writer_entries
 

@@ -92,20 +92,20 @@ class TrustAnchor:
     conflicting: frozenset[str] = frozenset()
 
     def describe_unlisted(self, entries: Entries) -> list[str]:
-        return list(dict.fromkeys(entries[it] for it in entries if it not in self.entries))
+        return list(dict.fromkeys(entries[entry] for entry in entries if entry not in self.entries))
 
     def list_writer_keys(self, writer: str) -> list[str]:
         prefix = f"writer {writer} "
-        return [it.removeprefix(prefix) for it in self.entries if it.startswith(prefix)]
+        return [entry.removeprefix(prefix) for entry in self.entries if entry.startswith(prefix)]
 
     def list_writer_key_dates(self, writer: str) -> dict[str, str]:
         """Return the day on which each of a writer's keys was created, by the key's ID."""
         prefix = f"date {writer} "
-        dated = (it.removeprefix(prefix) for it in self.entries if it.startswith(prefix))
-        return {key_id: day for key_id, _, day in (it.partition(" ") for it in dated)}
+        dated = (entry.removeprefix(prefix) for entry in self.entries if entry.startswith(prefix))
+        return {key_id: day for key_id, _, day in (entry.partition(" ") for entry in dated)}
 
     def require_listed(self, entries: Entries) -> None:
-        of_cas = {it: entries[it] for it in entries if it.startswith(_CA_KINDS)}
+        of_cas = {entry: entries[entry] for entry in entries if entry.startswith(_CA_KINDS)}
         if unlisted := self.describe_unlisted(of_cas):  # `ca sign` never adds these
             raise TrustError(
                 f"{self.path} does not list {abbreviate(unlisted)}, so the CA directory and this "

@@ -39,7 +39,7 @@ def is_csr_changed(path: Path, request: bytes, trust_dir: str | None) -> bool:
 
 def require_own_ca_requests(folder: Path, cas: ClusterCas) -> None:
     """Raise TrustError for a CSR in *folder* that none of the authenticated CAs has signed."""
-    keys = [it.public_key() for it in cas.all_certificates()]
+    keys = [ca.public_key() for ca in cas.all_certificates()]
     for path in sorted(folder.glob("[!.]*.csr")):
         try:
             request = x509.load_pem_x509_csr(path.read_bytes())

@@ -25,10 +25,19 @@ _COMPLETE = ("complete", _RECORDS)
 
 def _hash_record(identity: ClientIdentity) -> str:
     """Return a record's digest. The output folder has its own entry, as it differs by clone."""
-    told = identity.told
-    certificates = [certificate_fingerprint(it) for it in (identity.certificate, *identity.trusts)]
-    options = [told.location, told.days, told.compression, told.mechanism, told.delivery]
-    options += [told.key] if told.key else []
+    recorded = identity.told
+    certificates = [
+        certificate_fingerprint(certificate)
+        for certificate in (identity.certificate, *identity.trusts)
+    ]
+    options = [
+        recorded.location,
+        recorded.days,
+        recorded.compression,
+        recorded.mechanism,
+        recorded.delivery,
+    ]
+    options += [recorded.key] if recorded.key else []
     return hashlib.sha256(json.dumps([certificates, options]).encode()).hexdigest()
 
 
@@ -69,15 +78,15 @@ class TrustedRecords:
     def list_missing(self) -> list[str]:
         """Return the listed bundles whose record is gone."""
         present = issued_client_certs.load_issued_cert_records(self.folder)
-        return sorted(self.list_bundle_names() - {it.bundle_name for it in present})
+        return sorted(self.list_bundle_names() - {entry.bundle_name for entry in present})
 
     def describe_changes(self) -> list[str]:
         """Return a line for each record that was added, changed or deleted behind the anchor."""
         issued = self.folder / issued_client_certs.FOLDER
         lines = [
-            f"the record of {it.bundle_name} in {issued} {problem}: {trust_anchor.REMEDY}"
-            for it in issued_client_certs.load_issued_cert_records(self.folder)
-            if (problem := self.find_problem(it))
+            f"the record of {record.bundle_name} in {issued} {problem}: {trust_anchor.REMEDY}"
+            for record in issued_client_certs.load_issued_cert_records(self.folder)
+            if (problem := self.find_problem(record))
         ]
         return lines + [
             f"{self.anchor} lists a record of {name}, which {issued} no longer has: "

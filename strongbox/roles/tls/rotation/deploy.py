@@ -16,6 +16,7 @@ from functools import partial
 from pyinfra import host, logger, state
 from pyinfra.api.exceptions import PyinfraError
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import is_folder_outdated
@@ -109,8 +110,9 @@ class RotationPlan:
         return self.writes[step].__contains__
 
 
+@accepts_former_args(fleet="rotation")
 def leave_out_unrenewable_hosts(
-    fleet: RotationHosts,
+    rotation: RotationHosts,
     removed: Collection[str],
     barred: Mapping[str, str] | None = None,
     drained: Collection[str] = (),
@@ -122,27 +124,29 @@ def leave_out_unrenewable_hosts(
     :param barred: the hosts that must get no certificate, each with the reason.
     :param drained: the hosts that are being removed. Leaving them out is no failure.
     """
-    _try_host(_require_renewable, fleet, host.name)  # hosts do this in parallel
+    _try_host(_require_renewable, rotation, host.name)  # hosts do this in parallel
     return once_per_run(
         "renewable hosts",
-        lambda: _select_renewable(_leave_out_drained(fleet, drained), removed, barred or {}),
+        lambda: _select_renewable(_leave_out_drained(rotation, drained), removed, barred or {}),
     )
 
 
-def _leave_out_drained(fleet: RotationHosts, drained: Collection[str]) -> RotationHosts:
-    if not drained or _is_rotating_any_ca(fleet):  # a new CA needs every host
-        return fleet
-    hosts = {name: it for name, it in fleet.hosts.items() if name not in drained}
-    absent = {**fleet.absent, **{name: fleet.hosts[name] for name in drained}}
-    return replace(fleet, hosts=hosts, absent=absent)
+def _leave_out_drained(rotation: RotationHosts, drained: Collection[str]) -> RotationHosts:
+    if not drained or _is_rotating_any_ca(rotation):  # a new CA needs every host
+        return rotation
+    hosts = {
+        name: certificates for name, certificates in rotation.hosts.items() if name not in drained
+    }
+    absent = {**rotation.absent, **{name: rotation.hosts[name] for name in drained}}
+    return replace(rotation, hosts=hosts, absent=absent)
 
 
 def _try_host(
-    check: Callable[[RotationHosts, str], object], fleet: RotationHosts, name: str
+    check: Callable[[RotationHosts, str], object], rotation: RotationHosts, name: str
 ) -> str:
     """Return the problem that *check* finds with a host; empty if there is none."""
     try:
-        check(fleet, name)
+        check(rotation, name)
     except _HostRefusalError as error:
         return error.problem
     except (OperatorError, PyinfraError) as error:
@@ -151,87 +155,98 @@ def _try_host(
 
 
 def _select_renewable(
-    fleet: RotationHosts, removed: Collection[str], barred: Mapping[str, str]
+    rotation: RotationHosts, removed: Collection[str], barred: Mapping[str, str]
 ) -> RotationHosts:
     problems = {}
-    for name in fleet.hosts:
-        if text := _try_host(_read_stores, fleet, name):
+    for name in rotation.hosts:
+        if text := _try_host(_read_stores, rotation, name):
             problems[name] = text
     # If half the clocks differ, this machine's may be wrong. A new CA needs every host.
-    stops_all = 2 * len(problems) >= len(fleet.hosts) or _is_rotating_any_ca(fleet)
+    stops_all = 2 * len(problems) >= len(rotation.hosts) or _is_rotating_any_ca(rotation)
     stores = dict[StoreRef, str]()
     if removed or is_folder_outdated():
-        for name in fleet.hosts.keys() - problems:
+        for name in rotation.hosts.keys() - problems:
             with suppress(OperatorError, PyinfraError):  # the whole host is left out below
-                stores |= _describe_unrenewable_stores(fleet, name, removed)
-        fleet = replace(fleet, untouched=frozenset(stores))
-    revoked = {**_describe_removed_hosts(fleet, removed), **barred}
+                stores |= _describe_unrenewable_stores(rotation, name, removed)
+        rotation = replace(rotation, untouched=frozenset(stores))
+    revoked = {**_describe_removed_hosts(rotation, removed), **barred}
     problems |= revoked
-    for name in sorted(fleet.hosts.keys() - problems):
-        if text := _try_host(_require_renewable, fleet, name):
+    for name in sorted(rotation.hosts.keys() - problems):
+        if text := _try_host(_require_renewable, rotation, name):
             # Planning checks the others. An outdated CA directory must stop all hosts.
-            require_ca_dir_matches_host(fleet.hosts[name], _read_stores(fleet, name))
+            require_ca_dir_matches_host(rotation.hosts[name], _read_stores(rotation, name))
             problems[name] = text
-    hosts = {name: it for name, it in fleet.hosts.items() if name not in problems}
+    hosts = {
+        name: certificates for name, certificates in rotation.hosts.items() if name not in problems
+    }
     if stops_all or not hosts:
-        if revoked.keys() & fleet.hosts.keys():
+        if revoked.keys() & rotation.hosts.keys():
             raise CertificateError("\n".join(problems.values()))
-        return fleet  # planning refuses it for any other problem
+        return rotation  # planning refuses it for any other problem
     of_stores = (text for (name, _), text in stores.items() if name in hosts)
     for text in sorted([*problems.values(), *of_stores]):
         fail_at_end(f"not renewed: {text}")
-    absent = {**fleet.absent, **{name: it for name, it in fleet.hosts.items() if name in problems}}
-    return replace(fleet, hosts=hosts, absent=absent)
+    absent = {
+        **rotation.absent,
+        **{name: certificates for name, certificates in rotation.hosts.items() if name in problems},
+    }
+    return replace(rotation, hosts=hosts, absent=absent)
 
 
 def _describe_unrenewable_stores(
-    fleet: RotationHosts, name: str, removed: Collection[str]
+    rotation: RotationHosts, name: str, removed: Collection[str]
 ) -> dict[StoreRef, str]:
     """Return the stores of connectors and client listeners that were revoked, or that an outdated
     folder must leave alone, if the host's other stores can be reloaded regardless.
     """
     found = {}
-    for base, decision in get_cached_keystore_plan(fleet.hosts[name]).decisions.items():
-        spec = fleet.hosts[name].stores[base].spec
+    for base, decision in get_cached_keystore_plan(rotation.hosts[name]).decisions.items():
+        spec = rotation.hosts[name].stores[base].spec
         change = describe_change_beyond_renewal(decision) if is_folder_outdated() else ""
         if spec.subject.rfc4514_string() in removed:
             change = "it was revoked"
         if change and spec.authority is CaName.CLIENTS:
             found[name, base] = f"{name}: {base}: {change}: {_PULL}"
-    return found if found and fleet.service(name).has_current_keystores else {}
+    return found if found and rotation.service(name).has_current_keystores else {}
 
 
-def _omit_untouched(fleet: RotationHosts, name: str, plan: HostStorePlan) -> HostStorePlan:
-    kept = {base: it for base, it in plan.decisions.items() if (name, base) not in fleet.untouched}
+def _omit_untouched(rotation: RotationHosts, name: str, plan: HostStorePlan) -> HostStorePlan:
+    kept = {
+        base: decision
+        for base, decision in plan.decisions.items()
+        if (name, base) not in rotation.untouched
+    }
     return replace(plan, decisions=kept)
 
 
-def _plan_stores(fleet: RotationHosts, name: str, seen: ObservedHostStores) -> HostStorePlan:
-    plan = plan_host_keystore_actions(fleet.hosts[name], seen, fleet.renew_if_issued_before_by_ca())
-    return _omit_untouched(fleet, name, plan)
+def _plan_stores(rotation: RotationHosts, name: str, observed: ObservedHostStores) -> HostStorePlan:
+    plan = plan_host_keystore_actions(
+        rotation.hosts[name], observed, rotation.renew_if_issued_before_by_ca()
+    )
+    return _omit_untouched(rotation, name, plan)
 
 
-def _read_stores(fleet: RotationHosts, name: str) -> Mapping[str, ObservedStore]:
-    return get_keystores_at_run_start(fleet.hosts[name]).stores
+def _read_stores(rotation: RotationHosts, name: str) -> Mapping[str, ObservedStore]:
+    return get_keystores_at_run_start(rotation.hosts[name]).stores
 
 
-def _describe_removed_hosts(fleet: RotationHosts, removed: Collection[str]) -> dict[str, str]:
+def _describe_removed_hosts(rotation: RotationHosts, removed: Collection[str]) -> dict[str, str]:
     """A revocation does not cover a certificate that is issued later."""
     return {
         name: f"{name}: {subject} was revoked, but this folder still declares it: run `git pull`"
-        for name, item in fleet.hosts.items()
+        for name, item in rotation.hosts.items()
         for base, store in item.stores.items()
-        if (name, base) not in fleet.untouched
+        if (name, base) not in rotation.untouched
         if (subject := store.spec.subject.rfc4514_string()) in removed
     }
 
 
-def _require_renewable(fleet: RotationHosts, name: str) -> None:
-    item = fleet.hosts[name]
+def _require_renewable(rotation: RotationHosts, name: str) -> None:
+    item = rotation.hosts[name]
     _require_installed_stores(name, item)
     reject_unusable_external_certs(item, get_cached_keystore_plan(item).decisions)
-    _require_only_renewal_if_outdated(fleet, item)
-    _require_reload_without_restart(fleet, name)
+    _require_only_renewal_if_outdated(rotation, item)
+    _require_reload_without_restart(rotation, name)
 
 
 def applies_settings(item: HostCertificates) -> bool:
@@ -240,8 +255,8 @@ def applies_settings(item: HostCertificates) -> bool:
     return any(map(describe_change_beyond_renewal, decisions.values()))
 
 
-def _require_only_renewal_if_outdated(fleet: RotationHosts, item: HostCertificates) -> None:
-    plan = _omit_untouched(fleet, item.name, get_cached_keystore_plan(item))
+def _require_only_renewal_if_outdated(rotation: RotationHosts, item: HostCertificates) -> None:
+    plan = _omit_untouched(rotation, item.name, get_cached_keystore_plan(item))
     for base, decision in plan.decisions.items():
         change = describe_change_beyond_renewal(decision) if is_folder_outdated() else ""
         if change:
@@ -250,24 +265,24 @@ def _require_only_renewal_if_outdated(fleet: RotationHosts, item: HostCertificat
             )
 
 
-def _check_outdated_folder(fleet: RotationHosts) -> None:
+def _check_outdated_folder(rotation: RotationHosts) -> None:
     """Refuse more than a renewal, and report a CA that the operator may have meant to distrust."""
-    if _is_rotating_any_ca(fleet):
+    if _is_rotating_any_ca(rotation):
         raise CertificateError(
             "a CA is being replaced, and this folder may lack hosts or clients that need the old "
             f"one: {_PULL}. Nothing was changed on any host"
         )
     now = get_renewal_reference_time()
-    for name, item in fleet.hosts.items():
-        _require_only_renewal_if_outdated(fleet, item)
-        for base, wanted in build_desired_stores(item, now).items():
-            extra = {*_read_stores(fleet, name)[base].trusted} - {*wanted.trusted}
+    for name, item in rotation.hosts.items():
+        _require_only_renewal_if_outdated(rotation, item)
+        for base, desired in build_desired_stores(item, now).items():
+            extra = {*_read_stores(rotation, name)[base].trusted} - {*desired.trusted}
             if any(now <= ca.not_valid_after_utc for ca in extra):
                 fail_at_end(f"{name}: {base} keeps trusting a CA that is not declared: {_PULL}")
 
 
-def _require_reload_without_restart(fleet: RotationHosts, name: str) -> None:
-    if fleet.needs_restart_to_load_keystores(name):
+def _require_reload_without_restart(rotation: RotationHosts, name: str) -> None:
+    if rotation.needs_restart_to_load_keystores(name):
         fix = "run deploys/site.py first, which does a rolling restart"
         raise _HostRefusalError(
             f"{name}: Kafka was started by an older strongbox release or with other settings, and "
@@ -275,53 +290,60 @@ def _require_reload_without_restart(fleet: RotationHosts, name: str) -> None:
         )
 
 
-def plan_cert_rotation(fleet: RotationHosts) -> RotationPlan:
+@accepts_former_args(fleet="rotation")
+def plan_cert_rotation(rotation: RotationHosts) -> RotationPlan:
     """Read all hosts' stores and return the rotation's plan. Print its changes, and whatever blocks
     it, once per run.
     """
     # All hosts read their own stores in parallel; then one of them combines the results.
-    get_cached_keystore_plan(fleet.hosts[host.name])
-    plan = once_per_run("rotation", lambda: _build_and_print_plan(fleet))
-    _require_reload_without_restart(fleet, host.name)
+    get_cached_keystore_plan(rotation.hosts[host.name])
+    plan = once_per_run("rotation", lambda: _build_and_print_plan(rotation))
+    _require_reload_without_restart(rotation, host.name)
     return plan
 
 
-def _build_and_print_plan(fleet: RotationHosts) -> RotationPlan:
+def _build_and_print_plan(rotation: RotationHosts) -> RotationPlan:
     """Check the rotation's preconditions, forecast and print its steps, and open the CA keys that
     it needs.
     """
-    authorities, issued = load_rotation_participants(fleet)
+    authorities, issued = load_rotation_participants(rotation)
     observed = {
-        name: get_cached_keystore_plan(item).seen.stores for name, item in fleet.hosts.items()
+        name: get_cached_keystore_plan(item).seen.stores for name, item in rotation.hosts.items()
     }
-    for name, item in fleet.hosts.items():
+    for name, item in rotation.hosts.items():
         require_ca_dir_matches_host(item, observed[name])
         _require_installed_stores(name, item)
     if is_folder_outdated():
-        _check_outdated_folder(fleet)
-    if fleet.absent and _is_rotating_any_ca(fleet):
-        _check_ca_rotation_can_skip_hosts(fleet)
-    decisions = _decide_for_each_store(fleet)
-    announces = frozenset(_select_cas_to_rotate(fleet, authorities))
-    confirmed = fleet.settings.siem_trusts
+        _check_outdated_folder(rotation)
+    if rotation.absent and _is_rotating_any_ca(rotation):
+        _check_ca_rotation_can_skip_hosts(rotation)
+    decisions = _decide_for_each_store(rotation)
+    announces = frozenset(_select_cas_to_rotate(rotation, authorities))
+    confirmed = rotation.settings.siem_trusts
     _validate_siem_trusted_ca_exists(confirmed, authorities)
-    uses = [use for it in fleet.hosts.values() for use in get_cached_keystore_plan(it).seen.uses]
+    uses = [
+        use
+        for certificates in rotation.hosts.values()
+        for use in get_cached_keystore_plan(certificates).seen.uses
+    ]
     ca_states = build_ca_rotation_states(
-        authorities, fleet.hosts, observed, issued, get_renewal_reference_time(), confirmed, uses
+        authorities, rotation.hosts, observed, issued, get_renewal_reference_time(), confirmed, uses
     )
     forecasts = _forecast_each_ca(ca_states, decisions, announces)
     plan_table.print_rotation_plan(
-        decisions, authorities, announces, forecasts, fleet.settings.recent_certs_skipped_note
+        decisions, authorities, announces, forecasts, rotation.settings.recent_certs_skipped_note
     )
-    operations._announce_unused_cas(list_unused_ca_generations(fleet))
+    operations._announce_unused_cas(list_unused_ca_generations(rotation))
     _warn_of_retirements(forecasts)
-    _open_ca_keys(fleet, authorities, announces, forecasts)
-    return _list_changed_hosts(fleet, decisions, announces, forecasts)
+    _open_ca_keys(rotation, authorities, announces, forecasts)
+    return _list_changed_hosts(rotation, decisions, announces, forecasts)
 
 
 def _warn_of_retirements(forecasts: Mapping[CaName, CaRotationForecast]) -> None:
     for name, forecast in forecasts.items():
-        for number, stage in (it for step in forecast.advances.values() for it in step.items()):
+        for number, stage in (
+            advance for step in forecast.advances.values() for advance in step.items()
+        ):
             if stage is RotationStage.RETIRED:
                 operations._announce_ca_retirement(name, number)
 
@@ -346,10 +368,10 @@ def _require_installed_stores(name: str, item: HostCertificates) -> None:
         )
 
 
-def _decide_for_each_store(fleet: RotationHosts) -> dict[StoreRef, StoreDecision]:
+def _decide_for_each_store(rotation: RotationHosts) -> dict[StoreRef, StoreDecision]:
     decisions: dict[StoreRef, StoreDecision] = {}
-    for name, item in fleet.hosts.items():
-        host_decisions = _plan_stores(fleet, name, get_cached_keystore_plan(item).seen).decisions
+    for name, item in rotation.hosts.items():
+        host_decisions = _plan_stores(rotation, name, get_cached_keystore_plan(item).seen).decisions
         reject_unusable_external_certs(item, host_decisions)
         decisions |= {(name, base): decision for base, decision in host_decisions.items()}
     return decisions
@@ -365,19 +387,19 @@ def _forecast_each_ca(
         place
         for place, decision in decisions.items()
         if decision.needs_immediate_reissue
-        or (decision.is_truststore_outdated and decision.wanted.trusts_external_cas)
+        or (decision.is_truststore_outdated and decision.desired.trusts_external_cas)
     }
     forecasts = {}
     for name, item in ca_states.items():
         decided = replace(
-            item, stores={at: it for at, it in item.stores.items() if at in decisions}
+            item, stores={at: store for at, store in item.stores.items() if at in decisions}
         )
         forecasts[name] = simulate_ca_rotation(decided, renew, name in announces, trust_updates)
     return forecasts
 
 
 def _open_ca_keys(
-    fleet: RotationHosts,
+    rotation: RotationHosts,
     authorities: ClusterCas,
     announces: frozenset[CaName],
     forecasts: Mapping[CaName, CaRotationForecast],
@@ -386,14 +408,14 @@ def _open_ca_keys(
     issuing = {
         name
         for name, item in forecasts.items()
-        if item.steps[RotationStep.ISSUE] and not fleet.first.settings.uses_external_ca(name)
+        if item.steps[RotationStep.ISSUE] and not rotation.first.settings.uses_external_ca(name)
     }
-    lost = _collect_lost_ca_key_ids(fleet, authorities)
-    preload_ca_private_keys(fleet.first, announces | issuing, lost=lost)
+    lost = _collect_lost_ca_key_ids(rotation, authorities)
+    preload_ca_private_keys(rotation.first, announces | issuing, lost=lost)
 
 
 def _list_changed_hosts(
-    fleet: RotationHosts,
+    rotation: RotationHosts,
     decisions: Mapping[StoreRef, StoreDecision],
     announces: frozenset[CaName],
     forecasts: Mapping[CaName, CaRotationForecast],
@@ -403,51 +425,55 @@ def _list_changed_hosts(
         places = {place for item in forecasts.values() for place in item.steps[step]}
         changes[step] = {name for name, _ in places}
         services[step] = {
-            (name, fleet.hosts[name].get_owner(base))
+            (name, rotation.hosts[name].get_owner(base))
             for name, base in places
-            if base not in fleet.hosts[name].pem
+            if base not in rotation.hosts[name].pem
         }
         writes[step] = {name for name, _ in services[step]}
     # Also count files with a wrong owner or mode, abandoned keys, and CSRs for an external CA.
     changes[RotationStep.TRUST] |= {
         name
-        for name, item in fleet.hosts.items()
+        for name, item in rotation.hosts.items()
         if find_wrong_store_permissions(get_cached_keystore_plan(item).seen, item.get_owner)
         or get_cached_keystore_plan(item).seen.list_abandoned_keys()
     }
-    changes[RotationStep.ISSUE] |= {name for (name, _), it in decisions.items() if it.request}
+    changes[RotationStep.ISSUE] |= {
+        name for (name, _), decision in decisions.items() if decision.request
+    }
     advances = {step for item in forecasts.values() for step in RotationStep if item.advances[step]}
     return RotationPlan(announces, changes, writes, services, advances)
 
 
-def _collect_lost_ca_key_ids(fleet: RotationHosts, authorities: ClusterCas) -> set[str]:
+def _collect_lost_ca_key_ids(rotation: RotationHosts, authorities: ClusterCas) -> set[str]:
     """Return the IDs of the CA generations, such as ``cluster-g2``, whose private keys the operator
     has declared lost, now or earlier.
     """
     known_ids = [
-        item.id for item in authorities.all_generations() if item.name in fleet.settings.authority
+        item.id
+        for item in authorities.all_generations()
+        if item.name in rotation.settings.authority
     ]
-    if unknown := [item for item in fleet.settings.lost_keys if item not in known_ids]:
+    if unknown := [item for item in rotation.settings.lost_keys if item not in known_ids]:
         raise CertificateError(
             f"rotate_lost_keys: {unknown[0]} is not among the CAs that this run rotates: choose "
             f"from {', '.join(known_ids)}. Nothing was changed on any host"
         )
-    return {*fleet.settings.lost_keys, *load_ca_directory(fleet.first).list_lost_key_ids()}
+    return {*rotation.settings.lost_keys, *load_ca_directory(rotation.first).list_lost_key_ids()}
 
 
-def _postpone_lost_key_renewals(fleet: RotationHosts, found: HostStorePlan) -> HostStorePlan:
+def _postpone_lost_key_renewals(rotation: RotationHosts, found: HostStorePlan) -> HostStorePlan:
     """Return the host's keystore plan without renewals from a CA whose private key is lost. The
     replacement CA issues them later.
     """
-    authorities = load_cas_and_clients(fleet)[0]
-    lost = _collect_lost_ca_key_ids(fleet, authorities)
+    authorities = load_cas_and_clients(rotation)[0]
+    lost = _collect_lost_ca_key_ids(rotation, authorities)
 
     def postpone_if_lost(item: StoreDecision) -> StoreDecision:
         issuer = authorities.get_newest_at_rotation_stage(
-            item.wanted.spec.authority, RotationStage.ISSUING
+            item.desired.spec.authority, RotationStage.ISSUING
         )
         return (
-            replace(item, issue=False) if issuer.id in lost and not item.wanted.external else item
+            replace(item, issue=False) if issuer.id in lost and not item.desired.external else item
         )
 
     return replace(
@@ -469,19 +495,19 @@ def _validate_siem_trusted_ca_exists(confirmed: str, authorities: ClusterCas) ->
         )
 
 
-def _check_ca_rotation_can_skip_hosts(fleet: RotationHosts) -> None:
+def _check_ca_rotation_can_skip_hosts(rotation: RotationHosts) -> None:
     """Raise CertificateError unless the operator has accepted that the skipped hosts miss a new CA,
     and their services are down.
     """
-    if not fleet.may_skip_in_ca_rotation:
+    if not rotation.may_skip_in_ca_rotation:
         raise CertificateError(
             "skip_hosts: replacing a CA needs all hosts, as one that returns without the new CA "
             "rejects renewed applications, or is rejected itself. Wait for it or, if a CA's key "
             "has leaked, accept that with --data "
-            f"rotate_without={','.join(fleet.absent)} (see `strongbox help certificate-rotation`). "
-            "Nothing was changed on any host"
+            f"rotate_without={','.join(rotation.absent)} "
+            "(see `strongbox help certificate-rotation`). Nothing was changed on any host"
         )
-    for name, item in fleet.absent.items():
+    for name, item in rotation.absent.items():
         if any(port.leaf for port in fetch_port_handshakes(item, asker=host.name).values()):
             raise CertificateError(
                 f"{name}: is skipped (rotate_without), but its service is running and might be "
@@ -490,21 +516,21 @@ def _check_ca_rotation_can_skip_hosts(fleet: RotationHosts) -> None:
             )
 
 
-def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequence[CaName]:
+def _select_cas_to_rotate(rotation: RotationHosts, authorities: ClusterCas) -> Sequence[CaName]:
     """Return the CAs that get a new generation in this run.
 
     A CA whose rotation is in progress or recent is left out with a warning, unless its key is lost.
     """
-    if fleet.settings.rotate is not CertRotationMode.CA:
+    if rotation.settings.rotate is not CertRotationMode.CA:
         return []
-    names = [name for name in fleet.settings.authority if name in authorities.generations]
-    if not names and not list_unused_ca_generations(fleet):
+    names = [name for name in rotation.settings.authority if name in authorities.generations]
+    if not names and not list_unused_ca_generations(rotation):
         raise CertificateError(
-            f"{fleet.settings.restore_former_keys_in_message('rotate_ca')}: {fleet.first.cluster} "
-            f"has no CA named {' or '.join(fleet.settings.authority)}: choose from "
-            f"{', '.join(authorities.generations)}"
+            f"{rotation.settings.restore_former_keys_in_message('rotate_ca')}: "
+            f"{rotation.first.cluster} has no CA named {' or '.join(rotation.settings.authority)}: "
+            f"choose from {', '.join(authorities.generations)}"
         )
-    recent_since = get_renewal_reference_time() - fleet.settings.min_rotation_age
+    recent_since = get_renewal_reference_time() - rotation.settings.min_rotation_age
     due = []
     for name in names:
         successor, newest = (
@@ -520,7 +546,7 @@ def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequ
                 "changed on any host"
             )
         issuing = authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
-        if {issuing.id, newest.id} & {*fleet.settings.lost_keys}:
+        if {issuing.id, newest.id} & {*rotation.settings.lost_keys}:
             due.append(name)
             continue
         if authorities.is_rotating(name):
@@ -536,56 +562,57 @@ def _select_cas_to_rotate(fleet: RotationHosts, authorities: ClusterCas) -> Sequ
     return due
 
 
-def run_create_cas_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
+@accepts_former_args(fleet="rotation", foreseen="plan")
+def run_create_cas_step(rotation: RotationHosts, plan: RotationPlan) -> None:
     """Create the keys and certificates of the replacement CAs, which nothing trusts yet. All hosts
     wait for this step.
     """
-    names = sorted(foreseen.announces)
-    update_trust_anchor(fleet.hosts[host.name], convert=bool(names))
+    names = sorted(plan.announces)
+    update_trust_anchor(rotation.hosts[host.name], convert=bool(names))
     run_once_on_operator_machine(
-        fleet,
+        rotation,
         "TLS: create new CAs",
         create_planned_cas,
         names,
-        is_change=lambda: bool(names or list_unused_ca_generations(fleet)),
+        is_change=lambda: bool(names or list_unused_ca_generations(rotation)),
     )
-    if fleet.renew_if_issued_before_by_ca() and not foreseen.changes[RotationStep.ISSUE]:
+    if rotation.renew_if_issued_before_by_ca() and not plan.changes[RotationStep.ISSUE]:
         add_next_step(
-            f"no key was replaced, as all are less than {fleet.settings.again_after_minutes} "
+            f"no key was replaced, as all are less than {rotation.settings.again_after_minutes} "
             "minutes old: to replace them anyway, add --data rotate_again_after_minutes=0"
         )
-    renews = bool(foreseen.changes[RotationStep.ISSUE])
-    if (fleet.absent or renews) and fleet.renew_if_issued_before_by_ca():
+    renews = bool(plan.changes[RotationStep.ISSUE])
+    if (rotation.absent or renews) and rotation.renew_if_issued_before_by_ca():
         record_missed_renewals(
             name="TLS: record the renewal for hosts that miss it",
-            missed=_plan_missed_renewals(fleet, renews),
-            skipped=[*fleet.absent],
+            missed=_plan_missed_renewals(rotation, renews),
+            skipped=[*rotation.absent],
         )
     barrier(name="wait for all hosts: CAs are created", label="CAs are created")
 
 
-def _plan_missed_renewals(fleet: RotationHosts, renews: bool) -> MissedRenewals:
+def _plan_missed_renewals(rotation: RotationHosts, renews: bool) -> MissedRenewals:
     """Return the hosts' new record of missed renewals; empty if this run only repeats a command
     that has written it.
 
     :param renews: whether the run renews a certificate of any other host.
     """
-    recorded = get_missed_renewals(fleet.first, get_renewal_reference_time())
+    recorded = get_missed_renewals(rotation.first, get_renewal_reference_time())
     new = {
         (item.hostname, ca): time
-        for item in fleet.absent.values()
-        for ca, time in fleet.renew_if_issued_before_by_ca().items()
+        for item in rotation.absent.values()
+        for ca, time in rotation.renew_if_issued_before_by_ca().items()
     }
     # The run may be interrupted before a host's turn. A certificate from an external CA can be
     # backdated to before this time, and would then be requested again and again.
     new |= {
         (item.hostname, ca): time
-        for item in fleet.hosts.values()
-        for ca, time in fleet.renew_if_issued_before_by_ca().items()
+        for item in rotation.hosts.values()
+        for ca, time in rotation.renew_if_issued_before_by_ca().items()
         if renews and not item.settings.uses_external_ca(ca)
     }
     is_repeated = not renews and all(
-        key in recorded and time - recorded[key] < fleet.settings.min_rotation_age
+        key in recorded and time - recorded[key] < rotation.settings.min_rotation_age
         for key, time in new.items()
     )
     if is_repeated:
@@ -593,41 +620,45 @@ def _plan_missed_renewals(fleet: RotationHosts, renews: bool) -> MissedRenewals:
     return {**recorded, **{key: max(time, recorded.get(key, time)) for key, time in new.items()}}
 
 
+@accepts_former_args(fleet="rotation", foreseen="plan")
 def run_update_truststores_step(
-    fleet: RotationHosts, foreseen: RotationPlan, step: RotationStep
+    rotation: RotationHosts, plan: RotationPlan, step: RotationStep
 ) -> None:
     """Add new CAs to this host's truststores and drop retired ones, then wait for all hosts."""
-    _write_stores_for_step(fleet, foreseen, step, f"truststores ({step})")
+    _write_stores_for_step(rotation, plan, step, f"truststores ({step})")
     barrier(
         name=f"wait for all hosts: truststores are written ({step})", label=f"truststores ({step})"
     )
 
 
-def run_issue_certificates_step(fleet: RotationHosts, foreseen: RotationPlan) -> None:
+@accepts_former_args(fleet="rotation", foreseen="plan")
+def run_issue_certificates_step(rotation: RotationHosts, plan: RotationPlan) -> None:
     """Write new keys and certificates to this host's keystores that need them."""
     _write_stores_for_step(
-        fleet, foreseen, RotationStep.ISSUE, f"keys and certificates of {host.name}"
+        rotation, plan, RotationStep.ISSUE, f"keys and certificates of {host.name}"
     )
 
 
 def _write_stores_for_step(
-    fleet: RotationHosts, foreseen: RotationPlan, step: RotationStep, what: str
+    rotation: RotationHosts, plan: RotationPlan, step: RotationStep, what: str
 ) -> None:
-    certificates = fleet.hosts[host.name]
+    certificates = rotation.hosts[host.name]
     write_key_and_trust_stores(
         name=f"TLS: {what}",
         certificates=certificates,
         read=lambda: _postpone_lost_key_renewals(
-            fleet, _plan_stores(fleet, certificates.name, fetch_keystores_uncached(certificates))
+            rotation,
+            _plan_stores(rotation, certificates.name, fetch_keystores_uncached(certificates)),
         ),
         only_trust=step is not RotationStep.ISSUE,
-        expects_change=host.name in foreseen.changes[step],
+        expects_change=host.name in plan.changes[step],
         continues_if_unsigned=True,
     )
 
 
+@accepts_former_args(fleet="rotation", foreseen="plan")
 def run_advance_ca_stages_step(
-    fleet: RotationHosts, after: RotationStep, foreseen: RotationPlan | None = None
+    rotation: RotationHosts, after: RotationStep, plan: RotationPlan | None = None
 ) -> None:
     """Advance each CA's rotation as far as the hosts allow, such as to issuing from the new CA or
     retiring the old one.
@@ -639,12 +670,14 @@ def run_advance_ca_stages_step(
 
     def is_change() -> bool:
         if not state.is_executing:  # the hosts do not show the earlier steps yet
-            return foreseen is not None and after in foreseen.advances
-        load = partial(load_rotation_participants, fleet)
-        return operations.can_advance_ca_rotation(fleet.hosts, load, fleet.settings.siem_trusts)
+            return plan is not None and after in plan.advances
+        load = partial(load_rotation_participants, rotation)
+        return operations.can_advance_ca_rotation(
+            rotation.hosts, load, rotation.settings.siem_trusts
+        )
 
     run_once_on_operator_machine(
-        fleet,
+        rotation,
         f"TLS: advance the CA rotation ({after})",
         advance_cas_and_update_anchor,
         is_change=is_change,
@@ -652,28 +685,30 @@ def run_advance_ca_stages_step(
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 
-def check_rotation_complete(fleet: RotationHosts) -> None:
+@accepts_former_args(fleet="rotation")
+def check_rotation_complete(rotation: RotationHosts) -> None:
     """Fail the run if the external signer left a CSR unsigned, or a client, host or the SIEM still
     needs an old CA.
     """
     fail_on_unsigned_csrs(
-        name="TLS: every certificate was signed", certificates=fleet.hosts[host.name]
+        name="TLS: every certificate was signed", certificates=rotation.hosts[host.name]
     )
     # Decided while the run is planned: by its end, a CA may have been replaced completely.
-    replaces = bool(fleet.absent) and _is_rotating_any_ca(fleet)
+    replaces = bool(rotation.absent) and _is_rotating_any_ca(rotation)
     run_once_on_operator_machine(
-        fleet, "TLS: check that nothing needs an old CA", check_old_cas_unused, replaces
+        rotation, "TLS: check that nothing needs an old CA", check_old_cas_unused, replaces
     )
 
 
-def _is_rotating_any_ca(fleet: RotationHosts) -> bool:
-    authorities, _ = load_cas_and_clients(fleet)
+def _is_rotating_any_ca(rotation: RotationHosts) -> bool:
+    authorities, _ = load_cas_and_clients(rotation)
     is_under_way = any(map(authorities.is_rotating, authorities.generations))
-    return is_under_way or fleet.settings.rotate is CertRotationMode.CA
+    return is_under_way or rotation.settings.rotate is CertRotationMode.CA
 
 
+@accepts_former_args(fleet="rotation")
 def run_once_on_operator_machine(
-    fleet: RotationHosts,
+    rotation: RotationHosts,
     name: str,
     work: Callable[..., None],
     *more: object,
@@ -684,49 +719,53 @@ def run_once_on_operator_machine(
     *work* receives the rotation's hosts, followed by *more*. See `run_on_operator_machine` for
     *is_change*.
     """
-    if host.name == min(fleet.hosts):
-        run_on_operator_machine(name=name, work=partial(work, fleet, *more), is_change=is_change)
+    if host.name == min(rotation.hosts):
+        run_on_operator_machine(name=name, work=partial(work, rotation, *more), is_change=is_change)
 
 
-def create_planned_cas(fleet: RotationHosts, names: Sequence[CaName]) -> None:
+@accepts_former_args(fleet="rotation")
+def create_planned_cas(rotation: RotationHosts, names: Sequence[CaName]) -> None:
     """Create a replacement for each named CA, and retire a CA that no host uses."""
-    operations.retire_unused_cas(list_unused_ca_generations(fleet), fleet.first.settings)
-    lost, trusted = fleet.settings.lost_keys, get_cas_trusted_by_hosts()
+    operations.retire_unused_cas(list_unused_ca_generations(rotation), rotation.first.settings)
+    lost, trusted = rotation.settings.lost_keys, get_cas_trusted_by_hosts()
     operations.create_successor_cas(
-        names, partial(load_cas_and_clients, fleet), fleet.first.settings, lost, trusted
+        names, partial(load_cas_and_clients, rotation), rotation.first.settings, lost, trusted
     )
 
 
-def recover_expired_cas(fleet: RotationHosts) -> None:
+@accepts_former_args(fleet="rotation")
+def recover_expired_cas(rotation: RotationHosts) -> None:
     """Replace every expired CA, and warn if the SIEM must be given the new ``cluster`` CA."""
-    operations.retire_unused_cas(list_unused_ca_generations(fleet), fleet.first.settings)
-    expired = load_cas_and_clients(fleet)[0].is_issuer_expired(
+    operations.retire_unused_cas(list_unused_ca_generations(rotation), rotation.first.settings)
+    expired = load_cas_and_clients(rotation)[0].is_issuer_expired(
         CaName.CLUSTER, get_renewal_reference_time()
     )
-    operations.replace_expired_cas(partial(load_cas_and_clients, fleet), fleet.first.settings)
-    if expired and forwards_to_siem(fleet.hosts):
-        path = load_cas_and_clients(fleet)[0].generations[CaName.CLUSTER][-1].path
+    operations.replace_expired_cas(partial(load_cas_and_clients, rotation), rotation.first.settings)
+    if expired and forwards_to_siem(rotation.hosts):
+        path = load_cas_and_clients(rotation)[0].generations[CaName.CLUSTER][-1].path
         add_next_step(f"make the SIEM (audit_siem) trust {path}: until then it rejects all hosts")
-    sync_anchor(fleet.first)
+    sync_anchor(rotation.first)
 
 
-def advance_cas_and_update_anchor(fleet: RotationHosts) -> None:
+@accepts_former_args(fleet="rotation")
+def advance_cas_and_update_anchor(rotation: RotationHosts) -> None:
     """Move each CA that is ready to its next rotation stage, and update the trust anchor."""
     operations.advance_ca_rotation_stages(
-        fleet.hosts,
-        partial(load_rotation_participants, fleet),
-        fleet.service,
-        fleet.settings.siem_trusts,
+        rotation.hosts,
+        partial(load_rotation_participants, rotation),
+        rotation.service,
+        rotation.settings.siem_trusts,
     )
-    sync_anchor(fleet.first)
+    sync_anchor(rotation.first)
 
 
-def check_old_cas_unused(fleet: RotationHosts, replaces: bool = False) -> None:
+@accepts_former_args(fleet="rotation")
+def check_old_cas_unused(rotation: RotationHosts, replaces: bool = False) -> None:
     """Fail if a host, a client or the SIEM still relies on a CA that is being replaced."""
     operations.report_rotation_blockers(
-        fleet.hosts,
-        partial(load_rotation_participants, fleet),
-        fleet.absent,
-        fleet.settings.siem_trusts,
+        rotation.hosts,
+        partial(load_rotation_participants, rotation),
+        rotation.absent,
+        rotation.settings.siem_trusts,
         replaces,
     )

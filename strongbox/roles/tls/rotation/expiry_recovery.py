@@ -12,6 +12,7 @@ from dataclasses import replace
 import click
 from pyinfra import host
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import barrier, once_per_run, warn_of_destructive_change
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.deploy import preload_ca_private_keys, require_ca_dir_matches_host
@@ -36,7 +37,8 @@ from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import update_trust_anchor
 
 
-def plan_expiry_recovery(fleet: RotationHosts, serves: Callable[[], bool]) -> None:
+@accepts_former_args(fleet="rotation")
+def plan_expiry_recovery(rotation: RotationHosts, serves: Callable[[], bool]) -> None:
     """Check that a recovery is needed, and print once what has expired and what will be done.
 
     :param serves: returns whether the cluster is still available; called only if no CA has expired.
@@ -44,13 +46,13 @@ def plan_expiry_recovery(fleet: RotationHosts, serves: Callable[[], bool]) -> No
         does not match the hosts. Nothing has been changed then.
     """
     # All hosts read their own stores in parallel; then one of them combines the results.
-    _get_cached_expired_cert_lines(host.name, fleet)
-    once_per_run("recovery", lambda: _check_and_print_recovery_plan(fleet, serves))
+    _get_cached_expired_cert_lines(host.name, rotation)
+    once_per_run("recovery", lambda: _check_and_print_recovery_plan(rotation, serves))
 
 
-def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bool]) -> None:
-    authorities, issued = load_cas_and_clients(fleet)
-    for item in fleet.hosts.values():
+def _check_and_print_recovery_plan(rotation: RotationHosts, serves: Callable[[], bool]) -> None:
+    authorities, issued = load_cas_and_clients(rotation)
+    for item in rotation.hosts.values():
         require_ca_dir_matches_host(item, get_keystores_at_run_start(item).stores)
     ca_names = authorities.generations.keys()
     expired = frozenset(
@@ -58,10 +60,10 @@ def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bo
         for name in ca_names
         if authorities.is_issuer_expired(name, get_renewal_reference_time())
     )
-    for item in fleet.hosts.values():
+    for item in rotation.hosts.values():
         _reject_forbidden_names(item, authorities)
     expired_lines = [
-        line for name in fleet.hosts for line in _get_cached_expired_cert_lines(name, fleet)
+        line for name in rotation.hosts for line in _get_cached_expired_cert_lines(name, rotation)
     ]
     if not expired and not expired_lines:
         raise CertificateError(
@@ -93,14 +95,14 @@ def _check_and_print_recovery_plan(fleet: RotationHosts, serves: Callable[[], bo
     click.echo("\n".join(["", *lines]), err=True)
     for name in sorted(expired):
         warn_of_destructive_change(f"this run replaces CA {name}")
-    _announce_unused_cas(list_unused_ca_generations(fleet))
-    preload_ca_private_keys(fleet.first, ca_names - expired)
+    _announce_unused_cas(list_unused_ca_generations(rotation))
+    preload_ca_private_keys(rotation.first, ca_names - expired)
 
 
 def _reject_forbidden_names(certificates: HostCertificates, cas: ClusterCas) -> None:
-    now, seen = get_renewal_reference_time(), get_keystores_at_run_start(certificates).stores
-    for base in filter(certificates.presents_ca_chain, seen):
-        spec = certificates.stores[base].spec.make_renewal_spec(seen[base].leaf_certificate)
+    now, observed = get_renewal_reference_time(), get_keystores_at_run_start(certificates).stores
+    for base in filter(certificates.presents_ca_chain, observed):
+        spec = certificates.stores[base].spec.make_renewal_spec(observed[base].leaf_certificate)
         if cas.is_issuer_expired(spec.authority, now):
             continue
         for ca in (
@@ -114,16 +116,16 @@ def _reject_forbidden_names(certificates: HostCertificates, cas: ClusterCas) -> 
                 )
 
 
-def _get_cached_expired_cert_lines(name: str, fleet: RotationHosts) -> list[str]:
-    return once_per_run(f"ended on {name}", lambda: list(_describe_expired_certs(name, fleet)))
+def _get_cached_expired_cert_lines(name: str, rotation: RotationHosts) -> list[str]:
+    return once_per_run(f"ended on {name}", lambda: list(_describe_expired_certs(name, rotation)))
 
 
-def _describe_expired_certs(name: str, fleet: RotationHosts) -> Iterator[str]:
+def _describe_expired_certs(name: str, rotation: RotationHosts) -> Iterator[str]:
     """Yield a line for each missing or expired certificate in a host's keystores or on its ports.
 
     A port can still present an expired one if a killed run did not restart the service.
     """
-    certificates = fleet.hosts[name]
+    certificates = rotation.hosts[name]
     for base, store in get_keystores_at_run_start(certificates).stores.items():
         if certificates.stores[base].pem:
             continue  # the cluster's availability does not depend on non-Java processes
@@ -137,13 +139,14 @@ def _describe_expired_certs(name: str, fleet: RotationHosts) -> Iterator[str]:
             yield f"{name}: port {port} presents an expired certificate"
 
 
-def replace_expired_cas_and_stores(fleet: RotationHosts) -> None:
+@accepts_former_args(fleet="rotation")
+def replace_expired_cas_and_stores(rotation: RotationHosts) -> None:
     """Replace expired CAs, then write this host's missing or invalid stores, and wait for all
     hosts.
     """
-    certificates = fleet.hosts[host.name]
+    certificates = rotation.hosts[host.name]
     update_trust_anchor(certificates)
-    run_once_on_operator_machine(fleet, "TLS: replace expired CAs", recover_expired_cas)
+    run_once_on_operator_machine(rotation, "TLS: replace expired CAs", recover_expired_cas)
     barrier(name="wait for all hosts: CAs are valid", label="CAs are valid")
     # Skip non-Java stores that deploys/site.py has not created yet: their folders do not exist.
     existing = get_keystores_at_run_start(certificates).stores

@@ -299,9 +299,9 @@ def _fetch_rotations_in_progress(
     names = [name for name in authorities.generations if authorities.is_rotating(name)]
     if not names:
         return {}
-    seen = {name: fetch_keystores_uncached(item) for name, item in hosts.items()}
-    observed = {name: item.stores for name, item in seen.items()}
-    uses = [use for item in seen.values() for use in item.uses]
+    reports = {name: fetch_keystores_uncached(item) for name, item in hosts.items()}
+    observed = {name: item.stores for name, item in reports.items()}
+    uses = [use for item in reports.values() for use in item.uses]
     states = build_ca_rotation_states(
         authorities, hosts, observed, issued, get_renewal_reference_time(), siem_trusts, uses
     )

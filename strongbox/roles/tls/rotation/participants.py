@@ -9,7 +9,10 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
+from strongbox.compat_support.former_argument_names import (
+    accepts_former_args,
+    accepts_former_fields,
+)
 from strongbox.engine.run_options import is_essential_run
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
@@ -101,29 +104,35 @@ class RotationHosts:
         )
 
 
-def _load_cas(fleet: RotationHosts) -> ClusterCas:
-    return cluster_cas.load_cluster_cas(fleet.first.settings.authority_dir, fleet.first.cluster)
+def _load_cas(rotation: RotationHosts) -> ClusterCas:
+    return cluster_cas.load_cluster_cas(
+        rotation.first.settings.authority_dir, rotation.first.cluster
+    )
 
 
-def list_unused_ca_generations(fleet: RotationHosts) -> list[CertificateAuthority]:
+@accepts_former_args(fleet="rotation")
+def list_unused_ca_generations(rotation: RotationHosts) -> list[CertificateAuthority]:
     """Return the generations of the ``zookeeper`` CA that remain to be retired after a migration to
     KRaft. The issuing ones come last, so that the CA directory is valid after each.
     """
     found = (
-        () if fleet.uses_zookeeper_ca else _load_cas(fleet).generations.get(CaName.ZOOKEEPER, ())
+        ()
+        if rotation.uses_zookeeper_ca
+        else _load_cas(rotation).generations.get(CaName.ZOOKEEPER, ())
     )
     active = (item for item in found if item.stage is not RotationStage.RETIRED)
     return sorted(active, key=lambda item: item.stage is RotationStage.ISSUING)
 
 
-def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
+@accepts_former_args(fleet="rotation")
+def load_cas_and_clients(rotation: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
     """Read the cluster's CAs and the records of issued client certificates from the CA directory.
 
     Clients named in ``rotate_cut_off`` are left out, so that the rotation does not wait for their
     renewal. So are revoked certificates, and a ``zookeeper`` CA that no host uses.
     """
-    authorities = _load_cas(fleet)
-    if not fleet.uses_zookeeper_ca:
+    authorities = _load_cas(rotation)
+    if not rotation.uses_zookeeper_ca:
         used = dict(authorities.generations)
         used.pop(CaName.ZOOKEEPER, None)
         authorities = replace(authorities, generations=used)
@@ -132,7 +141,7 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
     issued = issued_client_certs.load_issued_cert_records(authorities.folder)
     cut_off = {
         issued_client_certs.get_client_by_principal(issued, name).principal
-        for name in fleet.settings.cut_off
+        for name in rotation.settings.cut_off
     }
     issued = [item for item in issued if item.principal not in cut_off]
     with suppress(RevokedCertificatesError):  # the run reports it at its end
@@ -141,13 +150,16 @@ def load_cas_and_clients(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[Cli
     return authorities, issued
 
 
-def load_rotation_participants(fleet: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
+@accepts_former_args(fleet="rotation")
+def load_rotation_participants(
+    rotation: RotationHosts,
+) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
     """Like `load_cas_and_clients`, without the chains that ``rotate_without_chain`` gives up.
 
     The result only decides stages: a trust anchor written from it would lose those chains.
     """
-    authorities, issued = load_cas_and_clients(fleet)
-    if fleet.settings.without_chain:
+    authorities, issued = load_cas_and_clients(rotation)
+    if rotation.settings.without_chain:
         unchained = {
             name: tuple(replace(ca, chains={}) for ca in generations)
             for name, generations in authorities.generations.items()
@@ -156,10 +168,11 @@ def load_rotation_participants(fleet: RotationHosts) -> tuple[ClusterCas, Sequen
     return authorities, issued
 
 
+@accepts_former_args(seen="observed_stores")
 def build_ca_rotation_states(
     authorities: ClusterCas,
     hosts: Mapping[str, HostCertificates],
-    seen: Mapping[str, Mapping[str, ObservedStore]],
+    observed_stores: Mapping[str, Mapping[str, ObservedStore]],
     identities: Sequence[ClientIdentity],
     now: datetime.datetime,
     siem_trusts: str = "",
@@ -174,7 +187,7 @@ def build_ca_rotation_states(
     stores: dict[CaName, dict[StoreRef, RotationParticipant]] = {name: {} for name in CaName}
     for host, certificates in hosts.items():
         for base, store in certificates.stores.items():
-            name, observed = store.spec.authority, seen[host][base]
+            name, observed = store.spec.authority, observed_stores[host][base]
             member = _find_used_ca_generations(
                 observed.leaf_certificate, observed.trusted, authorities.generations[name]
             )
@@ -212,8 +225,10 @@ def _find_unswitched_clients(
 
     Its bundle is assumed to trust only the generation that issued it.
     """
-    principals = {it.certificate.subject.rfc4514_string(): it.principal for it in identities}
-    current = {f"{it.certificate.serial_number:x}" for it in identities}
+    principals = {
+        identity.certificate.subject.rfc4514_string(): identity.principal for identity in identities
+    }
+    current = {f"{identity.certificate.serial_number:x}" for identity in identities}
     return {
         f"{STILL_CONNECTED}{principals[use.subject]} from {use.address} (g{ca.generation})": (
             RotationParticipant(ca.generation, frozenset({ca.generation}), is_connection=True)
@@ -232,12 +247,14 @@ def _find_chained_generations(
 ) -> dict[str, RotationParticipant]:
     """Return the generations that chain to a company's root; empty if servers present no chain."""
     issuing = cas.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
-    if not issuing.chain or not any(it.settings.uses_ca_chain(name) for it in hosts.values()):
+    if not issuing.chain or not any(
+        certificates.settings.uses_ca_chain(name) for certificates in hosts.values()
+    ):
         return {}
     chained = frozenset(
         ca.generation
         for ca in cas.generations[name]
-        if ca.chain and all(now <= it.not_valid_after_utc for it in ca.chain)
+        if ca.chain and all(now <= link.not_valid_after_utc for link in ca.chain)
     )
     return {COMPANY_ROOT: RotationParticipant(EXTERNAL_GENERATION, chained)}
 
@@ -283,8 +300,9 @@ def _find_used_ca_generations(
     return RotationParticipant(issuers[0] if issuers else 0, frozenset(accepted))
 
 
+@accepts_former_args(fleet="rotation")
 def replaces_compromised_zookeeper_ca(
-    fleet: RotationHosts, announces: Collection[CaName], revoked: Iterable[RevocationEntry]
+    rotation: RotationHosts, announces: Collection[CaName], revoked: Iterable[RevocationEntry]
 ) -> bool:
     """Return whether this run replaces a ``zookeeper`` CA under which a host was revoked.
 
@@ -295,9 +313,9 @@ def replaces_compromised_zookeeper_ca(
     """
     # A host's revocation names its subject as a broker, whichever services it ran.
     entries = [entry for entry in revoked if ",OU=brokers," in entry.subject]
-    if not (entries and fleet.uses_zookeeper_ca):
+    if not (entries and rotation.uses_zookeeper_ca):
         return False
-    authorities, name = _load_cas(fleet), CaName.ZOOKEEPER
+    authorities, name = _load_cas(rotation), CaName.ZOOKEEPER
     if name not in announces and not authorities.is_rotating(name):
         return False
     since = min(

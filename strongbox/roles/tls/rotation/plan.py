@@ -20,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 
 StoreRef = tuple[str, str]
@@ -161,18 +162,19 @@ class CaRotationForecast:
     advances: Mapping[RotationStep, Mapping[int, RotationStage]] = field(default_factory=dict)
 
 
+@accepts_former_args(teach="forced_truststores")
 def simulate_ca_rotation(
     now: CaRotationState,
     renew: Collection[StoreRef],
     announce: bool,
-    teach: Set[StoreRef] = frozenset(),
+    forced_truststores: Set[StoreRef] = frozenset(),
 ) -> CaRotationForecast:
     """Simulate a rotation run for one CA without contacting a host: trust the new CA, issue
     certificates, drop the old CA.
 
     :param renew: keystores that get a new certificate regardless of their current issuer.
-    :param teach: truststores that the first step writes in any case, such as those whose external
-        CAs change.
+    :param forced_truststores: truststores that the first step writes in any case, such as
+        those whose external CAs change.
     """
     if announce:
         now = replace(now, stages={**now.stages, max(now.stages) + 1: RotationStage.ANNOUNCED})
@@ -197,7 +199,7 @@ def simulate_ca_rotation(
         now = replace(now, stores={**now.stores, **changed})
         advances[step] = dict(now.list_possible_stage_changes())
         now = replace(now, stages={**now.stages, **advances[step]})
-    steps[RotationStep.TRUST] |= now.stores.keys() & teach
+    steps[RotationStep.TRUST] |= now.stores.keys() & forced_truststores
     return CaRotationForecast(
         steps, trusted, issuer, tuple(now.clients_blocking_rotation()), advances
     )

@@ -53,11 +53,10 @@ def _format_planned_issuer_or_trust(
     step: RotationStep, name: CaName, forecast: CaRotationForecast, decision: StoreDecision
 ) -> str:
     if step is RotationStep.ISSUE:
-        return "external CA" if decision.wanted.external else f"{name} g{forecast.issuer}"
-    if decision.wanted.trusts_external_cas:
-        return (
-            f"trusts {', '.join(get_common_name(item.subject) for item in decision.wanted.trusted)}"
-        )
+        return "external CA" if decision.desired.external else f"{name} g{forecast.issuer}"
+    if decision.desired.trusts_external_cas:
+        names = (get_common_name(ca.subject) for ca in decision.desired.trusted)
+        return f"trusts {', '.join(names)}"
     trusted = ", ".join(f"g{number}" for number in sorted(forecast.trusted.get(step, ())))
     return f"trusts {name} {trusted}"
 
