@@ -15,11 +15,11 @@ from pyinfra.api.exceptions import OperationError
 
 from strongbox.compliance.check_types import CheckResult, bind_checks, define_check
 from strongbox.compliance.cryptoperiods import today_utc
-from strongbox.engine.file_plan import ManagedFile
+from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.engine.probes import ProbeError
 from strongbox.engine.run_options import get_run_options, is_on_command_line
-from strongbox.engine.settings import RoleSettings, Settings
+from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.evidence import canary_crash_proof, checks_lost_to_weak_settings, evaluate
@@ -47,7 +47,10 @@ from strongbox.roles.tls.keystore_planning import jitter_renew_fraction
 from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, external_ca
 from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.roles.tls.pki.keystores import encode_pem_certificates
+from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.volumes import scripts
+from strongbox.services.role import ServiceHostRole
+from strongbox.wiring._weaker_settings import find_weaker_settings
 from strongbox.wiring.host_context import HostContext, get_host_context
 from strongbox.wiring.known_gaps import find_risks
 from strongbox.wiring.role_checks import ROLE_CHECKS
@@ -97,8 +100,10 @@ def build_expected_hosts(
 def _find_audit_reset_problem(cluster: Cluster, uninspected: Collection[str]) -> str:
     """Return why the requested reset of audit checkpoints is refused; empty if it is not."""
     settings = [node.audit for node in cluster.nodes.values()]
-    given = {"audit_reset" for it in settings if it.reset}
-    given |= {"audit_reset_reason" for it in settings if it.reset_reason.strip()}
+    given = {"audit_reset" for role_settings in settings if role_settings.reset}
+    given |= {
+        "audit_reset_reason" for role_settings in settings if role_settings.reset_reason.strip()
+    }
     if not given:
         return ""
     if stored := [setting for setting in given if not is_on_command_line(setting)]:
@@ -173,13 +178,15 @@ def _load_ca_certificates(node: DeclaredHost) -> dict[str, Sequence[x509.Certifi
 def _build_expected_host(
     cluster: Cluster, node: DeclaredHost, issuers: dict[str, Sequence[x509.Certificate]]
 ) -> ExpectedHost:
-    host_site = get_host_context(cluster, node.name)
-    services = host_site.active_services
+    context = get_host_context(cluster, node.name)
+    services = context.active_services
     # Reports spell a setting as the cluster folder does, so the reports of a folder from an earlier
     # release keep their keys.
     weaker_lines = [
         *map(cluster.restore_former_keys_in_message, list_weaker_settings(node)),
-        *dict.fromkeys(line for it in services for line in _describe_takeover_risks(node.name, it)),
+        *dict.fromkeys(
+            line for service in services for line in _describe_takeover_risks(node.name, service)
+        ),
     ]
     weaker_lines += [
         f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records"
@@ -187,19 +194,20 @@ def _build_expected_host(
     ]
     if node.kafka and len(cluster.brokers) == node.kafka.default_replication_factor == 1:
         weaker_lines.append(f"kafka_default_replication_factor = 1: {NO_REDUNDANCY}")
-    metrics = host_site.get_role(MetricsHostRole).host
+    metrics = context.get_role(MetricsHostRole).host
     accepted = {
         cluster.restore_former_keys_in_message(FORMER_KEYS.get(name, name)): item.model_dump()
         for name, item in node.evidence.accepted.items()
     }
     by_unit = {
-        it.node.unit: replace(_build_expected_service(it), accepted=accepted) for it in services
+        service.node.unit: replace(_build_expected_service(service), accepted=accepted)
+        for service in services
     }
     main = by_unit.pop(node.unit)
     return replace(
         main,
         further=[*by_unit.values()],
-        other_units=_list_other_units(main, [it.node.unit for it in host_site.services]),
+        other_units=_list_other_units(main, [service.node.unit for service in context.services]),
         is_only_host=len(cluster.nodes) == 1,
         issuers=issuers,
         renew_fraction=jitter_renew_fraction(node.tls.renew_fraction, node.common.hostname),
@@ -210,24 +218,24 @@ def _build_expected_host(
                 "udp/68",
                 "udp/546",
                 *node.evidence.open_ports,
-                *(f"tcp/{port}" for port in _takeover_plaintext_ports(host_site).values()),
+                *(f"tcp/{port}" for port in _takeover_plaintext_ports(context).values()),
             }
         ),
         questions=[
-            *host_site.role_checks,
+            *context.role_checks,
             *bind_checks([check_accepted_risks], (node, weaker_lines)),
         ],
         metrics=metrics.textfile_directory if metrics else "",
         weaker=weaker_lines,
         texts=node.evidence.requirements,
         signing=cluster.any_host.evidence.signing,
-        installed=host_site.software_folders,
-        switched_off=_find_switched_off_checks(cluster, node, host_site),
+        installed=context.software_folders,
+        switched_off=_find_switched_off_checks(cluster, node, context),
         external_roots=_load_external_root_cas(cluster, node),
         company_roots=_load_company_roots(cluster, node),
         short_of=_find_compliance_shortfalls(node),
-        assets=lambda: host_site.crypto_assets,
-        cryptoperiods=host_site.cryptoperiods,
+        assets=lambda: context.crypto_assets,
+        cryptoperiods=context.cryptoperiods,
         ebs_only_volumes=[
             item.ebs_volume for item in node.volumes.layout.values() if item.encryption == "ebs"
         ],
@@ -246,12 +254,14 @@ def _list_other_units(main: ExpectedHost, services: Collection[str]) -> dict[str
         if isinstance(item, ManagedFile) and (match := _UNIT_PATH.fullmatch(item.path))
     }
     texts = "\n".join(item.content.decode() for item in files.values())
-    wanted = " ".join(re.findall(r"^Wants=(.*)", texts, re.MULTILINE)).split()
+    wanted_units = " ".join(re.findall(r"^Wants=(.*)", texts, re.MULTILINE)).split()
     units: dict[str, str] = {}
     for name, item in files.items():
         prefix, is_template, suffix = name.partition("@")
         if is_template:
-            instances = [it for it in wanted if it.startswith(f"{prefix}@") and "%" not in it]
+            instances = [
+                unit for unit in wanted_units if unit.startswith(f"{prefix}@") and "%" not in unit
+            ]
             units |= dict.fromkeys(instances or [f"{prefix}@any{suffix}"], item.path)
         elif name.removesuffix(".service") not in services:
             units[name] = item.path
@@ -262,48 +272,82 @@ def _is_root_on_encrypted_ebs(cluster: Cluster, node: DeclaredHost) -> bool | No
     """Return what AWS reports of a host's root volume; None if it cannot say, False outside AWS."""
     if not node.ebs.instance:
         layout = node.volumes.layout.values()
-        is_on_aws = any(it.ebs_volume or "Elastic_Block_Store" in it.device for it in layout)
+        is_on_aws = any(
+            volume.ebs_volume or "Elastic_Block_Store" in volume.device for volume in layout
+        )
         return None if is_on_aws else False
     from strongbox.roles.ebs.evidence import is_root_volume_encrypted  # boto3 is slow to import
 
-    in_region = [it.ebs for it in cluster.nodes.values() if it.ebs.region == node.ebs.region]
-    return is_root_volume_encrypted(node.ebs, [it.instance for it in in_region if it.instance])
+    in_region = [
+        other.ebs for other in cluster.nodes.values() if other.ebs.region == node.ebs.region
+    ]
+    return is_root_volume_encrypted(node.ebs, [ebs.instance for ebs in in_region if ebs.instance])
 
 
-def _build_expected_service(here: HostContext) -> ExpectedHost:
+def _build_expected_service(context: HostContext) -> ExpectedHost:
     """Return the expected state of one service, with the files and ports of its whole host."""
-    host, life, running = here.whole_host, here.service.life, here.service_role_input
-    node, root, certificates = here.node, running.layout.root, host.certificates
-    (unit,) = (it for it in here.service_role.files if it.path.endswith(f"/{node.unit}.service"))
-    assert isinstance(unit, ManagedFile)
-    # An idle controller has its folders and keystores, but no configuration, unit or open port.
-    idle = [item.service_role for item in host.further_services if item.is_idle]
-    unwritten = {it.path for role in idle for it in role.files if isinstance(it, ManagedFile)}
-    closed = [it for role in idle for store in role.stores.values() for it in store.listeners]
+    host, node = context.whole_host, context.node
+    lifecycle, role_input = context.service.life, context.service_role_input
+    root, certificates = role_input.layout.root, host.certificates
+    unit_file = _render_unit_file(context)
+    other_roots = [path for path in role_input.writable_folders if not path.startswith(f"{root}/")]
+    guard = role_input.guard
     return ExpectedHost(
         name=node.name,
         hostname=node.common.hostname,
         unit=node.unit,
         user=node.unit,
         java=node.common.java,
-        software=running.software,
-        managed=[item for item in host.managed_files_and_dirs if item.path not in unwritten],
-        roots=[root, *(it for it in running.writable_folders if not it.startswith(f"{root}/"))],
+        software=role_input.software,
+        managed=_list_written_files(host),
+        roots=[root, *other_roots],
         # The guard's command is the program followed by the folders.
-        folders=running.guard.command.split()[1:] if running.guard else [root],
-        guard=scripts.read_start_guard_script().decode() if running.guard else "",
-        command=parse_unit_java_command(unit.content.decode(), node.common.java),
-        started_with=life.started_with(running),
-        listeners=[item for item in host.listeners if item not in closed],
-        identities={
-            store.shown_as: KeyStore(paths.keystore, paths.password)
-            for base, store in here.service_role.stores.items()
-            if store.shown_as and (paths := certificates.get_store_paths(base))
-        },
-        stores=running.keystore_and_truststore_files if life.renews else (),
-        broker=_build_expected_broker(here),
-        controller=_build_expected_controller(here),
+        folders=guard.command.split()[1:] if guard else [root],
+        guard=scripts.read_start_guard_script().decode() if guard else "",
+        command=parse_unit_java_command(unit_file, node.common.java),
+        started_with=lifecycle.started_with(role_input),
+        listeners=_list_open_listeners(host),
+        identities=_list_client_keystores(context, certificates),
+        stores=role_input.keystore_and_truststore_files if lifecycle.renews else (),
+        broker=_build_expected_broker(context),
+        controller=_build_expected_controller(context),
     )
+
+
+def _render_unit_file(context: HostContext) -> str:
+    ending = f"/{context.node.unit}.service"
+    (unit,) = (file for file in context.service_role.files if file.path.endswith(ending))
+    assert isinstance(unit, ManagedFile)
+    return unit.content.decode()
+
+
+def _list_idle_roles(context: HostContext) -> list[ServiceHostRole]:
+    """An idle controller has its folders and keystores, but no configuration, unit or open port."""
+    return [service.service_role for service in context.further_services if service.is_idle]
+
+
+def _list_written_files(context: HostContext) -> list[ManagedDirectory | ManagedFile]:
+    idle_files = (file for role in _list_idle_roles(context) for file in role.files)
+    unwritten = {file.path for file in idle_files if isinstance(file, ManagedFile)}
+    return [item for item in context.managed_files_and_dirs if item.path not in unwritten]
+
+
+def _list_open_listeners(context: HostContext) -> list[Listener]:
+    idle_stores = (store for role in _list_idle_roles(context) for store in role.stores.values())
+    closed = [listener for store in idle_stores for listener in store.listeners]
+    return [listener for listener in context.listeners if listener not in closed]
+
+
+def _list_client_keystores(
+    context: HostContext, certificates: HostCertificates
+) -> dict[str, KeyStore]:
+    """Return the keystores that a verification presents to the ports, by the name of their CA."""
+    keystores = {}
+    for base, store in context.service_role.stores.items():
+        if store.shown_as:
+            paths = certificates.get_store_paths(base)
+            keystores[store.shown_as] = KeyStore(paths.keystore, paths.password)
+    return keystores
 
 
 def _find_compliance_shortfalls(node: DeclaredHost) -> dict[str, list[str]]:
@@ -358,7 +402,7 @@ def _load_company_roots(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
 
 
 def _find_switched_off_checks(
-    cluster: Cluster, node: DeclaredHost, here: HostContext
+    cluster: Cluster, node: DeclaredHost, context: HostContext
 ) -> dict[Check, list[str]]:
     """Return the checks that are switched off on a host by settings that give up a protection, with
     those settings.
@@ -369,18 +413,25 @@ def _find_switched_off_checks(
         ]: checks_lost_to_weak_settings.SWITCHED_OFF.get(parse_setting_name(choice), ())
         for choice in list_weaker_settings(node)
     }
-    if _takeover_plaintext_ports(here):
+    if _takeover_plaintext_ports(context):
         ids["kafka_joins (a port without TLS)"] = checks_lost_to_weak_settings.BY_PLAINTEXT_PORT
-    if _has_plaintext_zookeeper(here):
+    if _has_plaintext_zookeeper(context):
         ids["kafka_joins (ZooKeeper without TLS)"] = (
             checks_lost_to_weak_settings.BY_PLAINTEXT_ZOOKEEPER
         )
     # A role can cite fewer requirements for a check on this host, or on the broker that makes it.
-    role_checks = [*here.role_checks]
-    if _takeover_plaintext_ports(here) and here.brokers:
-        first = get_host_context(cluster, here.choose_available_host(here.brokers))
-        role_checks += (it for it in first.role_checks if it.check.id.startswith("access."))
-    checks = {check.id: check for check in (*list_all_checks(), *(it.check for it in role_checks))}
+    role_checks = [*context.role_checks]
+    if _takeover_plaintext_ports(context) and context.brokers:
+        first = get_host_context(cluster, context.choose_available_host(context.brokers))
+        role_checks += (
+            role_check
+            for role_check in first.role_checks
+            if role_check.check.id.startswith("access.")
+        )
+    checks = {
+        check.id: check
+        for check in (*list_all_checks(), *(role_check.check for role_check in role_checks))
+    }
     by_check = {
         check: [setting for setting, off in ids.items() if id in off]
         for id, check in checks.items()
@@ -388,10 +439,10 @@ def _find_switched_off_checks(
     return {check: settings for check, settings in by_check.items() if settings}
 
 
-def _has_plaintext_zookeeper(here: HostContext) -> bool:
+def _has_plaintext_zookeeper(context: HostContext) -> bool:
     """During a migration, controllers still write to ZooKeeper after the brokers have left it."""
-    clients = (here.broker, here.controller)
-    return any(it and it.ensemble and it.ensemble.store is None for it in clients)
+    clients = (context.broker, context.controller)
+    return any(client and client.ensemble and client.ensemble.store is None for client in clients)
 
 
 def parse_unit_java_command(unit: str, java: str) -> list[str]:
@@ -402,43 +453,43 @@ def parse_unit_java_command(unit: str, java: str) -> list[str]:
     return argv[argv.index(java) :]
 
 
-def _build_expected_broker(here: HostContext) -> ExpectedBroker | None:
-    if here.broker is None:
+def _build_expected_broker(context: HostContext) -> ExpectedBroker | None:
+    if context.broker is None:
         return None
-    config = here.broker.layout.config
+    config = context.broker.layout.config
     server_properties, log4j_properties = (
         parse_java_properties(item.content.decode())
         for name in ("server.properties", "log4j.properties")
-        for item in here.managed_files_and_dirs
+        for item in context.managed_files_and_dirs
         if item.path == f"{config}/{name}" and isinstance(item, ManagedFile)
     )
-    server = here.ensemble.get(here.choose_available_host(here.ensemble))
-    owner = certificate_profiles.zookeeper_client_cert_spec(here.broker.common.cluster).subject
+    server = context.ensemble.get(context.choose_available_host(context.ensemble))
+    owner = certificate_profiles.zookeeper_client_cert_spec(context.broker.common.cluster).subject
     return ExpectedBroker(
-        id=here.broker.settings.broker_id,
-        hostname=here.broker.common.hostname,
-        port=here.broker.settings.internal_port,
+        id=context.broker.settings.broker_id,
+        hostname=context.broker.common.hostname,
+        port=context.broker.settings.internal_port,
         # Each session costs ZooKeeper two transactions, so only the first broker reads the znode
         # ACLs.
         zookeeper=(server.common.hostname, server.settings.client_port)
-        if server and here.is_first_broker
+        if server and context.is_first_broker
         else None,
         chroot=CHROOT,
         owner=owner.rfc4514_string(),
         properties=server_properties,
-        levels=here.broker.log.parse_logger_levels(log4j_properties),
-        is_config_complete=here.broker.settings.config_complete,
+        levels=context.broker.log.parse_logger_levels(log4j_properties),
+        is_config_complete=context.broker.settings.config_complete,
     )
 
 
-def _build_expected_controller(here: HostContext) -> ExpectedBroker | None:
-    node = here.controller
-    if node is None or here.node.unit != node.layout.service:
+def _build_expected_controller(context: HostContext) -> ExpectedBroker | None:
+    node = context.controller
+    if node is None or context.node.unit != node.layout.service:
         return None
     properties, log4j_properties = (
         parse_java_properties(item.content.decode())
         for path in (node.properties, f"{node.layout.config}/log4j.properties")
-        for item in here.service_role.files
+        for item in context.service_role.files
         if item.path == path and isinstance(item, ManagedFile)
     )
     return ExpectedBroker(
@@ -455,9 +506,10 @@ def _build_expected_controller(here: HostContext) -> ExpectedBroker | None:
 
 
 @define_check(
-    "settings.accepted", "No weaker setting is in use after the date until which it was accepted",
+    "settings.accepted",
+    "No weaker setting is in use after the date until which it was accepted",
     "CM-6",
-)  # fmt: skip
+)
 def check_accepted_risks(declared: tuple[DeclaredHost, Sequence[str]]) -> CheckResult:
     """Check a host, given with the lines of its weaker settings.
 
@@ -482,19 +534,13 @@ def list_weaker_settings(node: DeclaredHost) -> list[str]:
     """Return a line for each of a host's settings that gives up a protection that its default
     provides.
     """
-    lines = (
-        line
-        for settings in (*vars(node).values(), *node.other_services)
-        if isinstance(settings, RoleSettings)
-        for line in _describe_weaker_fields(settings, f"{settings.prefix}_")
-    )
-    return [*dict.fromkeys(lines)]  # a broker and a controller share some settings
+    return [*map(str, find_weaker_settings(node))]
 
 
-def _takeover_plaintext_ports(here: HostContext) -> Mapping[str, int]:
+def _takeover_plaintext_ports(context: HostContext) -> Mapping[str, int]:
     """Return the plaintext ports that a host opens during a takeover, by listener name."""
-    ports = {**here.broker.settings.plaintext_listener_ports} if here.broker else {}
-    if (quorum := here.controller and here.controller.quorum) and quorum.plain:
+    ports = {**context.broker.settings.plaintext_listener_ports} if context.broker else {}
+    if (quorum := context.controller and context.controller.quorum) and quorum.plain:
         ports[quorum.plain] = quorum.listeners[quorum.plain]
     return ports
 
@@ -514,47 +560,25 @@ def _fetch_takeover_join_date(name: str, folder: str) -> str | None:
     return None
 
 
-def _describe_takeover_risks(name: str, here: HostContext) -> Iterator[str]:
+def _describe_takeover_risks(name: str, context: HostContext) -> Iterator[str]:
     """Yield a line for each protection that a host gives up during a takeover, such as TLS."""
-    if ports := _takeover_plaintext_ports(here):
-        folder = here.broker.log_dirs[0] if here.broker else here.service_role_input.layout.data
+    if ports := _takeover_plaintext_ports(context):
+        folder = (
+            context.broker.log_dirs[0] if context.broker else context.service_role_input.layout.data
+        )
         yield (
             f"kafka_joins: port {', '.join(map(str, ports.values()))} is open without TLS since "
             f"{_fetch_takeover_join_date(name, folder) or 'an unknown day'}, and anyone who can "
             "reach it has full access"
         )
-    broker = here.broker
+    broker = context.broker
     if (
         broker
         and (least := broker.settings.effective_min_isr) < broker.settings.min_insync_replicas
     ):
         yield f"kafka_joins: min_insync_replicas = {least}, as on the old brokers"
-    if _has_plaintext_zookeeper(here):
+    if _has_plaintext_zookeeper(context):
         yield (
             "kafka_joins: the old ZooKeeper has no TLS, so anyone who can reach it can change "
             "Kafka's ACLs"
         )
-
-
-def _describe_weaker_fields(settings: Settings, where: str) -> Iterator[str]:
-    """Yield a line for each security-weakening setting that is not at its default, including nested
-    settings.
-
-    :param where: the prefix of the setting's name.
-    """
-    for name, field in settings.security_weakening_fields().items():
-        value = getattr(settings, name)
-        if value != field.get_default(call_default_factory=True):
-            meaning = (field.description or "").removeprefix("Weaker: ")
-            value_text = ", ".join(map(str, value)) if isinstance(value, tuple) else repr(value)
-            key = where + settings.current_name(name)
-            if isinstance(settings, RoleSettings):
-                key = settings.current_key(name)
-            yield f"{key} = {value_text}: {meaning}"
-    for name in type(settings).model_fields:
-        inner = getattr(settings, name)
-        if isinstance(inner, Settings):
-            yield from _describe_weaker_fields(inner, f"{where}{name}: ")
-        for key, item in inner.items() if isinstance(inner, dict) else ():
-            if isinstance(item, Settings):
-                yield from _describe_weaker_fields(item, f"{where}{name}: {key}: ")

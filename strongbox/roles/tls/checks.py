@@ -52,7 +52,9 @@ def find_unauthenticated_ca_files(
             for item in ca_manifest.list_unauthenticated_generations(trusted)
         ]
         missing = [ca_manifest for ca_manifest, _ in manifests if not ca_manifest.signed]
-        unsigned = [it for item in missing for it in item.external_root_and_writer_entries.values()]
+        unsigned = [
+            text for item in missing for text in item.external_root_and_writer_entries.values()
+        ]
         anchor = directory.read_anchor()
         gone = anchor.entries - directory.list_entries(anchor).keys() if anchor else set()
     except OperatorError as error:
@@ -76,18 +78,26 @@ def find_unauthenticated_ca_files(
 @define_check(
     "stores.certificates",
     "Every keystore holds its key and a current certificate, and the CA certificates are authentic",
-    "PCI 4.2.1", "SC-12", "SC-17",
-)  # fmt: skip
+    "PCI 4.2.1",
+    "SC-12",
+    "SC-17",
+)
 def check_certificates(host: HostCertificates) -> CheckResult:
     plan = get_cached_keystore_plan(host)
     unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
-    due = [f"{base}: {it}" for base, it in plan.decisions.items() if not it.is_up_to_date]
+    due = [
+        f"{base}: {decision}"
+        for base, decision in plan.decisions.items()
+        if not decision.is_up_to_date
+    ]
     count = len(plan.decisions)
-    wanted = [it.wanted for it in plan.decisions.values()]
-    chains = dict.fromkeys(filter(None, (it.chains.get(it.issuer) for it in wanted)))
+    desired = [decision.desired for decision in plan.decisions.values()]
+    chains = dict.fromkeys(filter(None, (store.chains.get(store.issuer) for store in desired)))
     examined = [count_with_noun(count, "keystore")]
-    examined += (f"{summarize_chain(it)}, which {describe_chain_scope(it)}" for it in chains)
-    if any(it.chains for it in wanted):
+    examined += (
+        f"{summarize_chain(chain)}, which {describe_chain_scope(chain)}" for chain in chains
+    )
+    if any(store.chains for store in desired):
         examined += _warn_of_permissive_chains(host)
     return CheckResult(
         find_unauthenticated_ca_files(host, plan.seen.stores)
@@ -103,7 +113,7 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
 
     It is no finding: it grants no access to the cluster, and the company decides what it signs.
     """
-    names = {it.spec.authority for it in host.stores.values()}
+    names = {store.spec.authority for store in host.stores.values()}
     warnings = [
         f"CA {ca.id}: {text}"
         for ca in load_cluster_cas(host.settings.authority_dir, host.cluster).all_generations()
@@ -117,7 +127,9 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
 
 def _find_chain_problems(host: HostCertificates) -> list[str]:
     cas = load_cluster_cas(host.settings.authority_dir, host.cluster)
-    names = {it.spec.authority for base, it in host.stores.items() if host.presents_ca_chain(base)}
+    names = {
+        store.spec.authority for base, store in host.stores.items() if host.presents_ca_chain(base)
+    }
     return [
         f"CA {entry.name}: {entry.problem}: {entry.remedy}"
         for name in sorted(names)
@@ -139,9 +151,13 @@ def check_ca_keys(host: HostCertificates) -> CheckResult:
 
 
 @define_check(
-    "stores.files", "TLS key files belong to root, and only the service's group can read them",
-    "PCI 7.2.5", "AC-3", "AC-6", "SC-12",
-)  # fmt: skip
+    "stores.files",
+    "TLS key files belong to root, and only the service's group can read them",
+    "PCI 7.2.5",
+    "AC-3",
+    "AC-6",
+    "SC-12",
+)
 def check_key_files(host: HostCertificates) -> CheckResult:
     files = get_cached_keystore_plan(host).seen.files
     findings = [
@@ -157,8 +173,9 @@ def check_key_files(host: HostCertificates) -> CheckResult:
 @define_check(
     "host.clock",
     "The host's clock is within 5 seconds, plus the query's round trip, of the verifying machine's",
-    "PCI 10.6.1", "SC-45",
-)  # fmt: skip
+    "PCI 10.6.1",
+    "SC-45",
+)
 def check_clock(host: HostCertificates) -> CheckResult:
     ahead = get_clock_offset(host.name, _MAX_CLOCK_OFFSET_S)
     finding = f"its clock is {abs(ahead):.0f} seconds {'ahead' if ahead > 0 else 'behind'}"

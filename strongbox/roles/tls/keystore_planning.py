@@ -49,6 +49,17 @@ class CertificateError(OperatorError):
     """A host's certificates cannot be deployed or rotated. The message includes the fix."""
 
 
+class _HostRefusalError(CertificateError):
+    """One host's certificates stop the run before any change.
+
+    A routine renewal goes on without that host, and reports only `problem`.
+    """
+
+    def __init__(self, problem: str, ending: str = ". Nothing was changed on any host") -> None:
+        super().__init__(problem + ending)
+        self.problem = problem
+
+
 @dataclass(frozen=True)
 class HostStorePlan:
     """The observed state of a host's keystores and truststores, and the planned action for each, by
@@ -99,17 +110,19 @@ def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHost
         "machine's"
     )
     if abs(ahead) > CLOCK_SKEW:
-        raise CertificateError(
+        raise _HostRefusalError(
             f"{text}: certificates would become valid or expire at the wrong time there. Set both "
-            "clocks (timedatectl), then run again; nothing was changed on any host"
+            "clocks (timedatectl), then run again",
+            ending="; nothing was changed on any host",
         )
     logger.warning(f"{text}: keep both clocks synchronized (timedatectl)")
     return observed
 
 
+@accepts_former_args(seen="observed")
 def plan_host_keystore_actions(
     certificates: HostCertificates,
-    seen: ObservedHostStores,
+    observed: ObservedHostStores,
     renew_before: Mapping[CaName, datetime.datetime] | None = None,
 ) -> HostStorePlan:
     """Decide for each of a host's keystores and truststores whether to keep or rewrite it, given
@@ -125,17 +138,18 @@ def plan_host_keystore_actions(
     desired = build_desired_stores(certificates, now, cutoffs)
     if is_folder_outdated():
         desired = {
-            base: keep_deployed_settings(seen.stores[base], it, now) for base, it in desired.items()
+            base: keep_deployed_settings(observed.stores[base], store, now)
+            for base, store in desired.items()
         }
     decisions = {
         base: decide_keystore_action(
-            seen.stores[base],
+            observed.stores[base],
             desired_store,
-            _validity_check_time(seen.stores[base].leaf_certificate),
+            _validity_check_time(observed.stores[base].leaf_certificate),
         )
         for base, desired_store in desired.items()
     }
-    return HostStorePlan(seen, replace_revoked_certificates(certificates, decisions, now))
+    return HostStorePlan(observed, replace_revoked_certificates(certificates, decisions, now))
 
 
 def _validity_check_time(leaf: x509.Certificate | None) -> datetime.datetime:
@@ -267,9 +281,10 @@ def _java_keystore_decisions(certificates: HostCertificates, unit: str) -> list[
     return [decisions[base] for base in certificates.list_service_stores(unit)]
 
 
+@accepts_former_args(seen="observed")
 def find_ca_directory_mismatches(
     certificates: HostCertificates,
-    seen: Mapping[str, ObservedStore],
+    observed: Mapping[str, ObservedStore],
     authorities: ClusterCas,
     now: datetime.datetime,
 ) -> dict[str, str]:
@@ -281,14 +296,14 @@ def find_ca_directory_mismatches(
     roots = pki_external_ca.read_external_roots(authorities.folder, now)
     return {
         base: describe_ca_directory_mismatch(
-            seen[base],
+            observed[base],
             authorities.all_certificates(),
             authorities.trusted_certificates(store.spec.authority, now),
             certificates.is_externally_signed(base)
-            or any(is_issued_by(leaf, root) for leaf in seen[base].chain[:1] for root in roots),
+            or any(is_issued_by(leaf, root) for leaf in observed[base].chain[:1] for root in roots),
         )
         or (
-            _describe_unknown_chain(seen[base], authorities)
+            _describe_unknown_chain(observed[base], authorities)
             if certificates.presents_ca_chain(base)
             else ""
         )
@@ -298,7 +313,9 @@ def find_ca_directory_mismatches(
 
 def _describe_unknown_chain(store: ObservedStore, cas: ClusterCas) -> str:
     """Name a host's chain to a company's root if an outdated clone would remove or replace it."""
-    for ca in cas.all_generations() if len(store.chain) > 1 else ():
+    if len(store.chain) <= 1:
+        return ""
+    for ca in cas.all_generations():
         if (
             ca.stage is not RotationStage.RETIRED
             and is_cross_certificate(store.chain[1], ca.certificate)

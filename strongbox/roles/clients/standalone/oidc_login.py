@@ -65,14 +65,14 @@ class UserLoginSession:
     def __init__(self, bundle: Path) -> None:
         text = (bundle / "librdkafka.properties").read_text()
         self.settings = parse_librdkafka_properties(text)
-        wanted = parse_token_requirements(text)
-        if not wanted:
+        requirements = parse_token_requirements(text)
+        if not requirements:
             raise ClientSetupError(
                 f"{bundle} is not a bundle for user login",
                 "ask the cluster's operator for the bundle of an OIDC listener with `people`",
             )
-        self.text, self.wanted = text, wanted
-        self.issuer, audience, self.claim, _ = wanted
+        self.text, self.wanted = text, requirements
+        self.issuer, audience, self.claim, _ = requirements
         self.client = self.settings["sasl.oauthbearer.client.id"]
         ca_location = self.settings.get("https.ca.location", "probe")
         self.authorities = "" if ca_location == "probe" else str(bundle / Path(ca_location).name)
@@ -112,10 +112,16 @@ class UserLoginSession:
         *port*.
         """
         state, redirect_uri = secrets.token_urlsafe(24), f"http://localhost:{port}"
-        query = urlencode({
-            "response_type": "code", "client_id": self.client, "redirect_uri": redirect_uri,
-            "state": state, **self.request, **self.challenge,
-        })  # fmt: skip
+        query = urlencode(
+            {
+                "response_type": "code",
+                "client_id": self.client,
+                "redirect_uri": redirect_uri,
+                "state": state,
+                **self.request,
+                **self.challenge,
+            }
+        )
         page = self.endpoint_url("authorization")
         url = f"{page}{'&' if '?' in page else '?'}{query}"
         print(f"Log in with your browser. If it does not open, go to {url}", file=sys.stderr)
@@ -131,9 +137,11 @@ class UserLoginSession:
                 f"OIDC client {self.client}",
             )
         self.request_tokens(
-            grant_type="authorization_code", code=self.came["code"], redirect_uri=redirect_uri,
+            grant_type="authorization_code",
+            code=self.came["code"],
+            redirect_uri=redirect_uri,
             code_verifier=self.verifier,
-        )  # fmt: skip
+        )
 
     def log_in_with_device_code(self) -> None:
         """Log in with the device flow (RFC 8628), for a machine without a browser."""
@@ -159,8 +167,9 @@ class UserLoginSession:
             try:
                 self.request_tokens(
                     grant_type="urn:ietf:params:oauth:grant-type:device_code",
-                    code_verifier=self.verifier, **codes,
-                )  # fmt: skip
+                    code_verifier=self.verifier,
+                    **codes,
+                )
                 return
             except OAuthProviderError as refused:
                 if refused.code == "slow_down":
@@ -203,9 +212,10 @@ class UserLoginSession:
             if remaining_s <= 0:
                 raise ClientSetupError("your login has expired", "run login.py again")
             return {
-                "access_token": self.tokens["access_token"], "token_type": "Bearer",
+                "access_token": self.tokens["access_token"],
+                "token_type": "Bearer",
                 "expires_in": remaining_s,
-            }  # fmt: skip
+            }
 
 
 def start_redirect_and_token_server(
@@ -217,17 +227,17 @@ def start_redirect_and_token_server(
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            came = dict(parse_qsl(urlsplit(self.path).query))
-            if "state" in came and not login.tokens:
-                login.came = came
+            redirect_query = dict(parse_qsl(urlsplit(self.path).query))
+            if "state" in redirect_query and not login.tokens:
+                login.came = redirect_query
                 login.back.set()
             self.answer(200, "text/plain", b"Go back to your shell. This page can be closed.")
 
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers.get("Content-Length", 0)))
             own = base64.b64encode(f"{login.client}:{password}".encode()).decode()
-            said = self.headers.get("Authorization", "")
-            if not hmac.compare_digest(said.encode(), f"Basic {own}".encode()):
+            authorization = self.headers.get("Authorization", "")
+            if not hmac.compare_digest(authorization.encode(), f"Basic {own}".encode()):
                 self.answer(401, "application/json", b'{"error": "invalid_client"}')
                 return
             try:
@@ -235,8 +245,10 @@ def start_redirect_and_token_server(
                     200, "application/json", json.dumps(login.current_token_response()).encode()
                 )
             except ClientSetupError as problem:
-                said = json.dumps({"error": "invalid_grant", "error_description": problem.args[0]})
-                self.answer(400, "application/json", said.encode())
+                response_text = json.dumps(
+                    {"error": "invalid_grant", "error_description": problem.args[0]}
+                )
+                self.answer(400, "application/json", response_text.encode())
 
         def answer(self, status: int, kind: str, body: bytes) -> None:
             self.send_response(status)

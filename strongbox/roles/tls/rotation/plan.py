@@ -20,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 
 StoreRef = tuple[str, str]
@@ -55,11 +56,13 @@ class RotationParticipant:
     CA generations (the CA's successive keys and certificates) are given by number. ``issued_by`` is
     the one that issued the participant's certificate, 0 if this CA did not. ``trusts`` are those
     that it accepts. ``elsewhere`` is whether it trusts external CAs instead of this one.
+    ``is_connection`` marks a client's open connections with a superseded certificate.
     """
 
     issued_by: int
     trusts: frozenset[int]
     elsewhere: bool = False
+    is_connection: bool = False
 
 
 @dataclass(frozen=True)
@@ -159,18 +162,19 @@ class CaRotationForecast:
     advances: Mapping[RotationStep, Mapping[int, RotationStage]] = field(default_factory=dict)
 
 
+@accepts_former_args(teach="forced_truststores")
 def simulate_ca_rotation(
     now: CaRotationState,
     renew: Collection[StoreRef],
     announce: bool,
-    teach: Set[StoreRef] = frozenset(),
+    forced_truststores: Set[StoreRef] = frozenset(),
 ) -> CaRotationForecast:
     """Simulate a rotation run for one CA without contacting a host: trust the new CA, issue
     certificates, drop the old CA.
 
     :param renew: keystores that get a new certificate regardless of their current issuer.
-    :param teach: truststores that the first step writes in any case, such as those whose external
-        CAs change.
+    :param forced_truststores: truststores that the first step writes in any case, such as
+        those whose external CAs change.
     """
     if announce:
         now = replace(now, stages={**now.stages, max(now.stages) + 1: RotationStage.ANNOUNCED})
@@ -195,7 +199,7 @@ def simulate_ca_rotation(
         now = replace(now, stores={**now.stores, **changed})
         advances[step] = dict(now.list_possible_stage_changes())
         now = replace(now, stages={**now.stages, **advances[step]})
-    steps[RotationStep.TRUST] |= now.stores.keys() & teach
+    steps[RotationStep.TRUST] |= now.stores.keys() & forced_truststores
     return CaRotationForecast(
         steps, trusted, issuer, tuple(now.clients_blocking_rotation()), advances
     )
