@@ -1,10 +1,14 @@
-"""pyinfra operations that format, open and mount volumes by running the plan's steps."""
+"""pyinfra operations that format, open and mount volumes. Start at `ensure_volumes_mounted`.
+
+`plan` decides each volume's steps, and so when a disk is formatted. `_step_commands` turns the
+steps into calls of `host.volume_setup`, which inspects the disk again before it changes it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
@@ -18,7 +22,7 @@ from strongbox.engine.fact_cache import (
     query_fresh_before_change,
 )
 from strongbox.engine.file_plan import ManagedDirectory
-from strongbox.engine.host_calls import HostCall, HostCallError, host_call
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.operations import (
     Commands,
     _predict_path,
@@ -34,29 +38,14 @@ from strongbox.engine.operations import (
 from strongbox.engine.run_options import is_urgent_run
 from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.volumes import files, growth, plan
+from strongbox.roles.volumes._step_commands import build_step_commands, unwrap_machine_key
 from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedDisk, ObservedVolumes
 from strongbox.roles.volumes.host.online_growth import grow_filesystem, grow_mapping
-from strongbox.roles.volumes.host.volume_setup import (
-    OPEN_OPTIONS,
-    FormatRequest,
-    close_half_provisioned_volume,
-    format_luks_volume,
-    is_substituted,
-    label_volume_as_provisioned,
-    make_filesystem_on_ebs,
-    make_filesystem_on_luks,
-    mount_volume,
-    open_luks_volume,
-    repair_luks_header_copy,
-    replace_managed_block,
-)
+from strongbox.roles.volumes.host.volume_setup import is_substituted, replace_managed_block
 from strongbox.roles.volumes.keys import header_authentication
-from strongbox.roles.volumes.keys.script_runner import make_key_action_command
-from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 from strongbox.roles.volumes.plan import (
     DesiredVolume,
     VolumeAction,
@@ -65,16 +54,10 @@ from strongbox.roles.volumes.plan import (
     VolumeStepReason,
 )
 from strongbox.roles.volumes.scripts import build_volume_step_command
-from strongbox.roles.volumes.token import Token
 from strongbox.services.host.service_state import NEARLY_FULL, measure_disk_usage
 
 #: The steps for a volume, or the message that refuses it.
 StepsOrRefusal = list[VolumeStep] | str
-_WHY = {
-    VolumeStepReason.EMPTY: "empty",
-    VolumeStepReason.INTERRUPTED: "interrupted",
-    VolumeStepReason.WIPE_CONFIRMED: "wipe",
-}
 
 #: For a change after which the key backups have another volume key.
 OLDER_SNAPSHOTS = (
@@ -111,16 +94,13 @@ def plan_or_refuse_volumes(
             item.name: [VolumeStep(VolumeAction.LOOK, VolumeStepReason.NO_PYTHON)]
             for item in volumes.desired_volumes
         }
-    wanted, confirmed = volumes.desired_volumes, volumes.settings.wipe_confirm
-    disks = {item.name: looked.get_disk(item.name) for item in wanted}
-    # Header authentication decides about these disks, and no confirmation wipes them.
-    unpinned = {
-        it.volume: replace(disk, header=replace(disk.header, pins={}))
-        for it in volumes.luks_volumes
-        if is_substituted(disk := disks[it.volume], it.uuid) and _is_pin_outdated(volumes, it, disk)
-    }
+    disks = {item.name: looked.get_disk(item.name) for item in volumes.desired_volumes}
     plans = plan.plan_host_volumes(
-        wanted, disks | unpinned, volumes.ours, looked.verified_ebs, confirmed
+        volumes.desired_volumes,
+        _drop_outdated_pins(volumes, disks),
+        volumes.ours,
+        verified_ebs=looked.verified_ebs,
+        confirmed=volumes.settings.wipe_confirm,
     )
     results: dict[str, StepsOrRefusal] = {
         name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in plans.items()
@@ -137,6 +117,21 @@ def plan_or_refuse_volumes(
             except OperatorError as error:
                 results[volume.volume] = f"volume {volume.volume!r}: {error}"
     return results
+
+
+def _drop_outdated_pins(
+    volumes: VolumesHost, disks: Mapping[str, ObservedDisk]
+) -> dict[str, ObservedDisk]:
+    """Return the disks, without the pins of those that look substituted only as the pin is old.
+
+    Header authentication then decides about these disks, and no confirmation wipes them.
+    """
+    result = dict(disks)
+    for volume in volumes.luks_volumes:
+        disk = disks[volume.volume]
+        if is_substituted(disk, volume.uuid) and _is_pin_outdated(volumes, volume, disk):
+            result[volume.volume] = replace(disk, header=replace(disk.header, pins={}))
+    return result
 
 
 def _is_pin_outdated(volumes: VolumesHost, volume: LuksVolume, disk: ObservedDisk) -> bool:
@@ -163,8 +158,9 @@ def _verify_header_and_add_pin_step(
     elif header_authentication.needs_first_header_pin(
         volume, disk.header, volumes.key_backup_store
     ):
-        at = sum(step.action is VolumeAction.REPAIR for step in steps)
-        return [*steps[:at], VolumeStep(VolumeAction.PIN, VolumeStepReason.UNPINNED), *steps[at:]]
+        repairs = sum(step.action is VolumeAction.REPAIR for step in steps)
+        pin_step = VolumeStep(VolumeAction.PIN, VolumeStepReason.UNPINNED)
+        return [*steps[:repairs], pin_step, *steps[repairs:]]
     return steps
 
 
@@ -276,12 +272,15 @@ def _list_size_mismatches(volumes: VolumesHost, looked: ObservedVolumes) -> list
 
 def _list_shared_links(volumes: VolumesHost, looked: ObservedVolumes) -> list[str]:
     """Return a warning for each volume in use whose link may lead elsewhere after a reboot."""
-    reason = plan.VolumeRefusalReason.SHARED_LINK
-    return [
-        str(VolumeRefusal(reason, item, f"now {disk.kernel}, also {', '.join(disk.rivals)}"))
-        for item in volumes.desired_volumes
-        if (disk := looked.get_disk(item.name)).rivals
-    ]
+    warnings = []
+    for volume in volumes.desired_volumes:
+        disk = looked.get_disk(volume.name)
+        if disk.rivals:
+            detail = f"now {disk.kernel}, also {', '.join(disk.rivals)}"
+            warnings.append(
+                str(VolumeRefusal(plan.VolumeRefusalReason.SHARED_LINK, volume, detail))
+            )
+    return warnings
 
 
 def check_disks_are_large_enough(volumes: VolumesHost) -> None:
@@ -335,81 +334,189 @@ def find_pending_header_writes(volumes: VolumesHost) -> dict[str, VolumeAction]:
     }
 
 
+@dataclass(frozen=True)
+class _MountPlan:
+    """What `ensure_volumes_mounted` has decided to do on one host.
+
+    :param steps: each volume's steps, by its name.
+    :param blocks: strongbox's new lines in fstab and crypttab, for each file that needs a change.
+    """
+
+    volumes: VolumesHost
+    observed: ObservedVolumes
+    steps: Mapping[str, list[VolumeStep]]
+    blocks: Mapping[str, list[str]]
+
+    @property
+    def is_empty(self) -> bool:
+        return not any(self.steps.values()) and not self.blocks
+
+    @property
+    def new_volumes(self) -> list[DesiredVolume]:
+        """The volumes that are set up: formatted, or finished after an interruption."""
+        declared = self.volumes.desired_volumes
+        return [volume for volume in declared if plan.is_new_volume_setup(self.steps[volume.name])]
+
+    @property
+    def closed_volumes(self) -> list[DesiredVolume]:
+        """The existing volumes that are opened or mounted."""
+        declared = self.volumes.desired_volumes
+        return [volume for volume in declared if plan.needs_unlocking(self.steps[volume.name])]
+
+
 @operation()
 def ensure_volumes_mounted(
     volumes: VolumesHost, set_up: bool = True, predicted: VolumesHost | None = None
 ) -> Commands:
     """Format, open and mount each declared volume as needed, and update fstab and crypttab.
 
-    A disk is formatted only if it is certainly empty or its wipe was confirmed; see
-    `roles.volumes.plan`. Keys are created or unwrapped only at execution, never during planning.
+    A disk is formatted only if it is certainly empty, its first formatting was interrupted, or its
+    wipe was confirmed; see `roles.volumes.plan`. pyinfra calls this twice: to show the plan, and to
+    execute it. Keys are created or unwrapped only at execution.
 
     + set_up: whether new volumes may be set up; otherwise only existing ones are opened
     + predicted: replaces *volumes* during planning, if an earlier step changes the headers
     """
     if predicted and not state.is_executing:
         volumes = predicted
-    observed = read_cached_or_recheck(
-        make_volume_state_probe(volumes),
-        "the state of the volumes",
-        lambda seen: (
-            any(plan_volume_steps_or_abort(volumes, seen).values())
-            or bool(_find_fstab_crypttab_changes(volumes, seen))
-        ),
-    )
-    steps, blocks = (
-        plan_volume_steps_or_abort(volumes, observed),
-        _find_fstab_crypttab_changes(volumes, observed),
-    )
-    if should_print_changes():
-        mismatches = _list_size_mismatches(volumes, observed)
-        for line in (*mismatches, *_list_shared_links(volumes, observed)):
-            host.log(line, logger.warning)
-    new = [name for name, volume_steps in steps.items() if plan.is_new_volume_setup(volume_steps)]
+
+    # 1. Decide. If any volume is refused, the run stops here.
+    observed = _observe_before_mounting(volumes)
+    mount_plan = _plan_mounting(volumes, observed)
+    _warn_of_sizes_and_links(volumes, observed)
     if not set_up:
-        blocks = {}
-        for name in new:
-            why = "is to be formatted" if volumes.settings.wipe_confirm else "was never set up"
-            host.log(f"volume {name!r} {why}: skipped; run deploys/site.py for it")
-            steps[name] = []
-    if not any(steps.values()) and not blocks:
+        mount_plan = _skip_new_volumes(mount_plan)
+    if mount_plan.is_empty:
         host.noop("volumes are mounted")
         return
-    _report_changes(_list_volume_changes(volumes, observed, steps, blocks))
-    if should_print_changes():
-        _log_planned_changes(volumes, observed, steps, blocks)
+
+    # 2. Report.
+    _report_changes(_list_volume_changes(mount_plan))
+    _log_planned_changes(mount_plan)
     if not state.is_executing:
-        for item in volumes.desired_volumes:
-            if set_up and item.name in new:  # the root of its new file system
-                _predict_path(ManagedDirectory(item.mount, "root", "root", "755"))
+        _predict_new_mount_points(mount_plan)
         yield StringCommand("true")  # planning only needs to know that something will change
         return
-    if set_up and any(map(plan.needs_unlocking, steps.values())):
+
+    # 3. Execute.
+    if set_up and mount_plan.closed_volumes:
         raise host_error(_CLOSED)  # a host without python3 could not report this earlier
-    if set_up and new and volumes.unit:
-        # Otherwise the service would start unchecked at the next boot, on an empty volume.
-        for unit in (volumes.unit, *volumes.further_units):
-            yield StringCommand(
-                f"! systemctl is-enabled --quiet {unit} 2>/dev/null || "
-                f"systemctl disable --quiet {unit}"
+    yield from _execute_mount_plan(mount_plan)
+
+
+def _observe_before_mounting(volumes: VolumesHost) -> ObservedVolumes:
+    """Return the state of the volumes. It comes from the cache only if that calls for no change."""
+    return read_cached_or_recheck(
+        make_volume_state_probe(volumes),
+        "the state of the volumes",
+        lambda cached: not _plan_mounting(volumes, cached).is_empty,
+    )
+
+
+def _plan_mounting(volumes: VolumesHost, observed: ObservedVolumes) -> _MountPlan:
+    return _MountPlan(
+        volumes,
+        observed,
+        steps=plan_volume_steps_or_abort(volumes, observed),
+        blocks=_find_fstab_crypttab_changes(volumes, observed),
+    )
+
+
+def _warn_of_sizes_and_links(volumes: VolumesHost, observed: ObservedVolumes) -> None:
+    if not should_print_changes():
+        return
+    for line in (*_list_size_mismatches(volumes, observed), *_list_shared_links(volumes, observed)):
+        host.log(line, logger.warning)
+
+
+def _skip_new_volumes(mount_plan: _MountPlan) -> _MountPlan:
+    """Return a plan that formats nothing, and leaves fstab and crypttab as they are. Log each
+    volume that it leaves out.
+    """
+    has_confirmation = bool(mount_plan.volumes.settings.wipe_confirm)
+    why = "is to be formatted" if has_confirmation else "was never set up"
+    steps = dict(mount_plan.steps)
+    for volume in mount_plan.new_volumes:
+        host.log(f"volume {volume.name!r} {why}: skipped; run deploys/site.py for it")
+        steps[volume.name] = []
+    return replace(mount_plan, steps=steps, blocks={})
+
+
+def _list_volume_changes(mount_plan: _MountPlan) -> list[Change]:
+    changes = []
+    for volume in mount_plan.volumes.desired_volumes:
+        steps = mount_plan.steps[volume.name]
+        lines = plan.describe_volume_steps(volume, steps, mount_plan.observed.get_disk(volume.name))
+        for step, line in zip(steps, lines, strict=True):
+            changes.append(
+                Change(
+                    line,
+                    is_destructive=step.destroys_data,
+                    is_notable=step.action in (VolumeAction.FORMAT, VolumeAction.LOOK),
+                    depends_on_run=step.action is VolumeAction.LOOK,
+                )
             )
-    interim_blocks = _drop_fstab_lines_of_new_volumes(volumes, observed, steps)
-    for path, lines in interim_blocks.items():
-        yield _build_fstab_crypttab_command(path, lines)
+    for path in mount_plan.blocks:
+        changes.append(Change(f"{path}: update the entries of the volumes"))
+    return changes
+
+
+def _log_planned_changes(mount_plan: _MountPlan) -> None:
+    """Warn of each volume key that formatting replaces, and show the diffs of fstab and
+    crypttab.
+    """
+    if not should_print_changes():
+        return
+    volumes = mount_plan.volumes
+    for volume in volumes.luks_volumes:
+        if any(step.action is VolumeAction.FORMAT for step in mount_plan.steps[volume.volume]):
+            with suppress(OperatorError):  # the steps for the keys report a damaged backup
+                if header_authentication.list_header_backups(volume, volumes.key_backup_store):
+                    host.log(
+                        f"{volume.name} gets a new volume key; {OLDER_SNAPSHOTS}", logger.warning
+                    )
+    if state.config.DIFF:
+        for path, lines in mount_plan.blocks.items():
+            show_diff(path, mount_plan.observed.blocks.get(path, []), lines)
+
+
+def _predict_new_mount_points(mount_plan: _MountPlan) -> None:
+    """Let later operations plan with the root directory of each new file system."""
+    for volume in mount_plan.new_volumes:
+        _predict_path(ManagedDirectory(volume.mount, "root", "root", "755"))
+
+
+def _execute_mount_plan(mount_plan: _MountPlan) -> Commands:
+    """Yield the commands of a plan. Each has run before the next is built."""
+    volumes, observed = mount_plan.volumes, mount_plan.observed
+    if mount_plan.new_volumes:
+        yield from _disable_services(volumes)
+
+    interim_blocks = _drop_fstab_lines_of_new_volumes(mount_plan)
+    yield from _write_fstab_crypttab_blocks(interim_blocks)
+
     for volume in volumes.desired_volumes:
-        yield from _build_volume_step_commands(
-            volumes, volume, observed.volumes[volume.name], steps[volume.name]
+        disk = observed.volumes[volume.name]
+        yield from build_step_commands(volumes, volume, disk, mount_plan.steps[volume.name])
+
+    final_blocks = dict(mount_plan.blocks)
+    for path, lines in _render_fstab_crypttab_blocks(volumes, observed).items():
+        if path in interim_blocks:  # put back the lines that were dropped
+            final_blocks[path] = lines
+    yield from _write_fstab_crypttab_blocks(final_blocks)
+
+    if mount_plan.closed_volumes:
+        _warn_of_full_volumes([volume.mount for volume in mount_plan.closed_volumes])
+
+
+def _disable_services(volumes: VolumesHost) -> Commands:
+    """Keep the host's services from starting unchecked at the next boot, on an empty volume."""
+    if not volumes.unit:
+        return
+    for unit in (volumes.unit, *volumes.further_units):
+        yield StringCommand(
+            f"! systemctl is-enabled --quiet {unit} 2>/dev/null || systemctl disable --quiet {unit}"
         )
-    blocks |= {
-        path: lines
-        for path, lines in _render_fstab_crypttab_blocks(volumes, observed).items()
-        if path in interim_blocks
-    }
-    for path, lines in blocks.items():
-        yield _build_fstab_crypttab_command(path, lines)
-    opened = [it.mount for it in volumes.desired_volumes if plan.needs_unlocking(steps[it.name])]
-    if opened:
-        _warn_of_full_volumes(opened)
 
 
 def _warn_of_full_volumes(mounts: list[str]) -> None:
@@ -423,19 +530,74 @@ def _warn_of_full_volumes(mounts: list[str]) -> None:
                 host.log(line, logger.warning)
 
 
+def _find_fstab_crypttab_changes(
+    volumes: VolumesHost, looked: ObservedVolumes
+) -> dict[str, list[str]]:
+    """Return the desired lines of strongbox's block in fstab and crypttab, for each file where they
+    differ.
+    """
+    lines = _render_fstab_crypttab_blocks(volumes, looked)
+    return {path: new for path, new in lines.items() if new != looked.blocks.get(path, [])}
+
+
+def _render_fstab_crypttab_blocks(
+    volumes: VolumesHost, looked: ObservedVolumes
+) -> dict[str, list[str]]:
+    """Return the desired lines of strongbox's block in fstab and crypttab, by file path."""
+    rotational = {
+        item.name: looked.get_disk(item.name).rotational for item in volumes.desired_volumes
+    }
+    return {
+        FSTAB: files.render_fstab_lines(volumes),
+        CRYPTTAB: files.render_crypttab_lines(volumes, rotational),
+    }
+
+
+def _drop_fstab_lines_of_new_volumes(mount_plan: _MountPlan) -> dict[str, list[str]]:
+    """Return strongbox's fstab and crypttab lines without those of volumes about to be set up, for
+    each file that this changes.
+
+    Such lines remain from a replaced disk, and match the new one too. After a reboot during the
+    setup, they would open and mount a volume that may still be formatted again.
+    """
+    new_luks_volumes = [volume for volume in mount_plan.new_volumes if volume.is_luks]
+    return _drop_luks_lines(mount_plan.observed.blocks, new_luks_volumes)
+
+
+def _drop_luks_lines(
+    blocks: Mapping[str, list[str]], volumes: Sequence[DesiredVolume]
+) -> dict[str, list[str]]:
+    """Return the blocks that name these volumes' mappings, without those lines."""
+    mappings = {volume.mapping for volume in volumes}
+    sources = mappings | {f"/dev/mapper/{mapping}" for mapping in mappings}
+    changed_blocks = {}
+    for path, lines in blocks.items():
+        kept = [line for line in lines if line.split(" ")[0] not in sources]
+        if kept != lines:
+            changed_blocks[path] = kept
+    return changed_blocks
+
+
+def _write_fstab_crypttab_blocks(blocks: Mapping[str, list[str]]) -> Commands:
+    for path, lines in blocks.items():
+        yield build_volume_step_command(host_call(replace_managed_block, path, lines), path)
+
+
 def _plan_growth_of_volumes(
     volumes: VolumesHost, looked: ObservedVolumes
 ) -> dict[str, list[growth.GrowthStep]]:
     """Return the steps of each usable volume that has to grow, by name."""
     if not any(map(growth.may_have_to_grow, looked.volumes.values())):
         return {}
-    plans = plan_or_refuse_volumes(volumes, looked)
-    return {
-        item.name: steps
-        for item in volumes.desired_volumes
-        if not isinstance(plans[item.name], str)
-        and (steps := growth.plan_growth(item, looked.get_disk(item.name)))
-    }
+    mount_plans = plan_or_refuse_volumes(volumes, looked)
+    growth_plans = {}
+    for volume in volumes.desired_volumes:
+        is_refused = isinstance(mount_plans[volume.name], str)
+        if is_refused:
+            continue
+        if steps := growth.plan_growth(volume, looked.get_disk(volume.name)):
+            growth_plans[volume.name] = steps
+    return growth_plans
 
 
 @operation()
@@ -462,187 +624,8 @@ def ensure_volumes_fill_disks(volumes: VolumesHost) -> Commands:
         for step in plans.get(item.name, ()):
             if step.layer is growth.Layer.MAPPING:
                 token = seen.luks.keys.machine_key_token if seen.luks else None
-                key = _unwrap_machine_key(volumes, item, token, "cannot grow")
+                key = unwrap_machine_key(volumes, item, token, outcome="cannot grow")
                 call = host_call(grow_mapping, *target, key)
             else:
                 call = host_call(grow_filesystem, *target, item.mount, item.settings.filesystem)
             yield build_volume_step_command(call, device)
-
-
-def _list_volume_changes(
-    volumes: VolumesHost,
-    observed: ObservedVolumes,
-    steps: Mapping[str, list[VolumeStep]],
-    blocks: Mapping[str, list[str]],
-) -> list[Change]:
-    changes = []
-    for item in volumes.desired_volumes:
-        lines = plan.describe_volume_steps(item, steps[item.name], observed.get_disk(item.name))
-        for step, line in zip(steps[item.name], lines, strict=True):
-            changes.append(
-                Change(
-                    line,
-                    is_destructive=step.destroys_data,
-                    is_notable=step.action in (VolumeAction.FORMAT, VolumeAction.LOOK),
-                    depends_on_run=step.action is VolumeAction.LOOK,
-                )
-            )
-    return changes + [Change(f"{path}: update the entries of the volumes") for path in blocks]
-
-
-def _log_planned_changes(
-    volumes: VolumesHost,
-    looked: ObservedVolumes,
-    steps: Mapping[str, list[VolumeStep]],
-    blocks: Mapping[str, list[str]],
-) -> None:
-    for volume in volumes.luks_volumes:
-        if any(step.action is VolumeAction.FORMAT for step in steps[volume.volume]):
-            with suppress(OperatorError):  # the steps for the keys report a damaged backup
-                if header_authentication.list_header_backups(volume, volumes.key_backup_store):
-                    host.log(
-                        f"{volume.name} gets a new volume key; {OLDER_SNAPSHOTS}", logger.warning
-                    )
-    if state.config.DIFF:
-        for path, lines in blocks.items():
-            show_diff(path, looked.blocks.get(path, []), lines)
-
-
-def _find_fstab_crypttab_changes(
-    volumes: VolumesHost, looked: ObservedVolumes
-) -> dict[str, list[str]]:
-    """Return the desired lines of strongbox's block in fstab and crypttab, for each file where they
-    differ.
-    """
-    lines = _render_fstab_crypttab_blocks(volumes, looked)
-    return {path: new for path, new in lines.items() if new != looked.blocks.get(path, [])}
-
-
-def _render_fstab_crypttab_blocks(
-    volumes: VolumesHost, looked: ObservedVolumes
-) -> dict[str, list[str]]:
-    """Return the desired lines of strongbox's block in fstab and crypttab, by file path."""
-    rotational = {
-        item.name: looked.get_disk(item.name).rotational for item in volumes.desired_volumes
-    }
-    return {
-        FSTAB: files.render_fstab_lines(volumes),
-        CRYPTTAB: files.render_crypttab_lines(volumes, rotational),
-    }
-
-
-def _drop_fstab_lines_of_new_volumes(
-    volumes: VolumesHost, looked: ObservedVolumes, steps: Mapping[str, list[VolumeStep]]
-) -> dict[str, list[str]]:
-    """Return strongbox's fstab and crypttab lines without those of volumes about to be set up, for
-    each file that this changes.
-
-    Such lines remain from a replaced disk, and match the new one too. After a reboot during the
-    setup, they would open and mount a volume that may still be formatted again.
-    """
-    new_sources = {
-        source
-        for item in volumes.desired_volumes
-        if item.is_luks and plan.is_new_volume_setup(steps[item.name])
-        for source in (item.mapping, f"/dev/mapper/{item.mapping}")
-    }
-    filtered = {
-        path: [line for line in lines if line.split(" ")[0] not in new_sources]
-        for path, lines in looked.blocks.items()
-    }
-    return {path: lines for path, lines in filtered.items() if lines != looked.blocks[path]}
-
-
-def _build_volume_step_commands(
-    volumes: VolumesHost, item: DesiredVolume, seen: ObservedDisk, steps: list[VolumeStep]
-) -> Commands:
-    key: bytes | None = None  # of a volume that is formatted in this run
-    device, uuid, mapping = item.settings.device, item.uuid, item.mapping
-    kind, new_label = item.settings.filesystem, plan.make_unfinished_volume_label(item.name)
-    call: HostCall[None]
-    for step in steps:
-        match step.action:
-            case VolumeAction.REPAIR:
-                call = host_call(repair_luks_header_copy, device, uuid)
-            case VolumeAction.PIN:
-                volume = next(keys for keys in volumes.luks_volumes if keys.volume == item.name)
-                yield make_key_action_command(volume, volumes, KeyExecutor.fetch_and_pin_header)
-                continue
-            case VolumeAction.CLOSE:
-                call = host_call(close_half_provisioned_volume, device, uuid, new_label, mapping)
-            case VolumeAction.FORMAT:
-                key, token = _generate_machine_key(volumes, item)
-                if uuid not in seen.header.pins:
-                    _keep_former_key_backups(volumes, item)
-                request = FormatRequest(
-                    _WHY[step.why], device, uuid, new_label, mapping, seen.serial,
-                    min_bytes=round(item.settings.min_gib * plan.GIB),
-                    max_bytes=round(item.settings.max_gib * plan.GIB),
-                )  # fmt: skip
-                call = host_call(format_luks_volume, request, key, token.to_json())
-            case VolumeAction.AUTHENTICATE:
-                key = _unwrap_machine_key(volumes, item, step.token, "cannot be authenticated")
-                call = host_call(open_luks_volume, device, uuid, mapping, [], key)
-            case VolumeAction.OPEN:
-                key = key or _unwrap_machine_key(volumes, item, step.token)
-                flags = plan.choose_dm_crypt_flags(item.settings, seen.rotational)
-                options = [OPEN_OPTIONS[flag] for flag in flags]
-                call = host_call(open_luks_volume, device, uuid, mapping, options, key)
-            case VolumeAction.MAKE_FILESYSTEM if item.is_luks:
-                call = host_call(
-                    make_filesystem_on_luks, device, uuid, new_label, mapping, kind, key or b""
-                )
-            case VolumeAction.MAKE_FILESYSTEM:
-                call = host_call(make_filesystem_on_ebs, device, uuid, kind)
-            case VolumeAction.MOUNT | VolumeAction.REMOUNT:
-                source = f"/dev/mapper/{mapping}" if item.is_luks else device
-                call = host_call(mount_volume, item.name, source, item.mount, kind, uuid)
-            case VolumeAction.FINISH:
-                label = item.luks_label
-                call = host_call(label_volume_as_provisioned, device, uuid, label, mapping, kind)
-            case _:
-                continue
-        yield build_volume_step_command(call, device)
-
-
-def _keep_former_key_backups(volumes: VolumesHost, item: DesiredVolume) -> None:
-    """Keep the key backups that a new disk's will replace. On a host that never had the volume,
-    nobody has confirmed that its former disk is given up.
-    """
-    try:
-        context = volumes.make_machine_key_wrap_context(item.name)
-        paths = volumes.key_backup_store.copy_backups_aside(context)
-    except OperatorError as error:
-        raise host_error(f"volume {item.name!r} was not formatted: {error}") from None
-    if paths:
-        host.log(
-            f"volume {item.name!r} had another disk, whose key backups are kept as .unused-* in "
-            f"{paths[0].parent}: delete them once that disk and its snapshots are gone",
-            logger.warning,
-        )
-
-
-def _generate_machine_key(volumes: VolumesHost, item: DesiredVolume) -> tuple[bytes, Token]:
-    try:
-        key, wrapped = volumes.custody().new_key(volumes.make_machine_key_wrap_context(item.name))
-    except CustodyError as error:
-        raise host_error(
-            f"volume {item.name!r}: its machine key could not be created: {error}"
-        ) from None
-    return key, Token(0, 1, wrapped)
-
-
-def _unwrap_machine_key(
-    volumes: VolumesHost, item: DesiredVolume, token: Token | None, outcome: str = "stays closed"
-) -> bytes:
-    assert token is not None and token.wrapped is not None
-    try:
-        return volumes.custody().unwrap(
-            token.wrapped, volumes.make_machine_key_wrap_context(item.name)
-        )
-    except CustodyError as error:
-        raise host_error(f"volume {item.name!r} {outcome}: {error}") from None
-
-
-def _build_fstab_crypttab_command(path: str, lines: list[str]) -> StringCommand:
-    return build_volume_step_command(host_call(replace_managed_block, path, lines), path)

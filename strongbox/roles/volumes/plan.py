@@ -10,6 +10,18 @@ Each of these rules prevents data loss:
 - Anything that could not be read is unknown, and stops the run.
 - An existing strongbox volume is never formatted again, whatever was confirmed. A disk with its
   UUID and another volume key than the pinned one is not that volume.
+
+Start at `plan_volume`. It refuses an unusable device, and then only these functions format one:
+
+- `_plan_empty_disk`: the disk is empty. If the volume was in use, that needs a confirmation.
+- `_plan_disk_with_data`: it holds other data, and ``volumes_wipe_confirm`` names it.
+- `_plan_interrupted_format`: its header still has the label of an unfinished volume.
+- `_plan_ebs_volume`: a volume without LUKS gets only a file system, and is never wiped.
+
+Two later checks can still refuse. `operations.plan_or_refuse_volumes` does if the pin, a key backup
+or the header shows that an unfinished volume was in use. `host.volume_setup.format_luks_volume`
+inspects the disk again under a lock. The pin is the record on the host's root disk of a volume's
+keys; a volume counts as having been in use once it has a recovery key.
 """
 
 from __future__ import annotations
@@ -456,32 +468,48 @@ def plan_host_volumes(
     :param confirmed: ``HOST:SERIAL`` of each disk that may be wiped in this run.
     """
     results: dict[str, list[VolumeStep] | VolumeRefusal] = {}
-    disks = {name: {item.kernel, *item.children} - {""} for name, item in seen.items()}
-    serials = [item.serial for item in seen.values()]
+    serials = [disk.serial for disk in seen.values()]
     for volume in volumes:
-        disk = seen.get(
-            volume.name, ObservedDisk(unknown=(f"{volume.settings.device} was not inspected",))
-        )
-        sharing_disk = [
-            repr(other.name) for other in volumes
-            if other.name != volume.name
-            and disks.get(other.name, set()) & disks.get(volume.name, set())
-        ]  # fmt: skip
-        same_disk = (sharing_disk, VolumeRefusalReason.SAME_DISK, "".join(sharing_disk[:1]))
+        uninspected = ObservedDisk(unknown=(f"{volume.settings.device} was not inspected",))
+        disk = seen.get(volume.name, uninspected)
         # a shared serial number does not identify one disk
         if volume.is_luks and serials.count(disk.serial) > 1:
             disk = replace(disk, serial="")
-        result = _find_first_refusal(volume, disk, [same_disk]) or plan_volume(
-            volume, disk, ours, verified_ebs, confirmed
-        )
-        results[volume.name] = result
-    # Any refusal or closed volume stops a run, so the advice for one disk covers the others.
-    refusals = {name: it for name, it in results.items() if isinstance(it, VolumeRefusal)}
-    is_locked = any(isinstance(it, list) and needs_unlocking(it) for it in results.values())
+        if other := _find_volume_on_same_disk(volume, volumes, seen):
+            reason = VolumeRefusalReason.SAME_DISK
+            results[volume.name] = VolumeRefusal(reason, volume, repr(other.name), disk.serial)
+        else:
+            results[volume.name] = plan_volume(volume, disk, ours, verified_ebs, confirmed)
+    return results | _combine_wipe_advice(results, confirmed)
+
+
+def _find_volume_on_same_disk(
+    volume: DesiredVolume, volumes: Sequence[DesiredVolume], disks: Mapping[str, ObservedDisk]
+) -> DesiredVolume | None:
+    """Return another volume that is declared on the same device, or on a part of it."""
+    devices = {name: {disk.kernel, *disk.children} - {""} for name, disk in disks.items()}
+    own_devices = devices.get(volume.name, set())
+    for other in volumes:
+        if other.name != volume.name and own_devices & devices.get(other.name, set()):
+            return other
+    return None
+
+
+def _combine_wipe_advice(
+    results: Mapping[str, list[VolumeStep] | VolumeRefusal], confirmed: str
+) -> dict[str, VolumeRefusal]:
+    """Return a host's refusals, each with advice that also covers its other volumes.
+
+    Any refusal or closed volume stops a run, so a command for one disk alone would not work.
+    """
+    refusals = {name: item for name, item in results.items() if isinstance(item, VolumeRefusal)}
+    is_locked = any(isinstance(item, list) and needs_unlocking(item) for item in results.values())
+    replacements = [refusal.confirmation for refusal in refusals.values() if refusal.replaces]
+    combined = {}
     for name, refusal in refusals.items():
-        others = [it.confirmation for it in refusals.values() if it.replaces and refusal.replaces]
-        results[name] = replace(refusal, confirmed=(confirmed, *others), is_host_locked=is_locked)
-    return results
+        needed = (confirmed, *replacements) if refusal.replaces else (confirmed,)
+        combined[name] = replace(refusal, confirmed=needed, is_host_locked=is_locked)
+    return combined
 
 
 def plan_volume(
@@ -495,10 +523,9 @@ def plan_volume(
     disk_uuid, kind = seen.uuid, "an unencrypted file system"
     if seen.luks:
         disk_uuid, kind = seen.luks.uuid, "LUKS"
-    is_this = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
-    is_other = disk_uuid in ours and not is_this
-    is_plain = volume.is_luks and disk_uuid == volume.uuid and not seen.luks
-    other = (is_other, VolumeRefusalReason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}")
+    is_this_volume = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
+    is_other_volume = disk_uuid in ours and not is_this_volume
+    lacks_luks = volume.is_luks and disk_uuid == volume.uuid and not seen.luks
     # Under a mapping with the pinned key, only the header was overwritten.
     substituted = is_substituted(seen, volume.uuid) and not _has_pinned_key(volume.uuid, seen)
     reasons: Reasons = (
@@ -506,14 +533,14 @@ def plan_volume(
         (substituted and seen.mapping, VolumeRefusalReason.SUBSTITUTED_OPEN, ""),
         *_list_device_problems(volume, seen),
         *_list_mount_point_problems(volume, seen),
-        (is_plain and is_other, VolumeRefusalReason.SUBSTITUTED_PLAIN, ""),
-        other,
+        (lacks_luks and is_other_volume, VolumeRefusalReason.SUBSTITUTED_PLAIN, ""),
+        (is_other_volume, VolumeRefusalReason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}"),
     )
     if refusal := _find_first_refusal(volume, seen, reasons):
         return refusal
     if not volume.is_luks:
         return _plan_ebs_volume(volume, seen, verified_ebs)
-    if seen.luks and is_this and not substituted:
+    if seen.luks and is_this_volume and not substituted:
         return _plan_existing_luks_volume(volume, seen, seen.luks)
     return _plan_new_disk(volume, seen, confirmed)
 
@@ -614,66 +641,97 @@ def _list_mount_point_problems(volume: DesiredVolume, seen: ObservedDisk) -> Rea
 
 
 def _plan_existing_luks_volume(
-    volume: DesiredVolume, seen: ObservedDisk, luks: LuksSummary
+    volume: DesiredVolume, disk: ObservedDisk, luks: LuksSummary
 ) -> list[VolumeStep] | VolumeRefusal:
-    opened, mounted = seen.mapping or _CLOSED, seen.mount_point.state == "mounted"
-    new = luks.label == make_unfinished_volume_label(volume.name)
-    is_first = seen.blkid == 0 and seen.type == "crypto_LUKS" and not seen.partition_table
-    overwritten_by = seen.partition_table or seen.type or ", ".join(seen.signatures)
-    foreign_holders = [*opened.holders, *(name for name in seen.holders if name != opened.kernel)]
-    # The first copy is written first, so the second may be long out of date.
-    is_old = new and luks.torn == "first"
-    reasons: Reasons = (
-        (luks.damaged, VolumeRefusalReason.DAMAGED_HEADER, luks.damaged),
-        (
-            not is_first,
-            VolumeRefusalReason.DAMAGED_HEADER,
-            f"the first copy is gone, overwritten by {overwritten_by}",
-        ),
-        (is_old, VolumeRefusalReason.DAMAGED_HEADER, "the first copy is damaged"),
-        (foreign_holders, VolumeRefusalReason.HELD, ", ".join(foreign_holders)),
-        _detect_mounted_elsewhere(volume, opened.mounted),
-        (seen.mounted, VolumeRefusalReason.MOUNTED, ", ".join(seen.mounted)),
-    )
-    if refusal := _find_first_refusal(volume, seen, reasons):
+    """Return the steps for a disk that has this volume's LUKS header, or a refusal."""
+    problems = (*_list_header_problems(volume, disk, luks), *_list_other_users(volume, disk))
+    if refusal := _find_first_refusal(volume, disk, problems):
         return refusal
-    if new and not mounted:
-        # Formatting was interrupted before the first mount. The key may never have been stored.
-        setup_steps = _plan_format_and_mount_steps(VolumeStepReason.INTERRUPTED)
-        if seen.mapping:
-            return [VolumeStep(VolumeAction.CLOSE, VolumeStepReason.INTERRUPTED), *setup_steps]
-        return _find_first_refusal(volume, seen, _list_disk_in_use_problems(seen)) or setup_steps
-    key = luks.keys.machine_key_token
-    if key is None:
-        problem = next(iter(luks.keys.damaged.values()), "") or (
-            "its LUKS token names a keyslot that is gone"
-            if any(not token.staged for token in luks.keys.tokens)
-            else "it has no LUKS token of type strongbox"
-        )
-        return VolumeRefusal(VolumeRefusalReason.KEY_UNKNOWN, volume, problem)
-    repair = [VolumeStep(VolumeAction.REPAIR, VolumeStepReason.TORN)] if luks.torn else []
-    if not seen.mapping:
-        opening = [
-            VolumeStep(VolumeAction.OPEN, VolumeStepReason.CLOSED, key),
-            VolumeStep(VolumeAction.MOUNT, VolumeStepReason.CLOSED),
-        ]
-        return [*repair, *opening]
-    # Only a manual mount happens before the final label, and the volume may then hold data.
-    finish_steps = [VolumeStep(VolumeAction.FINISH, VolumeStepReason.MOUNTED)] if new else []
-    is_other = opened.filesystem != volume.settings.filesystem
-    reasons = (
-        (not opened.filesystem, VolumeRefusalReason.NO_FILESYSTEM, ""),
-        (is_other, VolumeRefusalReason.OTHER_FILESYSTEM, opened.filesystem),
+
+    is_unfinished = luks.label == make_unfinished_volume_label(volume.name)
+    if is_unfinished and disk.mount_point.state != "mounted":
+        return _plan_interrupted_format(volume, disk)
+
+    token = luks.keys.machine_key_token
+    if token is None:
+        return VolumeRefusal(VolumeRefusalReason.KEY_UNKNOWN, volume, _explain_missing_key(luks))
+
+    steps = []
+    if luks.torn:
+        steps.append(VolumeStep(VolumeAction.REPAIR, VolumeStepReason.TORN))
+    if not disk.mapping:
+        steps.append(VolumeStep(VolumeAction.OPEN, VolumeStepReason.CLOSED, token))
+        steps.append(VolumeStep(VolumeAction.MOUNT, VolumeStepReason.CLOSED))
+        return steps
+
+    # The volume is open already.
+    if refusal := _find_first_refusal(
+        volume, disk, _list_filesystem_problems(volume, disk.mapping)
+    ):
+        return refusal
+    checked_uuids = disk.mapping.has_key_of
+    if checked_uuids is not None and volume.uuid not in checked_uuids:
+        steps.append(VolumeStep(VolumeAction.AUTHENTICATE, VolumeStepReason.UNCHECKED, token))
+    if is_unfinished:
+        # Only a manual mount happens before the final label, and the volume may then hold data.
+        steps.append(VolumeStep(VolumeAction.FINISH, VolumeStepReason.MOUNTED))
+    return [*steps, *_plan_mount_steps(volume, disk)]
+
+
+def _plan_interrupted_format(
+    volume: DesiredVolume, disk: ObservedDisk
+) -> list[VolumeStep] | VolumeRefusal:
+    """Format a volume again that was never mounted, as its key may never have been stored."""
+    steps = _plan_format_and_mount_steps(VolumeStepReason.INTERRUPTED)
+    if disk.mapping:
+        return [VolumeStep(VolumeAction.CLOSE, VolumeStepReason.INTERRUPTED), *steps]
+    return _find_first_refusal(volume, disk, _list_disk_in_use_problems(disk)) or steps
+
+
+def _list_header_problems(volume: DesiredVolume, disk: ObservedDisk, luks: LuksSummary) -> Reasons:
+    """Return a (condition, reason, detail) entry for each way a LUKS header can be damaged."""
+    has_first_copy = disk.blkid == 0 and disk.type == "crypto_LUKS" and not disk.partition_table
+    overwritten_by = disk.partition_table or disk.type or ", ".join(disk.signatures)
+    # The first copy is written first, so the label in the second may be long out of date.
+    is_unfinished = luks.label == make_unfinished_volume_label(volume.name)
+    is_label_doubtful = is_unfinished and luks.torn == "first"
+    reason = VolumeRefusalReason.DAMAGED_HEADER
+    return (
+        (luks.damaged, reason, luks.damaged),
+        (not has_first_copy, reason, f"the first copy is gone, overwritten by {overwritten_by}"),
+        (is_label_doubtful, reason, "the first copy is damaged"),
     )
-    authenticate = []
-    if opened.has_key_of is not None and volume.uuid not in opened.has_key_of:
-        authenticate = [VolumeStep(VolumeAction.AUTHENTICATE, VolumeStepReason.UNCHECKED, key)]
-    return _find_first_refusal(volume, seen, reasons) or [
-        *repair,
-        *authenticate,
-        *finish_steps,
-        *_plan_mount_steps(volume, seen),
-    ]
+
+
+def _list_other_users(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
+    """Return a (condition, reason, detail) entry for each use of a LUKS volume other than its own
+    mapping and mount.
+    """
+    opened = disk.mapping or _CLOSED
+    holders = [*opened.holders, *(name for name in disk.holders if name != opened.kernel)]
+    return (
+        (holders, VolumeRefusalReason.HELD, ", ".join(holders)),
+        _detect_mounted_elsewhere(volume, opened.mounted),
+        (disk.mounted, VolumeRefusalReason.MOUNTED, ", ".join(disk.mounted)),
+    )
+
+
+def _list_filesystem_problems(volume: DesiredVolume, opened: OpenMapping) -> Reasons:
+    is_other_kind = opened.filesystem != volume.settings.filesystem
+    return (
+        (not opened.filesystem, VolumeRefusalReason.NO_FILESYSTEM, ""),
+        (is_other_kind, VolumeRefusalReason.OTHER_FILESYSTEM, opened.filesystem),
+    )
+
+
+def _explain_missing_key(luks: LuksSummary) -> str:
+    """Return why a header has no usable token for the machine key."""
+    first_damage = next(iter(luks.keys.damaged.values()), "")
+    if first_damage:
+        return first_damage
+    if any(not token.staged for token in luks.keys.tokens):
+        return "its LUKS token names a keyslot that is gone"
+    return "it has no LUKS token of type strongbox"
 
 
 def _detect_mounted_elsewhere(
@@ -709,33 +767,70 @@ def _plan_format_and_mount_steps(why: VolumeStepReason) -> list[VolumeStep]:
 
 
 def _plan_new_disk(
-    volume: DesiredVolume, seen: ObservedDisk, confirmed: str
+    volume: DesiredVolume, disk: ObservedDisk, confirmed: str
 ) -> list[VolumeStep] | VolumeRefusal:
-    """Return the actions that set up a volume on a disk that may hold other data, or the reason to
+    """Return the actions that set up a volume on a disk that does not have it, or the reason to
     leave the disk untouched.
     """
-    header_gone = (seen.mapping, VolumeRefusalReason.HEADER_GONE, "")
-    if refusal := _find_first_refusal(
-        volume, seen, (header_gone, *_list_disk_in_use_problems(seen))
-    ):
+    header_gone = (disk.mapping, VolumeRefusalReason.HEADER_GONE, "")
+    uses = (header_gone, *_list_disk_in_use_problems(disk))
+    if refusal := _find_first_refusal(volume, disk, uses):
+        return refusal  # no confirmation overrides these
+    pin = Pin.from_json(disk.header.pins.get(volume.uuid, ""))
+    if refusal := _find_first_refusal(volume, disk, _list_existing_data_problems(volume, disk)):
+        return _plan_disk_with_data(refusal, pin, confirmed)
+    return _plan_empty_disk(volume, disk, pin, confirmed)
+
+
+def _plan_empty_disk(
+    volume: DesiredVolume, disk: ObservedDisk, pin: Pin, confirmed: str
+) -> list[VolumeStep] | VolumeRefusal:
+    """Format an empty disk. If it takes the place of a volume that was in use, the operator must
+    confirm that.
+    """
+    was_in_use = volume.is_luks and pin.list_entries(Purpose.RECOVERY)
+    if was_in_use:
+        refusal = VolumeRefusal(
+            VolumeRefusalReason.ZEROED, volume, serial=disk.serial, replaces=_get_short_key_id(pin)
+        )
+        if not _is_wipe_confirmed(refusal, pin, confirmed):
+            return refusal
+    why = VolumeStepReason.INTERRUPTED if disk.mark else VolumeStepReason.EMPTY
+    return _plan_format_and_mount_steps(why)
+
+
+def _plan_disk_with_data(
+    refusal: VolumeRefusal, pin: Pin, confirmed: str
+) -> list[VolumeStep] | VolumeRefusal:
+    """Wipe and format a disk that *refusal* protects, if the operator has confirmed that."""
+    if refusal.reason is VolumeRefusalReason.SUBSTITUTED:
+        refusal = replace(refusal, replaces=_get_short_key_id(pin))
+    if not _is_wipe_confirmed(refusal, pin, confirmed):
         return refusal
-    refusal = _find_first_refusal(volume, seen, _list_existing_data_problems(volume, seen))
-    why = VolumeStepReason.WIPE_CONFIRMED
-    pin = Pin.from_json(seen.header.pins.get(volume.uuid, ""))
-    if refusal is None:
-        why = VolumeStepReason.INTERRUPTED if seen.mark else VolumeStepReason.EMPTY
-        if not (volume.is_luks and pin.list_entries(Purpose.RECOVERY)):
-            return _plan_format_and_mount_steps(why)
-        refusal = VolumeRefusal(VolumeRefusalReason.ZEROED, volume, serial=seen.serial)
-    if refusal.reason in (VolumeRefusalReason.ZEROED, VolumeRefusalReason.SUBSTITUTED):
-        refusal = replace(refusal, replaces=pin.volume_key[:8])
-    given = split_wipe_confirmations(confirmed)
-    # The same confirmation finishes a replacement that was interrupted after the wipe.
-    if refusal.reason is VolumeRefusalReason.DATA_WITHOUT_SIGNATURE:
-        parts = [item.rpartition("@") for item in given]
-        given += [disk for disk, _, key in parts if pin.volume_key[:8] in ("", key)]
-    is_confirmed = refusal.confirmation and refusal.confirmation in given
-    return _plan_format_and_mount_steps(why) if is_confirmed else refusal
+    return _plan_format_and_mount_steps(VolumeStepReason.WIPE_CONFIRMED)
+
+
+def _is_wipe_confirmed(refusal: VolumeRefusal, pin: Pin, confirmed: str) -> bool:
+    """Return whether *confirmed*, the value of ``volumes_wipe_confirm``, overrides the refusal."""
+    if not refusal.confirmation:
+        return False
+    confirmations = split_wipe_confirmations(confirmed)
+    if refusal.confirmation in confirmations:
+        return True
+    if refusal.reason is not VolumeRefusalReason.DATA_WITHOUT_SIGNATURE:
+        return False
+    # HOST:SERIAL@KEY also finishes a replacement that was interrupted after the wipe.
+    pinned_key_id = _get_short_key_id(pin)
+    for confirmation in confirmations:
+        host_and_serial, _, key_id = confirmation.rpartition("@")
+        if host_and_serial == refusal.confirmation and pinned_key_id in ("", key_id):
+            return True
+    return False
+
+
+def _get_short_key_id(pin: Pin) -> str:
+    """Return the ``KEY`` of a confirmation, which identifies the pinned volume key."""
+    return pin.volume_key[:8]
 
 
 def _list_disk_in_use_problems(seen: ObservedDisk) -> Reasons:
@@ -784,36 +879,42 @@ def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> R
 
 
 def _plan_ebs_volume(
-    volume: DesiredVolume, seen: ObservedDisk, verified_ebs: frozenset[str]
+    volume: DesiredVolume, disk: ObservedDisk, verified_ebs: frozenset[str]
 ) -> list[VolumeStep] | VolumeRefusal:
-    disk, kind = volume.settings.ebs_volume, volume.settings.filesystem
-    is_other = seen.serial != disk.replace("-", "")
+    """Return the steps for a volume that EBS encrypts, and that has no LUKS, or a refusal."""
+    volume_id = volume.settings.ebs_volume
+    is_other_disk = disk.serial != volume_id.replace("-", "")
     reasons: Reasons = (
-        (is_other, VolumeRefusalReason.EBS_OTHER_DISK, seen.serial or "none"),
-        (disk not in verified_ebs, VolumeRefusalReason.EBS_UNVERIFIED, disk),
+        (is_other_disk, VolumeRefusalReason.EBS_OTHER_DISK, disk.serial or "none"),
+        (volume_id not in verified_ebs, VolumeRefusalReason.EBS_UNVERIFIED, volume_id),
     )
-    if seen.unfinished_filesystem == volume.uuid:
-        reasons = (*reasons, *_list_disk_in_use_problems(seen))
-        return _find_first_refusal(volume, seen, reasons) or [
-            VolumeStep(VolumeAction.MAKE_FILESYSTEM, VolumeStepReason.INTERRUPTED),
-            VolumeStep(VolumeAction.MOUNT, VolumeStepReason.NEW),
-        ]
-    if seen.uuid == volume.uuid and seen.blkid == 0 and not seen.partition_table:
+    if refusal := _find_first_refusal(volume, disk, reasons):
+        return refusal
+
+    if disk.unfinished_filesystem == volume.uuid:
+        refusal = _find_first_refusal(volume, disk, _list_disk_in_use_problems(disk))
+        return refusal or _plan_mkfs_and_mount_steps(VolumeStepReason.INTERRUPTED)
+
+    has_filesystem = disk.uuid == volume.uuid and disk.blkid == 0 and not disk.partition_table
+    if has_filesystem:
+        is_other_kind = disk.type != volume.settings.filesystem
         reasons = (
-            *reasons,
-            (seen.type != kind, VolumeRefusalReason.OTHER_FILESYSTEM, seen.type),
-            (seen.holders, VolumeRefusalReason.HELD, ", ".join(seen.holders)),
-            _detect_mounted_elsewhere(volume, seen.mounted),
+            (is_other_kind, VolumeRefusalReason.OTHER_FILESYSTEM, disk.type),
+            (disk.holders, VolumeRefusalReason.HELD, ", ".join(disk.holders)),
+            _detect_mounted_elsewhere(volume, disk.mounted),
         )
-        return _find_first_refusal(volume, seen, reasons) or _plan_mount_steps(volume, seen)
+        return _find_first_refusal(volume, disk, reasons) or _plan_mount_steps(volume, disk)
+
     # Never wipe an EBS volume: without a LUKS header, nothing would mark an interrupted wipe.
-    result = _find_first_refusal(volume, seen, reasons) or _plan_new_disk(
-        volume, seen, confirmed=""
-    )
+    result = _plan_new_disk(volume, disk, confirmed="")
     if isinstance(result, VolumeRefusal):
         return result
+    return _plan_mkfs_and_mount_steps(result[0].why)
+
+
+def _plan_mkfs_and_mount_steps(why: VolumeStepReason) -> list[VolumeStep]:
     return [
-        VolumeStep(VolumeAction.MAKE_FILESYSTEM, result[0].why),
+        VolumeStep(VolumeAction.MAKE_FILESYSTEM, why),
         VolumeStep(VolumeAction.MOUNT, VolumeStepReason.NEW),
     ]
 

@@ -214,6 +214,15 @@ class ObservedVolumes:
         return self.volumes.get(volume, ObservedDisk(unknown=("it was not inspected",)))
 
 
+def _list_swap_devices() -> list[str]:
+    return [str(Path(line.split()[0]).resolve()) for line in read_file_lines("/proc/swaps")]
+
+
+def _collect(groups: Iterable[Iterable[str]]) -> tuple[str, ...]:
+    """Return the names of all groups, in order."""
+    return tuple(name for group in groups for name in group)
+
+
 class Disk:
     """A block device on this host, with methods to inspect, read and change it.
 
@@ -254,37 +263,38 @@ class Disk:
         """
         if not self.exists:
             return ObservedDisk()
+        observed = self._inspect_users_and_signatures()
+        observed = self._add_setup_records(observed)
+        if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
+            return replace(observed, luks=self._read_luks_summary())
+        has_signature = observed.blkid != BLKID_NOTHING or observed.signatures
+        if not has_signature and observed.size >= 2 * LUKS_DATA_OFFSET:
+            return self._sample_for_zeros(observed, samples)
+        return observed
+
+    def _inspect_users_and_signatures(self) -> ObservedDisk:
+        """Return what the device is, what uses it or its partitions, and its signatures."""
         children = tuple(sorted(item.parent.name for item in self.at.glob("*/partition")))
-        with_partitions = [self, *(Disk(f"/dev/{name}") for name in children)]
-        swaps = [str(Path(line.split()[0]).resolve()) for line in read_file_lines("/proc/swaps")]
-        holders = tuple(
-            name for disk in with_partitions for name in disk.list_stacked_devices("holders")
-        )
+        devices = [self, *(Disk(f"/dev/{name}") for name in children)]
+        swaps = _list_swap_devices()
+        holders = _collect(disk.list_stacked_devices("holders") for disk in devices)
         read_only = bool(int((self.at / "ro").read_text()))
         status, tags = self.run_blkid()
         # Some of the kernel's parsers find partitions in the random bytes of a LUKS header.
         if tags.get("TYPE") == "crypto_LUKS" and "PTTYPE" not in tags:
             children = ()
-        observed = ObservedDisk(
+        return ObservedDisk(
             kernel=self.kernel,
             kind=self._detect_device_kind(),
             size=self.size,
             read_only=read_only,
-            rotational=(
-                self.read_sysfs_value("queue/rotational")
-                or self.read_sysfs_value("../queue/rotational")
-            )
-            != "0",
+            rotational=self._is_rotational(),
             serial=self.serial_number,
             children=children,
             holders=holders,
-            mounted=tuple(path for disk in with_partitions for path in disk.list_mount_points()),
-            swap=any(disk.path in swaps for disk in with_partitions),
-            listed=tuple(
-                table
-                for disk in with_partitions
-                for table in disk.find_fstab_crypttab_md_references()
-            ),
+            mounted=_collect(disk.list_mount_points() for disk in devices),
+            swap=any(disk.path in swaps for disk in devices),
+            listed=_collect(disk.find_fstab_crypttab_md_references() for disk in devices),
             exclusive=not read_only and not holders and self.can_open_exclusively(),
             blkid=status,
             type=tags.get("TYPE", ""),
@@ -294,20 +304,18 @@ class Disk:
             header=self.read_luks_header((status, tags)),
             rivals=list_rival_devices(self.name, self.kernel, read_udev_records()),
         )
-        observed = self._add_setup_records(observed)
-        if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
-            luks = parse_luks_summary(self.read(0, 2 * AREA))
-            return replace(
-                observed,
-                luks=parse_luks_summary(self.read(0, 2 * AREAS[-1])) if luks.damaged else luks,
-            )
-        if (
-            status == BLKID_NOTHING
-            and not observed.signatures
-            and observed.size >= 2 * LUKS_DATA_OFFSET
-        ):
-            return self._sample_for_zeros(observed, samples)
-        return observed
+
+    def _is_rotational(self) -> bool:
+        value = self.read_sysfs_value("queue/rotational")
+        if not value:  # a partition has no queue of its own
+            value = self.read_sysfs_value("../queue/rotational")
+        return value != "0"
+
+    def _read_luks_summary(self) -> LuksSummary:
+        summary = parse_luks_summary(self.read(0, 2 * AREA))
+        if summary.damaged:  # or the header is larger than strongbox's
+            return parse_luks_summary(self.read(0, 2 * AREAS[-1]))
+        return summary
 
     def _add_setup_records(self, seen: ObservedDisk) -> ObservedDisk:
         """Return the observed state *seen* with what the host has recorded of this disk's setup."""

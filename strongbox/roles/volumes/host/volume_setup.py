@@ -71,6 +71,7 @@ OPEN_OPTIONS = {
     "no-write-workqueue": "--perf-no_write_workqueue",
 }
 STORE_TOKEN = ("cryptsetup", "token", "import", "--batch-mode", "--token-id", "0")
+_TEST_KEY = ("cryptsetup", "open", "--test-passphrase", "--type", "luks2", "--key-slot", "0", *KEY)
 _NOT_EMPTY = (
     "it is not empty; no file system was created: inspect it with wipefs and lsblk, then run again"
 )
@@ -151,9 +152,30 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
     :param key: the key for the first keyslot.
     :param token: the LUKS2 token with its wrapped copy, as JSON.
     """
-    why, uuid, label, serial = request.why, request.uuid, request.label, request.serial
     disk = lock_disk(request.device)
     observed = inspect_and_require_unused_disk(disk)
+    _require_disk_may_be_formatted(disk, observed, request, key)
+    if request.why == "wipe":
+        _wipe_signatures(disk, observed.children)
+    _record_start_of_format(disk, request)
+    _write_luks_header(disk, observed.size, request, key, token)
+    _pin_new_header(disk, request.uuid)
+    log_step(
+        "format",
+        request.why,
+        request.device,
+        request.uuid,
+        request.label,
+        request.mapping,
+        request.serial,
+    )
+
+
+def _require_disk_may_be_formatted(
+    disk: Disk, observed: ObservedDisk, request: FormatRequest, key: bytes
+) -> None:
+    """Refuse unless this is still the planned disk, and the planned reason still holds."""
+    why, uuid, label, serial = request.why, request.uuid, request.label, request.serial
     is_begun = observed.is_blank(but_for=uuid) or observed.is_unfinished_volume(uuid, label)
     is_this_volume = observed.uuid == uuid and not is_substituted(observed, uuid)
     for applies, problem in (
@@ -178,45 +200,47 @@ def format_luks_volume(request: FormatRequest, key: bytes, token: str) -> None:
             disk.raise_refusal(
                 f"{problem}; not formatted: inspect the disk with lsblk, then run again"
             )
-    if why == "wipe":
-        for path in (*(f"/dev/{name}" for name in observed.children), disk.path):
-            disk.run_checked("wiping it", "wipefs", "--all", "--quiet", "--", path)
-        if shutil.which("udevadm"):
-            subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
-        after_wipe = inspect_and_require_unused_disk(disk)
-        if after_wipe.blkid != BLKID_NOTHING or after_wipe.children or after_wipe.signatures:
-            disk.raise_refusal(
-                "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
-                "then run again"
-            )
-    write_header_pin(uuid, Pin())  # the disk that this one replaces is no longer the volume
+
+
+def _wipe_signatures(disk: Disk, partitions: Sequence[str]) -> None:
+    """Erase the signatures of a disk and its partitions. Refuse if any is left."""
+    for path in (*(f"/dev/{name}" for name in partitions), disk.path):
+        disk.run_checked("wiping it", "wipefs", "--all", "--quiet", "--", path)
+    if shutil.which("udevadm"):
+        subprocess.run(["udevadm", "settle", "--timeout", "30"], check=False)
+    after_wipe = inspect_and_require_unused_disk(disk)
+    if after_wipe.blkid != BLKID_NOTHING or after_wipe.children or after_wipe.signatures:
+        disk.raise_refusal(
+            "could not be wiped; not formatted: see what is left on it with wipefs and lsblk, "
+            "then run again"
+        )
+
+
+def _record_start_of_format(disk: Disk, request: FormatRequest) -> None:
+    """Leave the records with which the next run finishes an interrupted format."""
+    write_header_pin(request.uuid, Pin())  # the disk that this one replaces is no longer the volume
     # Until there is a file system, this marker shows that strongbox may format the disk again.
-    disk.write_checked(
-        "marking it", f"{FORMAT_MARKER}{uuid}".encode().ljust(4096, b"\0"), at=LUKS_DATA_OFFSET
-    )
-    write_setup_record(uuid, serial, FORMAT_BEGUN)
+    marker = f"{FORMAT_MARKER}{request.uuid}".encode().ljust(4096, b"\0")
+    disk.write_checked("marking it", marker, at=LUKS_DATA_OFFSET)
+    write_setup_record(request.uuid, request.serial, FORMAT_BEGUN)
+
+
+def _write_luks_header(
+    disk: Disk, size: int, request: FormatRequest, key: bytes, token: str
+) -> None:
+    """Run luksFormat, store the token, and test that the key opens the first keyslot."""
     # a partition's size need not be a multiple of 4096
-    sector = 512 if observed.size % 4096 else 4096
-    options = ("--sector-size", str(sector), "--label", label, "--uuid", uuid)
+    sector = 512 if size % 4096 else 4096
+    options = ("--sector-size", str(sector), "--label", request.label, "--uuid", request.uuid)
     disk.run_checked("formatting it", *FORMAT, *options, "--", disk.path, given=key)
     disk.run_checked("storing its token", *STORE_TOKEN, "--", disk.path, given=token.encode())
-    test_command = (
-        "cryptsetup",
-        "open",
-        "--test-passphrase",
-        "--type",
-        "luks2",
-        "--key-slot",
-        "0",
-        *KEY,
-    )
-    disk.run_checked("testing its key", *test_command, "--", disk.path, given=key)
+    disk.run_checked("testing its key", *_TEST_KEY, "--", disk.path, given=key)
+
+
+def _pin_new_header(disk: Disk, uuid: str) -> None:
     pin = pin_of(disk.dump_luks_metadata())
-    write_header_pin(
-        uuid,
-        pin.with_keys_dated_today(pin.volume_key, *(item.stable_key_id for item in pin.entries)),
-    )
-    log_step("format", why, request.device, uuid, label, request.mapping, serial)
+    key_ids = [entry.stable_key_id for entry in pin.entries]
+    write_header_pin(uuid, pin.with_keys_dated_today(pin.volume_key, *key_ids))
 
 
 def flock_disk_with_luks_uuid(device: str, uuid: str, label: str = "") -> Disk:

@@ -2,28 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from pyinfra import host, logger, state
 from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_change
-from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, report_change, require_fact
 from strongbox.roles.volumes.erasure_log import ErasureLog, format_signing_command
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.enabled_units import list_enabled_services
-from strongbox.roles.volumes.host.volume_setup import replace_managed_block
 from strongbox.roles.volumes.keys import crypto_erase
 from strongbox.roles.volumes.keys.erasure_record import complete_record
 from strongbox.roles.volumes.keys.operations import observe_luks_headers
 from strongbox.roles.volumes.keys.script_runner import make_key_action_command
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 from strongbox.roles.volumes.luks2_header import LuksHeader
-from strongbox.roles.volumes.operations import observe_volumes
-from strongbox.roles.volumes.scripts import build_volume_step_command
+from strongbox.roles.volumes.operations import (
+    _drop_luks_lines,
+    _write_fstab_crypttab_blocks,
+    observe_volumes,
+)
+from strongbox.roles.volumes.plan import DesiredVolume
 
 
 @operation()
@@ -33,32 +35,42 @@ def remove_boot_entries(volume: LuksVolume, keys: VolumesHost) -> Commands:
 
     deploys/site.py restores both when it formats a new disk.
     """
-    observed, is_all = observe_volumes(keys), keys.settings.decommission
+    observed = observe_volumes(keys)
     header = observed.get_disk(volume.volume).header
-    if not is_all and _may_be_on_another_disk(volume, header, keys):
+    if keys.settings.decommission:
+        erased = keys.desired_volumes
+        subject = "all volumes"
+        blocks: dict[str, list[str]] = {
+            path: [] for path, lines in observed.blocks.items() if lines
+        }
+    elif _may_be_on_another_disk(volume, header, keys):
         host.noop("the volume is on another disk")
         return
-    gone = [item for item in keys.desired_volumes if is_all or item.name == volume.volume]
-    units = sorted({unit.removesuffix("*") for item in gone for unit in item.units})
-    probe = make_probe_query(list_enabled_services, units, blank=list[str]())
-    found = require_fact(query_fresh_before_change(probe), "the enabled services")
-    enabled = [unit for unit in units if unit in found]
-    sources = {name for item in gone for name in (item.mapping, f"/dev/mapper/{item.mapping}")}
-    blocks = {
-        path: kept
-        for path, lines in observed.blocks.items()
-        if lines != (kept := [it for it in lines if not (is_all or it.split(" ")[0] in sources)])
-    }
-    if not (enabled or blocks):
+    else:
+        erased = [item for item in keys.desired_volumes if item.name == volume.volume]
+        subject = volume.name
+        blocks = _drop_luks_lines(observed.blocks, erased)
+    enabled_units = _find_enabled_units(erased)
+
+    if not enabled_units and not blocks:
         host.noop("no boot entry is left")
-    if enabled:
-        report_change(f"disable {', '.join(enabled)}")
+    if enabled_units:
+        report_change(f"disable {', '.join(enabled_units)}")
     for path in blocks:
-        report_change(f"{path}: remove the entries of {'all volumes' if is_all else volume.name}")
-    if enabled:
-        yield StringCommand("systemctl disable --quiet", *(f"{it}.service" for it in enabled))
-    for path, lines in blocks.items():
-        yield build_volume_step_command(host_call(replace_managed_block, path, lines), path)
+        report_change(f"{path}: remove the entries of {subject}")
+
+    if enabled_units:
+        services = [f"{unit}.service" for unit in enabled_units]
+        yield StringCommand("systemctl disable --quiet", *services)
+    yield from _write_fstab_crypttab_blocks(blocks)
+
+
+def _find_enabled_units(volumes: Sequence[DesiredVolume]) -> list[str]:
+    """Ask the host which of the services that use these volumes start at boot."""
+    units = sorted({unit.removesuffix("*") for volume in volumes for unit in volume.units})
+    probe = make_probe_query(list_enabled_services, units, blank=list[str]())
+    enabled = require_fact(query_fresh_before_change(probe), "the enabled services")
+    return [unit for unit in units if unit in enabled]
 
 
 def _may_be_on_another_disk(volume: LuksVolume, found: LuksHeader, keys: VolumesHost) -> bool:

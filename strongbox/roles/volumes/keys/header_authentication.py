@@ -33,7 +33,7 @@ from strongbox.roles.volumes.header_digest_check import (
 )
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.plan import make_unfinished_volume_label
-from strongbox.roles.volumes.token import Purpose, Token
+from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose, Token
 
 _HIGHEST_EPOCH = 1_000_000
 _SNAPSHOT_ADVICE = "If you restored the disk from a snapshot, follow `strongbox help backup`"
@@ -329,50 +329,75 @@ def _authenticate_header_by_pin(
         pin = check_header(found.metadata, stored)
     except HeaderMismatchError as error:
         raise make_header_mismatch_error(volume, error) from None
-    recoveries, backups = (
-        list_recovery_key_backups(volume, records),
-        list_header_backups(volume, records),
-    )
+    recoveries = list_recovery_key_backups(volume, records)
+    backups = list_header_backups(volume, records)
+    other_backups = [backup for backup in backups if backup.sha256 != found.image]
+    _check_no_backup_is_newer_than_pin(volume, pin, [*recoveries, *other_backups])
+    _check_keys_not_retired(volume, pin, records, has_header_backup=bool(backups))
+    check_epochs_plausible([*recoveries, *backups], pin)
+    if backups:
+        pin = _unpin_older_header_backups(pin, backups[0], records)
+    return HeaderAssessment(pin, changed=_list_changed_recovery_backups(pin, recoveries, records))
+
+
+def _check_no_backup_is_newer_than_pin(
+    volume: LuksVolume, pin: Pin, backups: list[KeyBackupMetadata]
+) -> None:
     # Until the first key backup is pinned, those of the volume's previous disk may still be
     # present.
-    for head in (*recoveries, *(item for item in backups if item.sha256 != found.image)):
-        if 0 < pin.get_newest_epoch(head.context.purpose) < head.epoch:
+    for backup in backups:
+        if 0 < pin.get_newest_epoch(backup.context.purpose) < backup.epoch:
             raise NotAuthenticError(
-                f"key backup {head.path} is not authentic: no run for {volume.name} wrote it, "
+                f"key backup {backup.path} is not authentic: no run for {volume.name} wrote it, "
                 "according to the host. Find out who added the file, then remove it. If the host "
                 "was restored from a snapshot, it has retired keys; restore the newest header "
                 "instead: "
                 f"{_format_restore_command(volume)} {format_header_confirm_option(volume)} (for "
                 "several volumes, see `strongbox help backup`)"
             )
-    known = max(map(pin.get_newest_epoch, (BACKUP, RETIRED, Purpose.RECOVERY)))
-    if not backups and pin.list_entries(BACKUP) and known < find_last_epoch(volume, records):
+
+
+def _check_keys_not_retired(
+    volume: LuksVolume, pin: Pin, records: KeyBackupStore, *, has_header_backup: bool
+) -> None:
+    """Raise `NotAuthenticError` if the cluster folder knows of later keys than the host's pin."""
+    newest_epoch = max(map(pin.get_newest_epoch, (BACKUP, RETIRED, Purpose.RECOVERY)))
+    was_backed_up = bool(pin.list_entries(BACKUP))
+    if was_backed_up and not has_header_backup and newest_epoch < find_last_epoch(volume, records):
         raise NotAuthenticError(
             f"{volume.name} may have retired keys: its newer key backups were set aside by a "
             f"confirmation that did not finish. Repeat it: {format_header_confirm_option(volume)}"
         )
     listed = get_header_list(volume, records)
-    if pin.list_entries(BACKUP) and listed.has_superseded(known):
+    if was_backed_up and listed.has_superseded(newest_epoch):
         raise NotAuthenticError(
             f"{volume.name} may have retired keys: {listed.path} shows a later header backup or "
             "erasure than the host knows of. Get the newest key backups from version control. "
             f"{_SNAPSHOT_ADVICE}. If no newer copy is left, repeat this run once with "
             f"{format_header_confirm_option(volume)}, and deploys/site.py replaces its keys"
         )
-    check_epochs_plausible([*recoveries, *backups], pin)
-    if backups and records.backup_sha256(backups[0]) in {
-        item.digest for item in pin.list_entries(BACKUP)
-    }:
-        pin = pin.without_entries(
-            item for item in pin.list_entries(BACKUP) if item.epoch < backups[0].epoch
-        )
-    changed = [
-        head
-        for head in recoveries
-        if (entry := pin.find_entry(Purpose.RECOVERY, head.epoch))
-        and entry.digest != records.backup_sha256(head)
-    ]
-    return HeaderAssessment(pin, changed=tuple(changed))
+
+
+def _unpin_older_header_backups(
+    pin: Pin, newest: KeyBackupMetadata, records: KeyBackupStore
+) -> Pin:
+    """Return the pin without earlier header backups, if it has the digest of the newest."""
+    entries = pin.list_entries(BACKUP)
+    if records.backup_sha256(newest) not in {entry.digest for entry in entries}:
+        return pin
+    return pin.without_entries(entry for entry in entries if entry.epoch < newest.epoch)
+
+
+def _list_changed_recovery_backups(
+    pin: Pin, recoveries: list[KeyBackupMetadata], records: KeyBackupStore
+) -> tuple[KeyBackupMetadata, ...]:
+    """Return the recovery key backups whose file no longer has its pinned digest."""
+    changed = []
+    for backup in recoveries:
+        entry = pin.find_entry(Purpose.RECOVERY, backup.epoch)
+        if entry and entry.digest != records.backup_sha256(backup):
+            changed.append(backup)
+    return tuple(changed)
 
 
 def _plan_first_header_pin(
@@ -380,46 +405,93 @@ def _plan_first_header_pin(
 ) -> HeaderAssessment:
     """Return the digests to trust for a LUKS header that has none yet, and the checks and cleanup
     needed before they are stored.
+
+    Key backups that do not belong to the header are set aside, not deleted, in case a confirmation
+    was a mistake.
+
+    :param confirmed: whether the operator vouches for the header, with ``volumes_header_confirm``.
     """
-    pin, keys = validate_header_and_compute_pin(volume, found, records), found.keyslots_and_tokens
-    backups, recoveries = (
-        list_header_backups(volume, records),
-        list_recovery_key_backups(volume, records),
-    )
-    backup = backups[0] if backups else None
+    pin = validate_header_and_compute_pin(volume, found, records)
+    keys = found.keyslots_and_tokens
+    backups = list_header_backups(volume, records)
+    recoveries = list_recovery_key_backups(volume, records)
+    newest = backups[0] if backups else None
     is_unlisted = _is_newest_backup_unlisted(volume, records)
-    is_backed_up = backup is not None and backup.sha256 == found.image and not is_unlisted
-    tokens = [token for token in keys.tokens if token.staged and token.slot not in keys.keyslots]
-    retained_keys = {(token.purpose, token.epoch) for token in keys.tokens if token not in tokens}
-    pin = pin.without_entries(
-        item for item in pin.entries if (item.purpose, item.epoch) not in retained_keys
+    is_backed_up = newest is not None and newest.sha256 == found.image and not is_unlisted
+
+    abandoned_tokens = _list_abandoned_tokens(keys)
+    pin = _keep_keys_of_tokens(
+        pin, [token for token in keys.tokens if token not in abandoned_tokens]
     )
-    # set key backups aside instead of deleting them, in case the confirmation was a mistake
-    if confirmed:
-        unused = [head for head in recoveries if not pin.find_entry(Purpose.RECOVERY, head.epoch)]
-        if not is_backed_up:
-            # After an erasure, even a recovery key of the same epoch is another disk's.
-            unused, recoveries = [*recoveries, *backups], []
-            pin = retire_keys(volume, pin, records, *unused)  # they may have been rotated since
-    else:
+
+    if not confirmed:
         check_epochs_plausible([*recoveries, *backups], Pin())
-        unused = [
-            head for head in recoveries if 0 < pin.get_newest_epoch(Purpose.RECOVERY) < head.epoch
-        ]
+        unused = _list_later_recovery_keys(pin, recoveries)
         _check_unpinned_header_trustable(
-            volume, found, records, backup is not None, bool(tokens or unused)
+            volume,
+            found,
+            records,
+            has_backup=newest is not None,
+            has_unused_keys=bool(abandoned_tokens or unused),
         )
-    for head in recoveries:
-        if pin.find_entry(Purpose.RECOVERY, head.epoch):
-            pin = pin.with_entries(
-                PinEntry(str(Purpose.RECOVERY), head.epoch, records.backup_sha256(head))
-            )
-    if backup:
-        digests = (records.backup_sha256(backup), backup.sha256) if is_backed_up else ()
-        pin = pin.with_entries(PinEntry(BACKUP, backup.epoch, *digests))
-    compared = None if is_backed_up or confirmed else backup
-    prove = not is_backed_up or any(token.staged for token in keys.tokens)
-    return HeaderAssessment(pin, PinAdoptionPlan(compared, tuple(tokens), tuple(unused), prove))
+        pin = _pin_recovery_key_backups(pin, recoveries, records)
+    elif is_backed_up:
+        unused = [item for item in recoveries if not pin.find_entry(Purpose.RECOVERY, item.epoch)]
+        pin = _pin_recovery_key_backups(pin, recoveries, records)
+    else:
+        # After an erasure, even a recovery key of the same epoch is another disk's.
+        unused = [*recoveries, *backups]
+        pin = retire_keys(volume, pin, records, *unused)  # they may have been rotated since
+
+    if newest and is_backed_up:
+        digest = records.backup_sha256(newest)
+        pin = pin.with_entries(PinEntry(BACKUP, newest.epoch, digest, newest.sha256))
+    elif newest:
+        pin = pin.with_entries(PinEntry(BACKUP, newest.epoch))
+
+    adoption = PinAdoptionPlan(
+        backup=None if is_backed_up or confirmed else newest,
+        tokens=abandoned_tokens,
+        records=tuple(unused),
+        prove=not is_backed_up or _has_staged_token(keys),
+    )
+    return HeaderAssessment(pin, adoption)
+
+
+def _has_staged_token(keys: ObservedVolumeKeys) -> bool:
+    return any(token.staged for token in keys.tokens)
+
+
+def _list_abandoned_tokens(keys: ObservedVolumeKeys) -> tuple[Token, ...]:
+    """Return the tokens that announce a key that never got its keyslot."""
+    return tuple(token for token in keys.tokens if token.staged and token.slot not in keys.keyslots)
+
+
+def _keep_keys_of_tokens(pin: Pin, tokens: list[Token]) -> Pin:
+    """Return the pin with only the entries for these tokens' keys."""
+    kept = {(token.purpose, token.epoch) for token in tokens}
+    return pin.without_entries(
+        entry for entry in pin.entries if (entry.purpose, entry.epoch) not in kept
+    )
+
+
+def _list_later_recovery_keys(
+    pin: Pin, recoveries: list[KeyBackupMetadata]
+) -> list[KeyBackupMetadata]:
+    """Return the backups of later recovery keys than the pin has; none if it has no such key."""
+    pinned_epoch = pin.get_newest_epoch(Purpose.RECOVERY)
+    return [backup for backup in recoveries if 0 < pinned_epoch < backup.epoch]
+
+
+def _pin_recovery_key_backups(
+    pin: Pin, recoveries: list[KeyBackupMetadata], records: KeyBackupStore
+) -> Pin:
+    """Return the pin with the digest of each of its recovery keys' backups."""
+    for backup in recoveries:
+        if pin.find_entry(Purpose.RECOVERY, backup.epoch):
+            entry = PinEntry(str(Purpose.RECOVERY), backup.epoch, records.backup_sha256(backup))
+            pin = pin.with_entries(entry)
+    return pin
 
 
 def _is_newest_backup_unlisted(volume: LuksVolume, records: KeyBackupStore) -> bool:

@@ -138,38 +138,67 @@ def _plan_step_towards_epoch(
     """
     current = seen.get_current_token(purpose)
     if current is not None and current.epoch >= epoch:
-        if purpose is Purpose.RECOVERY and current.epoch not in seen.escrowed:
+        if _lacks_backup(seen, purpose, current.epoch):
             raise OperatorError(
                 f"the recovery key of epoch {current.epoch} is not in the key backups on this "
                 "machine: run `git pull`. Only if no copy is left, create a new one with "
                 "deploys/rotate_volume_keys.py --data volumes_rotate=recovery"
             )
         return None
-    select_unlocking_token(seen)
-    # An earlier run's key that has a keyslot gets its token first, so that it is retired in turn.
-    added = [item.epoch for item in seen.list_staged_tokens(purpose) if item.slot in seen.keyslots]
-    epoch = min(item for item in (epoch, *added) if not current or item > current.epoch)
-    if purpose is Purpose.RECOVERY and epoch not in seen.escrowed:
-        if any(item.epoch == epoch for item in seen.list_staged_tokens(purpose)):
+    select_unlocking_token(seen)  # raises if no key could authorize the steps
+    epoch = _choose_next_epoch(seen, purpose, epoch)
+    staged = next((item for item in seen.list_staged_tokens(purpose) if item.epoch == epoch), None)
+
+    if _lacks_backup(seen, purpose, epoch):
+        if staged is not None:
             raise OperatorError(
                 f"a recovery key of epoch {epoch} was announced in the LUKS header by an "
                 "unfinished key rotation, but is not in the key backups on this machine: get them "
                 "from the machine that created the key"
             )
-        return KeyStep(KeyChange.ESCROW, Token(None, epoch, purpose=purpose))
-    token = next((item for item in seen.list_staged_tokens(purpose) if item.epoch == epoch), None)
-    if token is None:
-        slots = seen.keyslots | {token.slot for token in seen.tokens if token.staged}
-        slot = _find_free_slot_or_token_id(KEYSLOTS, slots, "keyslots")
-        ids = {token.id for token in seen.tokens} | seen.damaged.keys() | seen.other_tokens
-        number = _find_free_slot_or_token_id(TOKENS, ids, "tokens")
-        return KeyStep(KeyChange.STAGE, Token(slot, epoch, None, purpose, number, staged=True))
-    if token.slot not in seen.keyslots:
-        return KeyStep(KeyChange.ADD, token)
-    if token.slot in seen.others | {other.slot for other in seen.tokens if not other.staged}:
-        why = f"keyslot {token.slot} was taken by another key"
-        return KeyStep(KeyChange.REMOVE_TOKEN, number=token.id, why=why)
-    return KeyStep(KeyChange.BIND, token)
+        return KeyStep(KeyChange.ESCROW, Token(slot=None, epoch=epoch, purpose=purpose))
+    if staged is None:
+        return KeyStep(KeyChange.STAGE, _make_staged_token(seen, purpose, epoch))
+    if staged.slot not in seen.keyslots:
+        return KeyStep(KeyChange.ADD, staged)
+    if _is_keyslot_of_other_key(seen, staged.slot):
+        why = f"keyslot {staged.slot} was taken by another key"
+        return KeyStep(KeyChange.REMOVE_TOKEN, number=staged.id, why=why)
+    return KeyStep(KeyChange.BIND, staged)
+
+
+def _lacks_backup(seen: ObservedVolumeKeys, purpose: Purpose, epoch: int) -> bool:
+    """Return whether this is a recovery key that the key backups do not have."""
+    return purpose is Purpose.RECOVERY and epoch not in seen.escrowed
+
+
+def _choose_next_epoch(seen: ObservedVolumeKeys, purpose: Purpose, goal_epoch: int) -> int:
+    """Return the epoch of the key to add next.
+
+    An earlier run's key that has a keyslot gets its token first, so that it is retired in turn.
+    """
+    current = seen.get_current_token(purpose)
+    epochs = [goal_epoch]
+    for token in seen.list_staged_tokens(purpose):
+        is_newer = current is None or token.epoch > current.epoch
+        if is_newer and token.slot in seen.keyslots:
+            epochs.append(token.epoch)
+    return min(epochs)
+
+
+def _make_staged_token(seen: ObservedVolumeKeys, purpose: Purpose, epoch: int) -> Token:
+    """Return the token that announces a new key, with a free keyslot and token number."""
+    taken_slots = seen.keyslots | {token.slot for token in seen.tokens if token.staged}
+    slot = _find_free_slot_or_token_id(KEYSLOTS, taken_slots, "keyslots")
+    taken_ids = {token.id for token in seen.tokens} | seen.damaged.keys() | seen.other_tokens
+    token_id = _find_free_slot_or_token_id(TOKENS, taken_ids, "tokens")
+    return Token(slot=slot, epoch=epoch, purpose=purpose, id=token_id, staged=True)
+
+
+def _is_keyslot_of_other_key(seen: ObservedVolumeKeys, slot: int | None) -> bool:
+    """Return whether a regular token, or another program's, names the keyslot."""
+    bound_slots = {token.slot for token in seen.tokens if not token.staged}
+    return slot in seen.others or slot in bound_slots
 
 
 def _find_free_slot_or_token_id(count: int, taken: Set[int | None], what: str) -> int:
