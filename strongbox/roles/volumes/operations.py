@@ -103,7 +103,8 @@ def plan_or_refuse_volumes(
         confirmed=volumes.settings.wipe_confirm,
     )
     results: dict[str, StepsOrRefusal] = {
-        name: str(item) if isinstance(item, VolumeRefusal) else item for name, item in plans.items()
+        name: item.describe() if isinstance(item, VolumeRefusal) else item
+        for name, item in plans.items()
     }
     for volume in volumes.luks_volumes:
         steps, disk = results[volume.volume], disks[volume.volume]
