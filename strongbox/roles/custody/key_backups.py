@@ -168,7 +168,8 @@ class KeyBackupStore:
 
         :param only: ``recovery`` or ``header``, to delete only that kind.
         """
-        for purpose in (only,) if only else (RECOVERY, HEADER):
+        purposes = (only,) if only else (RECOVERY, HEADER)
+        for purpose in purposes:
             backups = self._list_backups(replace(context, purpose=str(purpose)))
             if backups and backups[0].epoch >= epoch:
                 for head in backups:

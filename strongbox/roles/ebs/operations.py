@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -33,7 +33,13 @@ from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
-from strongbox.roles.ebs.aws_resource_types import NODE, EbsDisk, Ec2Instance, nvme_serial
+from strongbox.roles.ebs.aws_resource_types import (
+    NODE,
+    EbsDisk,
+    Ec2Instance,
+    VolumeRef,
+    nvme_serial,
+)
 from strongbox.roles.ebs.enlargement import enlarge_volume
 from strongbox.roles.ebs.facts import (
     ROOT,
@@ -358,49 +364,89 @@ def fetch_reencryption_state(
             f"{place}: {name} has no python3, so its disks cannot be inspected: install it, then "
             "run again"
         )
-    instance = aws.describe_instances([node.settings.instance]).get(node.settings.instance)
-    if instance is None or instance.state != "running":
-        status = instance.state if instance else f"not found in {aws.region}"
-        remedy = "start it" if instance else "check ebs_region and your AWS account"
-        raise EbsRefusedError(
-            f"{place}: EC2 instance {node.settings.instance} is {status}: {remedy}, or correct "
-            "ebs_instance"
-        )
-    mount, size = node.mounts[volume], node.settings.volumes[volume].size_gib
-    device = observed.mounted.get(mount.target)
-    serials = {disk.serial for disk in observed.disks if f"/dev/{disk.name}" == device}
-    recorded = frozenset(name for name, under in observed.verified.items() if under == key)
-    expected = observed.expected.get(mount.target, "")
+    instance = _describe_running_instance(aws, node, place)
+    mount, size_gib = node.mounts[volume], node.settings.volumes[volume].size_gib
 
-    def read() -> ReencryptionState | None:
+    def read_state() -> ReencryptionState | None:
         tagged = aws.list_volumes(node.cluster).get(place, [])
-        at_mount = next((disk.id for disk in tagged if nvme_serial(disk.id) in serials), OTHER)
         host_state = ReencryptionHostState(
-            observed.running, at_mount if device else "", recorded, in_sync, expected
+            running=observed.running,
+            mounted=_identify_mounted_volume(observed, mount.target, tagged),
+            recorded=_list_volumes_verified_under(observed, key),
+            in_sync=in_sync,
+            expected=observed.expected.get(mount.target, ""),
         )
         snapshots = aws.list_reencryption_snapshots()
-        return derive_reencryption_state(place, key, instance, host_state, tagged, snapshots, size)
+        return derive_reencryption_state(
+            place, key, instance, host_state, tagged, snapshots, size_gib
+        )
 
-    def find_unseen_volume(now: ReencryptionState | None) -> str:
-        """Return the old volume's ID if AWS reports it as attached here, and the host lacks it."""
-        old = now.old if now else None
-        if old is None or not old.is_attached or old.is_attached_elsewhere(instance):
-            return ""
-        return "" if any(it.serial == nvme_serial(old.id) for it in observed.disks) else old.id
+    def is_consistent(candidate: ReencryptionState | None) -> bool:
+        if candidate is None:
+            return True
+        return not candidate.outdated_copies and not _find_volume_missing_on_host(
+            candidate, observed
+        )
 
     # Right after a killed run, AWS may still report the old volume as attached.
-    reencryption = aws.read_until_consistent(
-        read, lambda now: not (now and now.outdated_copies) and not find_unseen_volume(now)
-    )
-    if unseen := find_unseen_volume(reencryption):
-        find_nvme_device(place, unseen, observed.disks)  # raises the refusal
-    if reencryption is not None and mount.luks:
+    reencryption = aws.read_until_consistent(read_state, is_consistent)
+    if reencryption is None:
+        return None
+    if missing := _find_volume_missing_on_host(reencryption, observed):
+        find_nvme_device(place, missing, observed.disks)  # raises the refusal
+    if mount.luks:
         raise EbsRefusedError(
             f"{place}: holds a LUKS volume, which is already encrypted, so "
             "deploys/ebs_reencrypt.py does not copy it: remove it from ebs_volumes to keep it as "
             "it is, or replace it with an empty volume under the KMS key (strongbox help aws)"
         )
     return reencryption
+
+
+def _describe_running_instance(
+    aws: EbsAwsClient, node: EbsHost, volume_ref: VolumeRef
+) -> Ec2Instance:
+    """Return the host's EC2 instance. Refuse the volume if that is not running."""
+    instance_id = node.settings.instance
+    instance = aws.describe_instances([instance_id]).get(instance_id)
+    if instance is None:
+        status, remedy = f"not found in {aws.region}", "check ebs_region and your AWS account"
+    elif instance.state != "running":
+        status, remedy = instance.state, "start it"
+    else:
+        return instance
+    raise EbsRefusedError(
+        f"{volume_ref}: EC2 instance {instance_id} is {status}: {remedy}, or correct ebs_instance"
+    )
+
+
+def _identify_mounted_volume(
+    observed: ObservedHostDisks, mount_point: str, tagged: Sequence[EbsDisk]
+) -> str:
+    """Return the ID of the tagged volume at a mount point, `OTHER` for another device, or "" if
+    nothing is mounted.
+    """
+    device = observed.mounted.get(mount_point)
+    if not device:
+        return ""
+    serials = {disk.serial for disk in observed.disks if f"/dev/{disk.name}" == device}
+    return next((disk.id for disk in tagged if nvme_serial(disk.id) in serials), OTHER)
+
+
+def _list_volumes_verified_under(observed: ObservedHostDisks, key: str) -> frozenset[str]:
+    """Return the IDs of the volumes that the host records as encrypted under this KMS key."""
+    return frozenset(volume for volume, its_key in observed.verified.items() if its_key == key)
+
+
+def _find_volume_missing_on_host(
+    reencryption: ReencryptionState, observed: ObservedHostDisks
+) -> str:
+    """Return the old volume's ID if AWS reports it as attached to the host, which lacks it."""
+    old = reencryption.old
+    if old is None or not old.is_attached or old.is_attached_elsewhere(reencryption.instance):
+        return ""
+    is_on_host = any(disk.serial == nvme_serial(old.id) for disk in observed.disks)
+    return "" if is_on_host else old.id
 
 
 @accepts_former_args("hosts", "volume", "key", "service")

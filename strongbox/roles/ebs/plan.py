@@ -93,49 +93,76 @@ def plan_kms_key(
 
     :raises EbsRefusedError: if the key must not be used, or it is unclear which key is meant.
     """
-    chosen, aliased = seen.found, seen.by_alias
-    if settings.kms_key and aliased is not None and aliased.arn != settings.kms_key:
-        raise EbsRefusedError(
-            f"ebs_kms_key: {alias} refers to {aliased.arn}, but {settings.kms_key} is declared: "
-            "set ebs_kms_key to the alias's key, or point the alias at the declared key"
-        )
-    if len(seen.orphans) > 1:
-        raise EbsRefusedError(
-            f"ebs_kms_alias: {alias} does not exist, and {len(seen.orphans)} keys have this "
-            f"cluster's tag ({', '.join(sorted(key.arn for key in seen.orphans))}): give the right "
-            "one's ARN as ebs_kms_key"
-        )
-    steps: list[KmsKeyStep] = []
-    if chosen is None:
-        steps = [KmsKeyStep.CREATE, KmsKeyStep.ALIAS]
-        if settings.rotation_days:
-            steps.append(KmsKeyStep.ROTATION)
-    elif reason := explain_unusable_kms_key(chosen):
+    _check_key_is_unambiguous(settings, alias, seen)
+    key = seen.found
+    if key is None:
+        steps = _plan_new_key(settings)
+    elif reason := explain_unusable_kms_key(key):
         raise EbsRefusedError(reason)
-    elif chosen.ours:
-        if aliased is None:
-            steps.append(KmsKeyStep.ALIAS)
-        if not is_same_policy(policy, chosen.policy):
-            steps.append(KmsKeyStep.POLICY)
-        if settings.rotation_days and chosen.rotation_days != settings.rotation_days:
-            steps.append(KmsKeyStep.ROTATION)
-    elif settings.rotation_days and chosen.rotation_days is None:
-        # Its creator is responsible for its policy and rotation period; rotation only has to be on.
-        raise EbsRefusedError(
-            f"{chosen.arn} does not rotate, or its rotation status is not readable. It lacks this "
-            "cluster's tag, so strongbox does not change it: run aws kms enable-key-rotation "
-            f"{format_kms_cli_options(chosen.arn)}, or set ebs_rotation_days = 0"
-        )
-    if not settings.key_users and {KmsKeyStep.CREATE, KmsKeyStep.POLICY} & set(steps):
+    elif key.ours:
+        steps = _plan_own_key(settings, policy, key, has_alias=seen.by_alias is not None)
+    else:
+        _check_foreign_key_rotates(settings, key)
+        steps = []
+
+    sets_policy = KmsKeyStep.CREATE in steps or KmsKeyStep.POLICY in steps
+    if sets_policy and not settings.key_users:
         raise EbsRefusedError(
             "ebs_key_users: is empty, so no one could create or attach volumes with the KMS key: "
             "list the IAM roles that need to"
         )
     if settings.encryption_by_default and not seen.default_on:
-        if chosen and (problem := explain_harmful_default(chosen, alias, seen.default_key)):
+        problem = explain_harmful_default(key, alias, seen.default_key) if key else ""
+        if problem:
             raise EbsRefusedError(f"ebs_encryption_by_default: is not turned on, as {problem}")
         steps.append(KmsKeyStep.DEFAULT_ON)
     return steps
+
+
+def _check_key_is_unambiguous(settings: EbsSettings, alias: str, observed: ObservedKmsKeys) -> None:
+    aliased = observed.by_alias
+    if settings.kms_key and aliased is not None and aliased.arn != settings.kms_key:
+        raise EbsRefusedError(
+            f"ebs_kms_key: {alias} refers to {aliased.arn}, but {settings.kms_key} is declared: "
+            "set ebs_kms_key to the alias's key, or point the alias at the declared key"
+        )
+    if len(observed.orphans) > 1:
+        arns = ", ".join(sorted(key.arn for key in observed.orphans))
+        raise EbsRefusedError(
+            f"ebs_kms_alias: {alias} does not exist, and {len(observed.orphans)} keys have this "
+            f"cluster's tag ({arns}): give the right one's ARN as ebs_kms_key"
+        )
+
+
+def _plan_new_key(settings: EbsSettings) -> list[KmsKeyStep]:
+    steps = [KmsKeyStep.CREATE, KmsKeyStep.ALIAS]
+    if settings.rotation_days:
+        steps.append(KmsKeyStep.ROTATION)
+    return steps
+
+
+def _plan_own_key(
+    settings: EbsSettings, policy: Mapping[str, object], key: KmsKeyState, *, has_alias: bool
+) -> list[KmsKeyStep]:
+    """Return the steps that update a key that has this cluster's tag."""
+    steps = []
+    if not has_alias:
+        steps.append(KmsKeyStep.ALIAS)
+    if not is_same_policy(policy, key.policy):
+        steps.append(KmsKeyStep.POLICY)
+    if settings.rotation_days and key.rotation_days != settings.rotation_days:
+        steps.append(KmsKeyStep.ROTATION)
+    return steps
+
+
+def _check_foreign_key_rotates(settings: EbsSettings, key: KmsKeyState) -> None:
+    if settings.rotation_days and key.rotation_days is None:
+        # Its creator is responsible for its policy and rotation period; rotation only has to be on.
+        raise EbsRefusedError(
+            f"{key.arn} does not rotate, or its rotation status is not readable. It lacks this "
+            "cluster's tag, so strongbox does not change it: run aws kms enable-key-rotation "
+            f"{format_kms_cli_options(key.arn)}, or set ebs_rotation_days = 0"
+        )
 
 
 def explain_harmful_default(key: KmsKeyState, alias: str, default_key: str) -> str:

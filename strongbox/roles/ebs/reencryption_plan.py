@@ -181,26 +181,45 @@ def plan_reencryption_steps(now: ReencryptionState) -> Iterator[ReencryptionStep
     """
     if refused := _explain_blocked_reencryption(now):
         raise EbsRefusedError(f"{now.place}: {refused}")
-    old, new, running, mounted = now.old, now.new, now.host.running, now.host.mounted
-    to_swap = new is None or new.stage is not ReencryptionStage.SWAPPED
-    if to_swap and old and old.state == "in-use":
+    old, new = now.old, now.new
+    is_running, mounted = now.host.running, now.host.mounted
+    is_swapped = new is not None and new.stage is ReencryptionStage.SWAPPED
+
+    if not is_swapped and old and old.state == "in-use":
         if old.attachment != "detaching":
-            if running:
+            if is_running:
                 yield ReencryptionStep.STOP
             if mounted:
                 yield ReencryptionStep.UNMOUNT
-            running, mounted = False, ""
+            is_running, mounted = False, ""
         yield ReencryptionStep.DETACH
-    if new is None:
-        if now.snapshot is None or now.snapshot.state != "completed":
-            yield ReencryptionStep.SNAPSHOT
-        yield ReencryptionStep.CREATE
-    if new is None or not new.is_attached:
-        yield ReencryptionStep.ATTACH
-    if to_swap:
+    yield from _plan_attached_copy(now)
+    if not is_swapped:
         if old and old.stage is not ReencryptionStage.REPLACED:
             yield ReencryptionStep.RETIRE
         yield ReencryptionStep.SWAP
+    yield from _plan_start_on_copy(now, is_running=is_running, mounted=mounted)
+    yield ReencryptionStep.FINISH
+
+
+def _plan_attached_copy(now: ReencryptionState) -> Iterator[ReencryptionStep]:
+    """Yield the steps that copy the detached old volume, and attach the copy."""
+    if now.new is None:
+        if now.snapshot is None or now.snapshot.state != "completed":
+            yield ReencryptionStep.SNAPSHOT
+        yield ReencryptionStep.CREATE
+    if now.new is None or not now.new.is_attached:
+        yield ReencryptionStep.ATTACH
+
+
+def _plan_start_on_copy(
+    now: ReencryptionState, *, is_running: bool, mounted: str
+) -> Iterator[ReencryptionStep]:
+    """Yield the steps that get the broker in sync on the attached copy.
+
+    :param is_running, mounted: as in `ReencryptionHostState`, but after the earlier steps.
+    """
+    new = now.new
     if new is None or new.id not in now.host.recorded:
         yield ReencryptionStep.RECORD
     if mounted and (new is None or mounted != new.id):
@@ -211,43 +230,64 @@ def plan_reencryption_steps(now: ReencryptionState) -> Iterator[ReencryptionStep
             "run again"
         )
     if not mounted:
-        if running:
+        if is_running:
             yield ReencryptionStep.STOP
         yield ReencryptionStep.MOUNT
-        running = False
-    if not (running and now.host.in_sync()):
         yield ReencryptionStep.START
-    yield ReencryptionStep.FINISH
+    elif not is_running or not now.host.in_sync():
+        yield ReencryptionStep.START
 
 
 def _explain_blocked_reencryption(now: ReencryptionState) -> str:
     """Return why the re-encryption cannot safely continue, or "" if it can."""
-    old, new, host = now.old, now.new, now.host
+    if problem := _explain_misplaced_tags(now):
+        return problem
+    if now.new is not None:
+        if problem := _explain_unusable_copy(now, now.new):
+            return problem
+        if now.new.stage is ReencryptionStage.SWAPPED:
+            return ""  # the old volume is no longer needed
+    return _explain_unusable_old_volume(now)
+
+
+def _explain_misplaced_tags(now: ReencryptionState) -> str:
     # Tags say which volumes these are, so the host must agree.
-    involved = {old.id if old else "", *((new.id, new.copy_of) if new else ())} - {""}
+    host = now.host
+    involved = set()
+    if now.old:
+        involved.add(now.old.id)
+    if now.new:
+        involved.update((now.new.id, now.new.copy_of))
+    involved.discard("")
     if host.expected and not involved & {host.expected, host.mounted}:
         return (
             f"its tags are on {' and '.join(sorted(involved))}, but /etc/strongbox/volumes on the "
             f"host lists {host.expected}: look for CreateTags in CloudTrail, and put the tags back"
         )
-    if new is not None:
-        if not new.is_encrypted_with(now.key):
-            return (
-                f"{new.id} was made as a copy and is not encrypted under {now.key}: delete it, "
-                "then run again"
-            )
-        if new.state not in ("creating", "available", "in-use"):
-            return f"{new.id}, the copy, is in state {new.state}: delete it, then run again"
-        if new.is_attached_elsewhere(now.instance):
-            return f"{new.id}, the copy, is attached to another instance: detach it, then run again"
-        if not now.is_true_copy and host.mounted != new.id:
-            return (
-                f"{new.id} is tagged as the copy, but was not restored from strongbox's snapshot "
-                f"of {new.copy_of}: look for CreateTags in CloudTrail, remove its "
-                "strongbox tags, set the old volume's strongbox:state to current, then run again"
-            )
-        if new.stage is ReencryptionStage.SWAPPED:
-            return ""
+    return ""
+
+
+def _explain_unusable_copy(now: ReencryptionState, new: EbsDisk) -> str:
+    if not new.is_encrypted_with(now.key):
+        return (
+            f"{new.id} was made as a copy and is not encrypted under {now.key}: delete it, "
+            "then run again"
+        )
+    if new.state not in ("creating", "available", "in-use"):
+        return f"{new.id}, the copy, is in state {new.state}: delete it, then run again"
+    if new.is_attached_elsewhere(now.instance):
+        return f"{new.id}, the copy, is attached to another instance: detach it, then run again"
+    if not now.is_true_copy and now.host.mounted != new.id:
+        return (
+            f"{new.id} is tagged as the copy, but was not restored from strongbox's snapshot "
+            f"of {new.copy_of}: look for CreateTags in CloudTrail, remove its "
+            "strongbox tags, set the old volume's strongbox:state to current, then run again"
+        )
+    return ""
+
+
+def _explain_unusable_old_volume(now: ReencryptionState) -> str:
+    old, new = now.old, now.new
     if old is None:
         return (
             f"the volume that {new.id if new else '?'} was copied from is gone, or has lost its "
@@ -301,13 +341,40 @@ def plan_old_volume_deletion(
 
     :param instances: IDs of the instances to which its replacement may be attached.
     """
-    place = next((at for at, disks in volumes.items() if name in {d.id for d in disks}), None)
-    if place is None:
+    place, old = _find_volume_to_delete(name, volumes)
+    _check_replaced_and_detached(old)
+    replacement = _find_latest_copy(old, volumes[place])
+    is_in_use = (
+        replacement.stage is ReencryptionStage.CURRENT
+        and replacement.is_attached
+        and replacement.is_encrypted_with(key)
+        and set(replacement.attached_to) <= set(instances)
+    )
+    if not is_in_use:
         raise EbsRefusedError(
-            f"ebs_delete_old: no volume {name} has this cluster's tags: check the volume ID"
+            f"ebs_delete_old: {name} ({place}) is not deleted: it is kept until its replacement is "
+            f"in use and encrypted under {key or 'the KMS key'}. Run deploys/ebs_reencrypt.py "
+            "without ebs_delete_old to finish the re-encryption first"
         )
-    tagged = volumes[place]
-    old = next(disk for disk in tagged if disk.id == name)
+    old_snapshots = [item for item in snapshots.get(place, []) if item.copy_of == name]
+    trial_volumes = _list_trial_volumes(volumes[place], old_snapshots)
+    return (*trial_volumes, *(snapshot.id for snapshot in old_snapshots))
+
+
+def _find_volume_to_delete(
+    volume_id: str, volumes: Mapping[VolumeRef, Sequence[EbsDisk]]
+) -> tuple[VolumeRef, EbsDisk]:
+    for volume_ref, disks in volumes.items():
+        for disk in disks:
+            if disk.id == volume_id:
+                return volume_ref, disk
+    raise EbsRefusedError(
+        f"ebs_delete_old: no volume {volume_id} has this cluster's tags: check the volume ID"
+    )
+
+
+def _check_replaced_and_detached(old: EbsDisk) -> None:
+    name = old.id
     if old.stage is not ReencryptionStage.REPLACED:
         stage = old.stage.value if old.stage else "unknown"
         raise EbsRefusedError(
@@ -320,21 +387,14 @@ def plan_old_volume_deletion(
             f"ebs_delete_old: {name} is {old.state}: it is kept until it is detached; detach it in "
             "EC2, then run again"
         )
-    # Follow the chain: the replacement may itself have been replaced.
-    replacement, copies = old, {disk.copy_of: disk for disk in tagged}
-    for _ in tagged:
-        replacement = copies.get(replacement.id, replacement)
-    is_current = (
-        replacement.stage is ReencryptionStage.CURRENT
-        and replacement.is_attached
-        and replacement.is_encrypted_with(key)
-    )
-    if not is_current or not set(replacement.attached_to) <= set(instances):
-        under = key or "the KMS key"
-        raise EbsRefusedError(
-            f"ebs_delete_old: {name} ({place}) is not deleted: it is kept until its replacement is "
-            f"in use and encrypted under {under}. Run deploys/ebs_reencrypt.py without "
-            "ebs_delete_old to finish the re-encryption first"
-        )
-    of_old = [item for item in snapshots.get(place, []) if item.copy_of == name]
-    return (*_list_trial_volumes(tagged, of_old), *(item.id for item in of_old))
+
+
+def _find_latest_copy(old: EbsDisk, tagged: Sequence[EbsDisk]) -> EbsDisk:
+    """Follow the chain of copies, as a replacement may itself have been replaced. Return *old* if
+    it has no copy.
+    """
+    copy_by_source = {disk.copy_of: disk for disk in tagged}
+    latest = old
+    for _ in tagged:  # bounded, as wrong tags could form a loop
+        latest = copy_by_source.get(latest.id, latest)
+    return latest

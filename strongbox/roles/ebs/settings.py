@@ -146,6 +146,13 @@ class EbsSettings(RoleSettings):
     @model_validator(mode="after")
     def _validate_consistency(self) -> EbsSettings:
         """Check the formats of the EBS settings, and that they are consistent with each other."""
+        self._validate_instance_and_region()
+        self._validate_declared_volumes()
+        self._validate_kms_key()
+        self._validate_deletion_and_tags()
+        return self
+
+    def _validate_instance_and_region(self) -> None:
         if self.instance and not _INSTANCE.fullmatch(self.instance):
             raise ValueError("ebs_instance: must be the id of an EC2 instance, such as i-0abc…")
         if bool(self.instance) != bool(self.region):
@@ -155,6 +162,8 @@ class EbsSettings(RoleSettings):
                 "ebs_region: must be a region such as eu-central-1; for a new region, upgrade "
                 "botocore"
             )
+
+    def _validate_declared_volumes(self) -> None:
         if self.instance and not self.volumes:
             raise ValueError(
                 "ebs_volumes: is empty, although ebs_instance is set: declare at least one volume"
@@ -170,6 +179,8 @@ class EbsSettings(RoleSettings):
                     f"ebs_volumes: {name!r} is not a valid name: use 1 to 16 of a-z and 0-9, "
                     "starting with a letter"
                 )
+
+    def _validate_kms_key(self) -> None:
         if self.kms_alias and not _ALIAS.fullmatch(self.kms_alias):
             raise ValueError(
                 "ebs_kms_alias: must be alias/NAME, and not one of AWS's own (alias/aws/…)"
@@ -186,6 +197,8 @@ class EbsSettings(RoleSettings):
             raise ValueError(
                 "ebs_rotation_days: must be 90 to 2560, or 0 to leave rotation unmanaged"
             )
+
+    def _validate_deletion_and_tags(self) -> None:
         if self.delete_old and not re.fullmatch(r"vol-[0-9a-f]{8,17}", self.delete_old):
             raise ValueError("ebs_delete_old: must be the id of a volume, such as vol-0abc…")
         for tag in self.tags:
@@ -194,7 +207,6 @@ class EbsSettings(RoleSettings):
                     f"ebs_tags: {tag!r}: the prefixes strongbox: and aws: are reserved: rename the "
                     "tag"
                 )
-        return self
 
     def resolve_kms_alias(self, cluster: str) -> str:
         return self.kms_alias or f"alias/strongbox-{cluster}-ebs"

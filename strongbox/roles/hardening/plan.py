@@ -188,11 +188,12 @@ def plan_kernel_hardening(
     keep_swap = settings.swap == "encrypted"
     stop = tuple(unit for unit in takes_cores if unit not in seen.masked)
     masked = SLEEP_TARGETS if keep_swap else UNITS
+    reset_sysctls = {}
+    if stop:  # stopping such a unit resets these sysctls, so they are written again
+        reset_sysctls = {key: get_desired_sysctls(settings)[key] for key in _OF_CORES}
     return KernelHardeningSteps(
         stop=stop,
-        # Stopping such a unit resets these sysctls, so they are written again.
-        sysctl={key: get_desired_sysctls(settings)[key] for key in (_OF_CORES if stop else ())}
-        | find_sysctls_to_change(settings, seen, seen.sysctl),
+        sysctl=reset_sysctls | find_sysctls_to_change(settings, seen, seen.sysctl),
         swap_off=() if keep_swap else [swap.path for swap in seen.swaps],
         fstab=() if keep_swap else seen.fstab,
         mask=[unit for unit in masked if unit not in seen.masked],

@@ -67,8 +67,8 @@ class PatchTarget:
         :param whole: also list the packages, which takes a while.
         """
         manager = host_distro().manager.name if whole else ""
-        first, *further = self.units
-        probe = make_updates_probe(first, manager, self.java, *further)
+        first_unit, *other_units = self.units
+        probe = make_updates_probe(first_unit, manager, self.java, *other_units)
         return require_fact(query_uncached(probe, host.name), "the pending updates")
 
 
@@ -112,40 +112,64 @@ def install_updates(node: PatchTarget) -> Commands:
         host.log(
             f"the list of pending updates may be incomplete: {planned.problem}", logger.warning
         )
-    reboots = _needs_reboot(node, planned)
-    if not (planned.packages or reboots or planned.stale):
+    needs_reboot = _needs_reboot(node, planned)
+    if not (planned.packages or needs_reboot or planned.stale):
         host.noop("it is up to date")
         return
-    if planned.packages:
-        report_change(f"update {abbreviate(planned.packages)}")
-    if reboots:
-        report_change(f"reboot{f' into {planned.kernel}' if planned.kernel else ''}")
-    elif planned.java or planned.stale:
-        report_change(f"restart {' and '.join(node.units)}: its Java or libraries changed")
+    _report_planned_updates(node, planned, needs_reboot=needs_reboot)
     if not state.is_executing:
-        count_changes(restarts=len(node.units) if reboots or planned.java or planned.stale else 0)
+        needs_restart = needs_reboot or planned.java or planned.stale
+        count_changes(restarts=len(node.units) if needs_restart else 0)
         yield StringCommand("true")  # planning only needs to know that something changes
         return
+
     manager = host_distro().manager
-    is_java = False
+    is_stopped = False
     if planned.packages:
         # Download while the service still runs, as this may take long or fail.
         yield StringCommand(manager.download_updates_command())
         # The pending updates may have changed since the run began.
         current = node.fetch_pending_updates()
-        reboots = reboots or _needs_reboot(node, current)
-        if is_java := planned.java or current.java:
-            if reboots:  # do not stop a service whose volumes would stay locked
-                yield from node.opens()
-            node.gate()  # last, as a key service may take long to answer
-            yield from _stop_services(node)
+        needs_reboot = needs_reboot or _needs_reboot(node, current)
+        if planned.java or current.java:
+            yield from _stop_before_java_update(node, needs_reboot=needs_reboot)
+            is_stopped = True
         yield StringCommand(manager.install_updates_command())
-    current = node.fetch_pending_updates(whole=False)
-    if is_java or reboots or current.kernel or current.stale:
-        count_changes(restarts=len(node.units))
-    if reboots or current.kernel:
+    yield from _reboot_or_stop_after_updates(node, needs_reboot=needs_reboot, is_stopped=is_stopped)
+
+
+def _report_planned_updates(
+    node: PatchTarget, planned: PendingUpdates, *, needs_reboot: bool
+) -> None:
+    if planned.packages:
+        report_change(f"update {abbreviate(planned.packages)}")
+    if needs_reboot:
+        report_change(f"reboot into {planned.kernel}" if planned.kernel else "reboot")
+    elif planned.java or planned.stale:
+        report_change(f"restart {' and '.join(node.units)}: its Java or libraries changed")
+
+
+def _stop_before_java_update(node: PatchTarget, *, needs_reboot: bool) -> Commands:
+    if needs_reboot:  # do not stop a service whose volumes would stay locked
         yield from node.opens()
-        if not is_java:
+    node.gate()  # last, as a key service may take long to answer
+    yield from _stop_services(node)
+
+
+def _reboot_or_stop_after_updates(
+    node: PatchTarget, *, needs_reboot: bool, is_stopped: bool
+) -> Commands:
+    """Reboot the host if that is due. Otherwise stop its services if they run replaced code.
+
+    :param is_stopped: whether the services were stopped for an update of Java.
+    """
+    current = node.fetch_pending_updates(whole=False)
+    needs_reboot = needs_reboot or bool(current.kernel)
+    if is_stopped or needs_reboot or current.stale:
+        count_changes(restarts=len(node.units))
+    if needs_reboot:
+        yield from node.opens()
+        if not is_stopped:
             node.gate()
         yield from _stop_services(node)
         yield FunctionCommand(_reboot_and_reconnect, (), {})

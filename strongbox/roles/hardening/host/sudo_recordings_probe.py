@@ -88,7 +88,8 @@ def _read_sudoers(path: Path, seen: set[Path], found: Recordings) -> Iterator[st
             if include:
                 name = include[2].replace("%h", os.uname().nodename.partition(".")[0])
                 target = path.parent / name.replace("\\", "")
-                for file in sorted(target.iterdir()) if target.is_dir() else [target]:
+                files = sorted(target.iterdir()) if target.is_dir() else [target]
+                for file in files:
                     if file.is_file():
                         yield from _read_sudoers(file, seen, found)
     except OSError as error:
