@@ -8,13 +8,14 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.custody.aws_regions import partition_of_region
 from strongbox.roles.custody.mute_aws_logs import mute_aws_logging
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
 from strongbox.roles.tls.key_services.key_service_base import (
     POLICY,
     KeyInfo,
@@ -24,9 +25,6 @@ from strongbox.roles.tls.key_services.key_service_base import (
     make_key_missing_error,
 )
 from strongbox.roles.tls.pki.private_keys import KeyType
-
-if TYPE_CHECKING:
-    from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 
 _TAG = "strongbox-ca-key"
 _LONGEST_MESSAGE = 4096  # bytes

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
 from threading import RLock
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 from urllib.parse import quote
 
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import load_der_public_key
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.key_services import pkcs11_pin, pkcs11_uri
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
 from strongbox.roles.tls.key_services.key_service_base import (
     KeyInfo,
     KeyServiceError,
@@ -23,9 +24,6 @@ from strongbox.roles.tls.key_services.key_service_base import (
     make_key_missing_error,
 )
 from strongbox.roles.tls.pki.private_keys import KeyType
-
-if TYPE_CHECKING:
-    from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 
 T = TypeVar("T")
 _SHA256_INFO = bytes.fromhex("3031300d060960864801650304020105000420")  # RFC 8017, 9.2

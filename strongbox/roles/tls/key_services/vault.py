@@ -5,13 +5,14 @@ from __future__ import annotations
 import base64
 from collections.abc import Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from strongbox.roles.custody.protocol import CustodyAway, CustodyError
 from strongbox.roles.custody.vault import client
 from strongbox.roles.custody.vault.policy import IF_NAMES_FREE, render_policy_name_check
+from strongbox.roles.tls.key_services._settings_model import KeyServiceSettings
 from strongbox.roles.tls.key_services.key_service_base import (
     POLICY,
     KeyInfo,
@@ -21,9 +22,6 @@ from strongbox.roles.tls.key_services.key_service_base import (
     make_key_missing_error,
 )
 from strongbox.roles.tls.pki.private_keys import KeyType
-
-if TYPE_CHECKING:
-    from strongbox.roles.tls.key_services.settings import KeyServiceSettings
 
 _SETTING = "tls_ca_key_service."
 # The CA certificate is for the key's first version, even after the key is rotated in Vault.

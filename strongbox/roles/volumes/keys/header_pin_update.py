@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from strongbox.operator_io._problem import Problem
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
@@ -28,13 +27,11 @@ from strongbox.roles.volumes.header_digest_check import (
     pin_of,
 )
 from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.keys._key_access import KeyAccess
 from strongbox.roles.volumes.keys.header_authentication import NotAuthenticError, PinAdoptionPlan
 from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.plan import FOR_A_NEW_HOST
 from strongbox.roles.volumes.token import Purpose, Token
-
-if TYPE_CHECKING:
-    from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 
 
 def describe_header_pin_update(
@@ -70,7 +67,7 @@ def describe_header_pin_update(
     return [*steps, *listing]
 
 
-def update_header_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
+def update_header_pin(life: KeyAccess, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
     """Authenticate the LUKS header and store its updated pin (the host's file of its trusted
     digests). Return the header with that pin, and messages for the operator.
 
@@ -96,7 +93,7 @@ def update_header_pin(life: KeyExecutor, found: LuksHeader) -> tuple[LuksHeader,
     return found, messages
 
 
-def make_pin_entry_with_fingerprint(life: KeyExecutor, pin: Pin, token: Token) -> PinEntry:
+def make_pin_entry_with_fingerprint(life: KeyAccess, pin: Pin, token: Token) -> PinEntry:
     """Return the record, with digest and fingerprint, that marks a key as trusted after it has
     opened its keyslot.
     """
@@ -111,7 +108,7 @@ def make_pin_entry_with_fingerprint(life: KeyExecutor, pin: Pin, token: Token) -
 
 
 def _verify_changed_key_backup(
-    life: KeyExecutor, found: LuksHeader, pin: Pin, head: KeyBackupMetadata
+    life: KeyAccess, found: LuksHeader, pin: Pin, head: KeyBackupMetadata
 ) -> PinEntry:
     """Verify that a changed key backup still holds the volume's recovery key, and return the record
     that trusts its new digest.
@@ -144,7 +141,7 @@ def _verify_changed_key_backup(
 
 
 def _create_first_header_pin(
-    life: KeyExecutor, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
+    life: KeyAccess, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
 ) -> tuple[LuksHeader, list[str]]:
     """Verify a LUKS header that has no pin (trusted digests on the host), discard keys that cannot
     be authenticated, and store a pin for it.
@@ -186,7 +183,7 @@ def _create_first_header_pin(
 
 
 def _check_header_against_backup(
-    life: KeyExecutor, found: LuksHeader, head: KeyBackupMetadata
+    life: KeyAccess, found: LuksHeader, head: KeyBackupMetadata
 ) -> None:
     """Raise `HeaderMismatchError` unless legitimate key changes can have led from the backup to the
     current header.
@@ -213,7 +210,7 @@ def _check_header_against_backup(
 
 
 def _test_token_keys_on_keyslots(
-    life: KeyExecutor, found: LuksHeader, pin: Pin, unused: Collection[KeyBackupMetadata]
+    life: KeyAccess, found: LuksHeader, pin: Pin, unused: Collection[KeyBackupMetadata]
 ) -> list[PinEntry]:
     """Test each available key against its keyslot, and return a record of each key's trusted digest
     and fingerprint.
