@@ -49,8 +49,9 @@ def check_disk_space(it: CheckInput) -> CheckResult:
 @define_check(
     "service.login",
     "Each service account has no login shell, is not root, and has a primary group of its own",
-    "PCI 7.2.5", "AC-6",
-)  # fmt: skip
+    "PCI 7.2.5",
+    "AC-6",
+)
 def check_service_accounts(it: CheckInput) -> CheckResult:
     return check_accounts(read_accounts(it.name, it.list_accounts()), it.unit)
 
@@ -58,8 +59,11 @@ def check_service_accounts(it: CheckInput) -> CheckResult:
 @define_check(
     "service.isolation",
     "No service, exporter or audit forwarder can read the keys of another service on its host",
-    "PCI 7.2.5", "AC-3", "AC-6", "SC-39",
-)  # fmt: skip
+    "PCI 7.2.5",
+    "AC-3",
+    "AC-6",
+    "SC-39",
+)
 def check_keys_isolated(it: CheckInput) -> CheckResult:
     return check_key_isolation(it.name, it.list_forbidden_keys())
 

@@ -18,18 +18,20 @@ def check_accounts(accounts: Iterable[Account], unit: str) -> CheckResult:
 
     :param unit: the host's service. The check ``service.group`` reports the members of its group.
     """
-    findings, seen = [], []
+    findings, checked = [], []
     for account in accounts:
         if not (account.user and account.group):
             kind = "group" if account.user else "user"
             findings.append(f"the {kind} {account.name} does not exist: run deploys/site.py")
             continue
-        seen.append(f"{account.name} ({'local' if account.user.is_local else 'directory service'})")
+        checked.append(
+            f"{account.name} ({'local' if account.user.is_local else 'directory service'})"
+        )
         findings += service_accounts.explain_wrong_ids(account)
         findings += service_accounts.explain_login(account)
         if account.name != unit:
             findings += service_accounts.explain_group_members(account)
-    return CheckResult(findings, PassEvidence(len(seen), ", ".join(seen)))
+    return CheckResult(findings, PassEvidence(len(checked), ", ".join(checked)))
 
 
 def read_accounts(name: str, accounts: Sequence[str]) -> tuple[Account, ...]:

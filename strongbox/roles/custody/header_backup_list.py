@@ -129,7 +129,9 @@ class HeaderBackupList:
 
     def _write(self, entries: Mapping[int, str]) -> None:
         if self.path is not None:
-            text = _COMMENT + "".join(f"header {it} {entries[it]}\n" for it in sorted(entries))
+            text = _COMMENT + "".join(
+                f"header {epoch} {entries[epoch]}\n" for epoch in sorted(entries)
+            )
             _write_anchor_file(self.path, text)
 
 

@@ -157,13 +157,13 @@ def read_key_backup(path: Path, body_limit: int = _LONGEST_FILE) -> tuple[KeyBac
             line = file.readline(_LONGEST_HEAD)
             body = file.read(body_limit)
     try:
-        head = replace(_parse_metadata(json.loads(line)), path=path)
-        check_backup_metadata(head)
-        if path.name != head.file_name or bool(body) != (head.context.purpose == HEADER):
+        metadata = replace(_parse_metadata(json.loads(line)), path=path)
+        check_backup_metadata(metadata)
+        if path.name != metadata.file_name or bool(body) != (metadata.context.purpose == HEADER):
             raise ValueError
     except (ValueError, TypeError, KeyError, KeyBackupError, CustodyError, RecursionError):
         raise damaged_backup_error(path) from None
-    return head, body
+    return metadata, body
 
 
 def read_backup_metadata(path: Path) -> KeyBackupMetadata:
@@ -177,13 +177,13 @@ def _parse_metadata(data: Any) -> KeyBackupMetadata:
     context, epoch, uuid = KeyContext.from_dict(data["context"]), data["epoch"], data["uuid"]
     if data["format"] != FORMAT or type(epoch) is not int or not isinstance(uuid, str):
         raise ValueError
-    head = KeyBackupMetadata(context, uuid, epoch, WrappedKey.from_dict(data))
+    metadata = KeyBackupMetadata(context, uuid, epoch, WrappedKey.from_dict(data))
     if context.purpose == RECOVERY:
-        return head
+        return metadata
     if context.purpose != HEADER:
         raise ValueError
     nonce = base64.b64decode(data["nonce"], validate=True)
-    return replace(head, nonce=nonce, sha256=str(data["sha256"]))
+    return replace(metadata, nonce=nonce, sha256=str(data["sha256"]))
 
 
 def damaged_backup_error(path: Path) -> KeyBackupError:

@@ -82,8 +82,8 @@ class KeyBackupStore:
         """
         context = replace(context, purpose=RECOVERY)
         self._check_epoch_not_older(context, epoch)
-        head = KeyBackupMetadata(context, uuid, epoch, self._custody.wrap(key, context))
-        return self._write_backup(head, head.to_json_line(), announce)
+        metadata = KeyBackupMetadata(context, uuid, epoch, self._custody.wrap(key, context))
+        return self._write_backup(metadata, metadata.to_json_line(), announce)
 
     def list_recovery_keys(self, context: KeyContext) -> list[KeyBackupMetadata]:
         """Return the metadata of a volume's recovery key backups, newest first."""
@@ -104,10 +104,10 @@ class KeyBackupStore:
         context = replace(context, purpose=HEADER)
         self._check_epoch_not_older(context, epoch)
         key, wrapped = self._custody.new_key(context)
-        head, content = key_backup_file.encrypt_header_backup(
+        metadata, content = key_backup_file.encrypt_header_backup(
             header, key, KeyBackupMetadata(context, uuid, epoch, wrapped)
         )
-        return self._write_backup(head, content, announce)
+        return self._write_backup(metadata, content, announce)
 
     def list_header_backups(self, context: KeyContext) -> list[KeyBackupMetadata]:
         """Return the metadata of a volume's LUKS header backups, newest first."""
@@ -115,10 +115,10 @@ class KeyBackupStore:
 
     def decrypt_header(self, context: KeyContext, path: Path) -> bytes:
         """Return the decrypted LUKS header of a backup, for ``cryptsetup luksHeaderRestore``."""
-        head, body = key_backup_file.read_key_backup(path)
-        _check_backup_belongs_to_volume(head, replace(context, purpose=HEADER))
+        metadata, body = key_backup_file.read_key_backup(path)
+        _check_backup_belongs_to_volume(metadata, replace(context, purpose=HEADER))
         return key_backup_file.decrypt_header_backup(
-            head, body, self._custody.unwrap(head.wrapped, head.context)
+            metadata, body, self._custody.unwrap(metadata.wrapped, metadata.context)
         )
 
     def backup_sha256(self, head: KeyBackupMetadata) -> str:
@@ -137,14 +137,16 @@ class KeyBackupStore:
     def copy_backups_aside(self, context: KeyContext) -> list[Path]:
         """Copy a volume's key backups to hidden names, which only an erasure deletes."""
         paths = []
-        for head in self._iter_backups(context):
-            paths.append(self._get_hidden_path(head))
-            with translate_backup_os_errors(head.path):
-                atomic_write.write_atomically(paths[-1], head.path.read_bytes())
+        for metadata in self._iter_backups(context):
+            paths.append(self._get_hidden_path(metadata))
+            with translate_backup_os_errors(metadata.path):
+                atomic_write.write_atomically(paths[-1], metadata.path.read_bytes())
         return paths
 
-    def _get_hidden_path(self, head: KeyBackupMetadata) -> Path:
-        return head.path.with_name(f".unused-{self.backup_sha256(head)[:8]}-{head.path.name}")
+    def _get_hidden_path(self, metadata: KeyBackupMetadata) -> Path:
+        return metadata.path.with_name(
+            f".unused-{self.backup_sha256(metadata)[:8]}-{metadata.path.name}"
+        )
 
     def list_hidden_backups(self, context: KeyContext) -> list[Path]:
         """Return the volume's backups that were set aside."""
@@ -172,14 +174,14 @@ class KeyBackupStore:
         for purpose in purposes:
             backups = self._list_backups(replace(context, purpose=str(purpose)))
             if backups and backups[0].epoch >= epoch:
-                for head in backups:
-                    if head.epoch < epoch:
-                        _delete_and_sync(head.path)
+                for metadata in backups:
+                    if metadata.epoch < epoch:
+                        _delete_and_sync(metadata.path)
 
     def delete_volume_backups(self, context: KeyContext) -> None:
         """Delete all key backups of a volume, if it has any, as part of its crypto-erase."""
-        for head in self._iter_backups(context):
-            _delete_and_sync(head.path)
+        for metadata in self._iter_backups(context):
+            _delete_and_sync(metadata.path)
         folder = self._volume_folder(context)
         if folder.exists():
             with self._lock_volume_folder(context):
@@ -212,41 +214,45 @@ class KeyBackupStore:
         Each file is replaced atomically, so an interrupted call can be repeated.
         """
         changed = 0
-        for head in self._iter_backups(context):
-            if not self._custody.needs_rewrap(head.wrapped, head.context):
+        for metadata in self._iter_backups(context):
+            if not self._custody.needs_rewrap(metadata.wrapped, metadata.context):
                 continue
-            wrapped = self._custody.rotate(head.wrapped, head.context)
-            self._verify_rewrapped_key(wrapped, head)
-            with self._lock_volume_folder(context), translate_backup_os_errors(head.path):
-                stored, body = key_backup_file.read_key_backup(head.path)
-                if stored != head:
+            wrapped = self._custody.rotate(metadata.wrapped, metadata.context)
+            self._verify_rewrapped_key(wrapped, metadata)
+            with self._lock_volume_folder(context), translate_backup_os_errors(metadata.path):
+                stored, body = key_backup_file.read_key_backup(metadata.path)
+                if stored != metadata:
                     raise KeyBackupError(
-                        f"key backup {head.path} changed during the rewrap: run it again when no "
-                        "other run is changing keys"
+                        f"key backup {metadata.path} changed during the rewrap: run it again "
+                        "when no other run is changing keys"
                     )
                 atomic_write.write_atomically(
-                    head.path, replace(head, wrapped=wrapped).to_json_line() + body
+                    metadata.path, replace(metadata, wrapped=wrapped).to_json_line() + body
                 )
             changed += 1
         return changed
 
-    def _verify_rewrapped_key(self, wrapped: WrappedKey, head: KeyBackupMetadata) -> None:
+    def _verify_rewrapped_key(self, wrapped: WrappedKey, metadata: KeyBackupMetadata) -> None:
         """Raise `CustodyError` unless the rewrapped key unwraps to the same key as the backup's."""
         # An operator who rewraps to other recipients only cannot unwrap the result.
         with suppress(WrappedForOthers):
-            keys = [self._custody.unwrap(item, head.context) for item in (wrapped, head.wrapped)]
+            keys = [
+                self._custody.unwrap(item, metadata.context) for item in (wrapped, metadata.wrapped)
+            ]
             if keys[0] != keys[1]:
                 raise CustodyError(
-                    f"rewrapping the {head.context} produced a different key, so {head.path} was "
-                    "left unchanged: check the custody settings and the key service, and keep "
-                    "the old wrapping key"
+                    f"rewrapping the {metadata.context} produced a different key, so "
+                    f"{metadata.path} was left unchanged: check the custody settings and the key "
+                    "service, and keep the old wrapping key"
                 )
 
     def is_current(self, context: KeyContext) -> bool:
         """Return whether all of a volume's backups use the current wrapping key. Contacts no
         service.
         """
-        return all(self._custody.is_current(head.wrapped) for head in self._iter_backups(context))
+        return all(
+            self._custody.is_current(metadata.wrapped) for metadata in self._iter_backups(context)
+        )
 
     def _iter_backups(self, context: KeyContext) -> Iterator[KeyBackupMetadata]:
         """Yield a volume's recovery key backups, and only then read and yield its header
@@ -280,10 +286,10 @@ class KeyBackupStore:
             if not match:
                 raise key_backup_file.damaged_backup_error(path)
             if match[1] == context.purpose:
-                head = key_backup_file.read_backup_metadata(path)
-                _check_backup_belongs_to_volume(head, context)
-                backups.append(head)
-        return sorted(backups, key=lambda head: head.epoch, reverse=True)
+                metadata = key_backup_file.read_backup_metadata(path)
+                _check_backup_belongs_to_volume(metadata, context)
+                backups.append(metadata)
+        return sorted(backups, key=lambda metadata: metadata.epoch, reverse=True)
 
     def _check_epoch_not_older(self, context: KeyContext, epoch: int) -> None:
         found = self._list_backups(context)
@@ -296,19 +302,19 @@ class KeyBackupStore:
             )
 
     def _write_backup(
-        self, head: KeyBackupMetadata, content: bytes, announce: Announce | None
+        self, metadata: KeyBackupMetadata, content: bytes, announce: Announce | None
     ) -> KeyBackupMetadata:
-        key_backup_file.check_backup_metadata(head)
+        key_backup_file.check_backup_metadata(metadata)
         if announce:
-            announce(head, hashlib.sha256(content).hexdigest())
-        path = self._volume_folder(head.context) / head.file_name
+            announce(metadata, hashlib.sha256(content).hexdigest())
+        path = self._volume_folder(metadata.context) / metadata.file_name
         with translate_backup_os_errors(path):
             _make_folders(path.parent)
-        with self._lock_volume_folder(head.context), translate_backup_os_errors(path):
-            self._check_epoch_not_older(head.context, head.epoch)
+        with self._lock_volume_folder(metadata.context), translate_backup_os_errors(path):
+            self._check_epoch_not_older(metadata.context, metadata.epoch)
             _delete_partial_files(path.parent)
             atomic_write.write_atomically(path, content)
-        return replace(head, path=path)
+        return replace(metadata, path=path)
 
     @contextmanager
     def _lock_volume_folder(self, context: KeyContext) -> Iterator[None]:
@@ -336,11 +342,11 @@ def _delete_partial_files(folder: Path) -> None:
             path.unlink(missing_ok=True)
 
 
-def _check_backup_belongs_to_volume(head: KeyBackupMetadata, context: KeyContext) -> None:
-    if head.context != context:
+def _check_backup_belongs_to_volume(metadata: KeyBackupMetadata, context: KeyContext) -> None:
+    if metadata.context != context:
         raise KeyBackupError(
-            f"key backup {head.path} belongs to the {head.context}, not to the {context}: move it "
-            "away and restore the right one from version control or a backup"
+            f"key backup {metadata.path} belongs to the {metadata.context}, not to the "
+            f"{context}: move it away and restore the right one from version control or a backup"
         )
 
 

@@ -300,11 +300,11 @@ class EbsAwsClient:
             raise
         arn = metadata["Arn"]
         is_customer_managed = metadata["KeyManager"] == "CUSTOMER"
-        ours = is_customer_managed and self._has_cluster_tag(arn, cluster)
+        has_cluster_tag = is_customer_managed and self._has_cluster_tag(arn, cluster)
         days, policy = None, "{}"
         if is_customer_managed and metadata["KeyState"] == "Enabled":
-            days = self._get_rotation_days(arn, ours)
-            if ours:
+            days = self._get_rotation_days(arn, has_cluster_tag)
+            if has_cluster_tag:
                 response = self.send_request(
                     "kms", "get_key_policy", KeyId=arn, PolicyName="default"
                 )
@@ -315,7 +315,7 @@ class EbsAwsClient:
             manager=metadata["KeyManager"],
             spec=metadata["KeySpec"],
             usage=metadata["KeyUsage"],
-            ours=ours,
+            ours=has_cluster_tag,
             rotation_days=days,
             policy=json.loads(policy),
         )
@@ -331,14 +331,17 @@ class EbsAwsClient:
         tags = self._paginate("kms", "list_resource_tags", "Tags[]", KeyId=arn)
         return {tag["TagKey"]: tag["TagValue"] for tag in tags}.get(CLUSTER) == cluster
 
-    def _get_rotation_days(self, arn: str, ours: bool) -> int | None:
+    def _get_rotation_days(self, arn: str, has_cluster_tag: bool) -> int | None:
         """Return a key's rotation period, or None if it is off or unreadable on someone
         else's key.
         """
         try:
             status = self.send_request("kms", "get_key_rotation_status", KeyId=arn)
         except AwsError as error:
-            if not ours and aws_error_code(error) in {*DENIED, "UnsupportedOperationException"}:
+            if not has_cluster_tag and aws_error_code(error) in {
+                *DENIED,
+                "UnsupportedOperationException",
+            }:
                 return None
             raise
         days = status.get("RotationPeriodInDays", DEFAULT_ROTATION_DAYS)
@@ -353,12 +356,12 @@ class EbsAwsClient:
         keys = []
         for arn in self._made or self._paginate("kms", "list_keys", "Keys[].KeyArn"):
             try:
-                ours = self._has_cluster_tag(arn, cluster)
+                has_cluster_tag = self._has_cluster_tag(arn, cluster)
             except AwsError as error:
                 if aws_error_code(error) in DENIED:
                     continue
                 raise
-            if ours:
+            if has_cluster_tag:
                 keys.append(self.describe_key(arn, cluster))
         return tuple(key for key in keys if key is not None and key.state != "PendingDeletion")
 
@@ -385,11 +388,13 @@ class EbsAwsClient:
 
         if key not in self._key_users:
             items = [*under_key("volumes"), *under_key("snapshots", OwnerIds=["self"])]
-            ours = {item["VolumeId"] for item in items if parse_tags(item).get(CLUSTER) == cluster}
+            own_volume_ids = {
+                item["VolumeId"] for item in items if parse_tags(item).get(CLUSTER) == cluster
+            }
             self._key_users[key] = sorted(
                 item["SnapshotId" if "StartTime" in item else "VolumeId"]
                 for item in items
-                if item["VolumeId"] not in ours
+                if item["VolumeId"] not in own_volume_ids
             )
         return self._key_users[key]
 
@@ -427,9 +432,11 @@ class EbsAwsClient:
     def list_snapshot_recipients(self, snapshot: str) -> list[str]:
         """Return the accounts with which a snapshot is shared; ``all`` if it is public."""
         response = self.send_request(
-            "ec2", "describe_snapshot_attribute", SnapshotId=snapshot,
+            "ec2",
+            "describe_snapshot_attribute",
+            SnapshotId=snapshot,
             Attribute="createVolumePermission",
-        )  # fmt: skip
+        )
         permissions = response.get("CreateVolumePermissions", [])
         return sorted(str(item.get("UserId") or item["Group"]) for item in permissions)
 
@@ -483,7 +490,7 @@ class EbsAwsClient:
     def _list_when_consistent(
         self,
         kind: str,
-        look: Callable[[], list[Any]],
+        read: Callable[[], list[Any]],
         parse: Callable[[Any], EbsDisk | EbsSnapshot],
     ) -> list[Any]:
         """List EBS volumes or snapshots repeatedly, until AWS's eventually consistent response
@@ -504,7 +511,7 @@ class EbsAwsClient:
             ]
 
         found = (
-            self.poll_until(look, lambda found: not stale_ids(found)) if self._changed else look()
+            self.poll_until(read, lambda found: not stale_ids(found)) if self._changed else read()
         )
         for name in stale_ids(found):
             del self._changed[name]
@@ -643,10 +650,14 @@ class EbsAwsClient:
     def copy_snapshot(self, place: VolumeRef, snapshot: str, of_volume: str, key: str) -> str:
         """Request a copy of a snapshot under a KMS key. Kept for callers of earlier releases."""
         response = self.send_request(
-            "ec2", "copy_snapshot", SourceRegion=self.region, SourceSnapshotId=snapshot,
-            Encrypted=True, KmsKeyId=key,
+            "ec2",
+            "copy_snapshot",
+            SourceRegion=self.region,
+            SourceSnapshotId=snapshot,
+            Encrypted=True,
+            KmsKeyId=key,
             **_snapshot_labels(place, of_volume, {}, SnapshotPurpose.ENCRYPTED_COPY),
-        )  # fmt: skip
+        )
         return str(response["SnapshotId"])
 
     def set_reencryption_stage_tag(self, volume: str, stage: ReencryptionStage) -> None:
@@ -695,7 +706,7 @@ class EbsAwsClient:
         self,
         kind: str,
         name: str,
-        made: Callable[[Mapping[str, Any]], T],
+        parse: Callable[[Mapping[str, Any]], T],
         is_settled: Callable[[T], bool],
         patience_s: float | None = None,
     ) -> T | None:
@@ -705,7 +716,7 @@ class EbsAwsClient:
 
         def find() -> T | None:
             found = self._describe_resources(f"{kind}s", {f"{kind}-id": [name]})
-            return next(map(made, found), None)
+            return next(map(parse, found), None)
 
         return self.poll_until(
             lambda: self.find(find), lambda found: found is None or is_settled(found), patience_s
@@ -787,10 +798,10 @@ def _tag_specifications(kind: str, tags: Mapping[str, str]) -> list[dict[str, An
 
 
 def _snapshot_labels(
-    place: VolumeRef, volume: str, more_tags: Mapping[str, str], purpose: SnapshotPurpose
+    volume_ref: VolumeRef, volume: str, more_tags: Mapping[str, str], purpose: SnapshotPurpose
 ) -> dict[str, Any]:
-    tags = {**more_tags, **place.tags(), COPY_OF: volume}
+    tags = {**more_tags, **volume_ref.tags(), COPY_OF: volume}
     return {
-        "Description": format_snapshot_description(place, volume, purpose),
+        "Description": format_snapshot_description(volume_ref, volume, purpose),
         "TagSpecifications": _tag_specifications("snapshot", tags),
     }

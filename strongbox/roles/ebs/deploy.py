@@ -134,14 +134,18 @@ def _refuse_unusable_key_or_volumes(hosts: Hosts) -> None:
 
     def check(at: tuple[str, str]) -> None:
         node, volume = hosts[at[0]], at[1]
-        place, mount = node.volume_ref(volume), node.mounts.get(volume)
-        disk = find_usable_volume(place, node.settings, key, instances, volumes)
-        if disk and mount and (problem := explain_device_mismatch(place, disk.id, mount.device)):
+        volume_ref, mount = node.volume_ref(volume), node.mounts.get(volume)
+        disk = find_usable_volume(volume_ref, node.settings, key, instances, volumes)
+        if (
+            disk
+            and mount
+            and (problem := explain_device_mismatch(volume_ref, disk.id, mount.device))
+        ):
             raise EbsRefusedError(problem)
         if problem := explain_wrong_volume(node, volume, disk, hosts.values(), volumes):
             raise EbsRefusedError(problem)
         if disk:
-            check_can_enlarge(aws, place, disk, node.settings.volumes[volume].size_gib)
+            check_can_enlarge(aws, volume_ref, disk, node.settings.volumes[volume].size_gib)
 
     plan_each_collecting_errors(_volumes_in_run(hosts), check)
 

@@ -21,7 +21,8 @@ def check_can_enlarge(aws: EbsAwsClient, place: VolumeRef, disk: EbsDisk, size_g
     if disk.size_gib >= size_gib:
         return
     latest = aws.read_until_consistent(
-        lambda: aws.describe_modification(disk.id), lambda it: not (it and it.delays(size_gib))
+        lambda: aws.describe_modification(disk.id),
+        lambda modification: not (modification and modification.delays(size_gib)),
     )
     if latest and latest.delays(size_gib):
         raise EbsRefusedError(
@@ -59,7 +60,7 @@ def _wait_for_modification(aws: EbsAwsClient, volume: str, begun: EbsModificatio
         latest = aws.describe_modification(volume)
         return latest if latest and latest.started >= begun.started else begun
 
-    now = aws.poll_until(read, lambda it: it.state != "modifying")
+    now = aws.poll_until(read, lambda modification: modification.state != "modifying")
     if now.state == "failed":
         raise AwsError(
             f"AWS: {volume} could not be enlarged to {now.size_gib} GiB: "

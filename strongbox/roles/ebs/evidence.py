@@ -46,24 +46,26 @@ def fetch_cluster_storage(aws: EbsAwsClient, cluster: str) -> ClusterStorage:
     were taken of one of its present or former volumes by anyone in the account.
     """
     volumes = aws.list_volumes(cluster)
-    places = {
-        name: place
-        for place, disks in volumes.items()
+    volume_refs = {
+        name: volume_ref
+        for volume_ref, disks in volumes.items()
         for disk in disks
         for name in filter(None, (disk.copy_of, "" if disk.encrypted else disk.id))
     }
     found = {
-        item.id: (place, item)
-        for place, items in aws.list_snapshots(cluster).items()
+        item.id: (volume_ref, item)
+        for volume_ref, items in aws.list_snapshots(cluster).items()
         for item in items
     }
-    found |= {item.id: (places[item.volume], item) for item in aws.list_snapshots_of([*places])}
+    found |= {
+        item.id: (volume_refs[item.volume], item) for item in aws.list_snapshots_of([*volume_refs])
+    }
     snapshots: dict[VolumeRef, list[EbsSnapshot]] = {}
-    for place, item in found.values():
+    for volume_ref, item in found.values():
         if not item.encrypted:
-            snapshots.setdefault(place, []).append(item)
+            snapshots.setdefault(volume_ref, []).append(item)
     # Only a snapshot of an unencrypted volume can have an unencrypted copy.
-    if not places and not snapshots:
+    if not volume_refs and not snapshots:
         return ClusterStorage(volumes, snapshots)
     copies = [item for item in aws.list_unencrypted_snapshot_copies() if not item.cluster]
     remote, unread = _fetch_copies_in_other_regions(aws)
@@ -162,21 +164,25 @@ def check_volumes_in_aws(
         for name in recorded
         if name not in disks
     ]
-    luks_names = {place.volume for place, encryption in declared.items() if encryption == "luks"}
-    places = sorted({*storage.volumes, *storage.unencrypted_snapshots})
+    luks_names = {
+        volume_ref.volume for volume_ref, encryption in declared.items() if encryption == "luks"
+    }
+    volume_refs = sorted({*storage.volumes, *storage.unencrypted_snapshots})
     sharing = partial(_describe_sharing, aws)
-    for place in filter(is_reported_here, places):
-        if place.volume in luks_names and declared.get(place, "luks") == "luks":
-            unclear += _list_possible_luks_leftovers(place, storage, place in declared, sharing)
+    for volume_ref in filter(is_reported_here, volume_refs):
+        if volume_ref.volume in luks_names and declared.get(volume_ref, "luks") == "luks":
+            unclear += _list_possible_luks_leftovers(
+                volume_ref, storage, volume_ref in declared, sharing
+            )
         else:
-            findings += _list_leftovers(place, storage, recorded, sharing)
-            certain, possible = _list_snapshot_copies(place, storage, sharing)
+            findings += _list_leftovers(volume_ref, storage, recorded, sharing)
+            certain, possible = _list_snapshot_copies(volume_ref, storage, sharing)
             findings += certain
             unclear += possible
-    seen = ", ".join(f"{name} under {disk.key}" for name, disk in sorted(disks.items()))
+    summary = ", ".join(f"{name} under {disk.key}" for name, disk in sorted(disks.items()))
     if storage.unread:
-        seen += f"; not searched for unencrypted copies: {'; '.join(storage.unread)}"
-    return CheckResult(findings, PassEvidence(len(disks), f"AWS reports {seen}"), unclear)
+        summary += f"; not searched for unencrypted copies: {'; '.join(storage.unread)}"
+    return CheckResult(findings, PassEvidence(len(disks), f"AWS reports {summary}"), unclear)
 
 
 def is_root_volume_encrypted(settings: EbsSettings, instances: Sequence[str]) -> bool | None:
@@ -188,7 +194,10 @@ def is_root_volume_encrypted(settings: EbsSettings, instances: Sequence[str]) ->
     def ask_once() -> dict[str, bool]:
         aws = EbsAwsClient(settings.region, dry=True, wait_s=_WAIT_S)
         try:
-            roots = {it.root_volume: it.id for it in aws.describe_instances(instances).values()}
+            roots = {
+                instance.root_volume: instance.id
+                for instance in aws.describe_instances(instances).values()
+            }
             disks = aws.describe_volumes([*filter(None, roots)])
         except AwsError:
             return {}
@@ -214,35 +223,37 @@ def _explain_deviation(disk: EbsDisk, settings: EbsSettings, recorded_key: str) 
 
 
 def _list_possible_luks_leftovers(
-    place: VolumeRef, storage: ClusterStorage, is_declared: bool, sharing: _DescribeSharing
+    volume_ref: VolumeRef, storage: ClusterStorage, is_declared: bool, sharing: _DescribeSharing
 ) -> list[str]:
     """Return a line for each unencrypted volume or snapshot that may hold LUKS, which AWS does not
     report. Only a declared volume's attached disk is known to.
     """
-    tagged = [disk for disk in storage.volumes.get(place, ()) if disk.state not in DELETED_STATES]
+    tagged = [
+        disk for disk in storage.volumes.get(volume_ref, ()) if disk.state not in DELETED_STATES
+    ]
     disks = [disk for disk in tagged if not disk.encrypted]
     current = [disk for disk in disks if is_declared and disk.stage is ReencryptionStage.CURRENT]
     in_use = {disk.id for disk in current}
-    snapshots = storage.unencrypted_snapshots.get(place, ())
+    snapshots = storage.unencrypted_snapshots.get(volume_ref, ())
     unclear = [
-        f"{disk.id} ({_describe_owner(place)}) is detached, so nothing shows that it holds LUKS: "
-        "attach it, as deploys/ebs.py does"
+        f"{disk.id} ({_describe_owner(volume_ref)}) is detached, so nothing shows that it holds "
+        "LUKS: attach it, as deploys/ebs.py does"
         for disk in current
         if not disk.is_attached
     ]
     claiming = sorted(disk.id for disk in tagged if disk.stage is ReencryptionStage.CURRENT)
     if current and len(claiming) > 1:
         unclear = [
-            f"{' and '.join(claiming)} are each tagged as {_describe_owner(place)}, so one may be "
-            "unencrypted: keep the one with the host's current data, and delete the others and "
-            "their snapshots once nobody needs them"
+            f"{' and '.join(claiming)} are each tagged as {_describe_owner(volume_ref)}, so one "
+            "may be unencrypted: keep the one with the host's current data, and delete the "
+            "others and their snapshots once nobody needs them"
         ]
     leftovers = dict.fromkeys(sorted({disk.id for disk in disks} - in_use), "")
     for item in sorted(snapshots, key=lambda item: item.id):
         if item.volume not in in_use:
             leftovers[item.id] = sharing(item)
     return unclear + [
-        f"{name} ({_describe_owner(place)}) is unencrypted unless it holds LUKS: if it does, "
+        f"{name} ({_describe_owner(volume_ref)}) is unencrypted unless it holds LUKS: if it does, "
         f"remove its tag {CLUSTER} (for a snapshot, also its volume's); otherwise delete it once "
         f"nobody needs the data{shared}"
         for name, shared in leftovers.items()
@@ -250,18 +261,18 @@ def _list_possible_luks_leftovers(
 
 
 def _list_snapshot_copies(
-    place: VolumeRef, storage: ClusterStorage, sharing: _DescribeSharing
+    volume_ref: VolumeRef, storage: ClusterStorage, sharing: _DescribeSharing
 ) -> tuple[list[str], list[str]]:
     """Return a line for each unencrypted copy of a volume's snapshots, and each possible one.
 
     AWS does not report a copy's source. Its description may name it, and it has that size.
     """
-    disks = storage.volumes.get(place, ())
+    disks = storage.volumes.get(volume_ref, ())
     sources = {disk.copy_of for disk in disks if disk.copy_of}
     sources.update(disk.id for disk in disks if not disk.encrypted)
-    sources.update(item.id for item in storage.unencrypted_snapshots.get(place, ()))
+    sources.update(item.id for item in storage.unencrypted_snapshots.get(volume_ref, ()))
     sizes = {disk.size_gib for disk in disks if sources}
-    owner, certain, possible = _describe_owner(place), [], []
+    owner, certain, possible = _describe_owner(volume_ref), [], []
     for item in sorted(storage.copies, key=lambda item: item.id):
         name = f"{item.id} in {item.region}" if item.region else item.id
         option = f" --region {item.region}" if item.region else ""
@@ -286,18 +297,21 @@ def _holds_unencrypted_data(disk: EbsDisk) -> bool:
     return not disk.encrypted and disk.state not in DELETED_STATES
 
 
-def _describe_owner(place: VolumeRef) -> str:
-    return f"volume {place.volume!r} of {place.host or 'a former host'}"
+def _describe_owner(volume_ref: VolumeRef) -> str:
+    return f"volume {volume_ref.volume!r} of {volume_ref.host or 'a former host'}"
 
 
 def _list_leftovers(
-    place: VolumeRef, storage: ClusterStorage, in_use: Mapping[str, str], sharing: _DescribeSharing
+    volume_ref: VolumeRef,
+    storage: ClusterStorage,
+    in_use: Mapping[str, str],
+    sharing: _DescribeSharing,
 ) -> Iterator[str]:
     """Yield a finding for each unencrypted volume or snapshot. Deleting it is suggested only once a
     re-encryption has finished.
     """
-    owner = _describe_owner(place)
-    disks = sorted(storage.volumes.get(place, ()), key=lambda disk: disk.id)
+    owner = _describe_owner(volume_ref)
+    disks = sorted(storage.volumes.get(volume_ref, ()), key=lambda disk: disk.id)
     live = [disk for disk in disks if disk.stage is not ReencryptionStage.REPLACED]
     is_finished = bool(live) and all(
         disk.stage is ReencryptionStage.CURRENT and disk.encrypted and disk.copy_of for disk in live
@@ -310,7 +324,7 @@ def _list_leftovers(
         if _holds_unencrypted_data(disk) and disk.id not in in_use:
             delete = f"delete it with deploys/ebs_reencrypt.py --data ebs_delete_old={disk.id}"
             yield f"{disk.id} ({owner}) is unencrypted: {delete if is_finished else keep}"
-    for item in sorted(storage.unencrypted_snapshots.get(place, ()), key=lambda item: item.id):
+    for item in sorted(storage.unencrypted_snapshots.get(volume_ref, ()), key=lambda item: item.id):
         delete = f"unless you need it, run `aws ec2 delete-snapshot --snapshot-id {item.id}`"
         advice = delete if is_finished else keep
         yield f"{item.id} is an unencrypted snapshot of {owner}: {advice}{sharing(item)}"

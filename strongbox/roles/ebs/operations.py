@@ -187,18 +187,18 @@ def _volume_setup_commands(
     """Yield the commands that create a volume if *disk* is None, attach it, and prepare it if the
     host's *request* shows that it is new. Each command runs before the next is planned.
     """
-    place, created = node.volume_ref(name), [disk.id] if disk else []
+    volume_ref, created = node.volume_ref(name), [disk.id] if disk else []
     if disk is None:
         request = repeat_or_begin_request(request)
         yield record_request_command(name, request)
         zone = aws.describe_instances([node.settings.instance])[node.settings.instance].zone
         create = partial(
-            aws.create_volume, place, node.settings, key, zone, request=request, node=node.node
+            aws.create_volume, volume_ref, node.settings, key, zone, request=request, node=node.node
         )
         yield _as_function_command(lambda: created.append(create()))
         request = replace(request, volume=created[0])
         yield record_request_command(name, request)
-        host.log(f"{place}: {request.volume} was created")
+        host.log(f"{volume_ref}: {request.volume} was created")
     elif request and not request.volume and request.has_created(disk):
         request = replace(request, volume=disk.id)
         yield record_request_command(name, request)
@@ -212,7 +212,9 @@ def _volume_setup_commands(
     if request is None:
         return
     if node.zero_new_disk and request.has_created(attached):
-        device = find_nvme_device(place, attached.id, observe_host_disks(host.name, node).disks)
+        device = find_nvme_device(
+            volume_ref, attached.id, observe_host_disks(host.name, node).disks
+        )
         yield node.zero_new_disk(f"/dev/{device}", serial)
     yield record_request_command(name, None)
 
@@ -286,10 +288,10 @@ def ensure_volumes_enlarged(hosts: Hosts) -> Commands:
         if disk is None:
             continue
         # The host may see a size before AWS lists it, or after.
-        seen = _find_size_on_host(observed, disk.id) or disk.size_gib * _GIB
-        if seen < size * _GIB:
+        size_on_host = _find_size_on_host(observed, disk.id) or disk.size_gib * _GIB
+        if size_on_host < size * _GIB:
             due.append((disk, size))
-            line = f"enlarge it from {seen // _GIB} to {size} GiB, which cannot be undone"
+            line = f"enlarge it from {size_on_host // _GIB} to {size} GiB, which cannot be undone"
             changes.append(Change(f"volume {name!r} ({disk.id}): {line}", is_destructive=True))
         elif disk.size_gib > size and should_print_changes():
             line = f"it has {disk.size_gib} GiB, and never shrinks: raise size_gib ({size}) to that"
@@ -310,8 +312,8 @@ def _find_size_on_host(observed: ObservedHostDisks, volume: str) -> int | None:
 
 def _wait_for_size_on_host(aws: EbsAwsClient, node: EbsHost, volume: str, size_gib: int) -> None:
     def has_size() -> bool:
-        seen = _find_size_on_host(observe_host_disks(host.name, node), volume)
-        return (seen or 0) >= size_gib * _GIB
+        size_on_host = _find_size_on_host(observe_host_disks(host.name, node), volume)
+        return (size_on_host or 0) >= size_gib * _GIB
 
     if not aws.poll_until(has_size, bool):
         raise host_error(
@@ -353,22 +355,22 @@ def fetch_reencryption_state(
     :param in_sync: returns whether the broker is back in all its ISRs. It is slow, so it is called
         only once the volume has been replaced.
     """
-    place = node.volume_ref(volume)
+    volume_ref = node.volume_ref(volume)
     if volume not in node.mounts:
         raise EbsRefusedError(
-            f"{place}: is in ebs_volumes but not in volumes_layout: declare it in both"
+            f"{volume_ref}: is in ebs_volumes but not in volumes_layout: declare it in both"
         )
     observed = observe_host_disks(name, node)
     if observed.blind:
         raise EbsRefusedError(
-            f"{place}: {name} has no python3, so its disks cannot be inspected: install it, then "
-            "run again"
+            f"{volume_ref}: {name} has no python3, so its disks cannot be inspected: install it, "
+            "then run again"
         )
-    instance = _describe_running_instance(aws, node, place)
+    instance = _describe_running_instance(aws, node, volume_ref)
     mount, size_gib = node.mounts[volume], node.settings.volumes[volume].size_gib
 
     def read_state() -> ReencryptionState | None:
-        tagged = aws.list_volumes(node.cluster).get(place, [])
+        tagged = aws.list_volumes(node.cluster).get(volume_ref, [])
         host_state = ReencryptionHostState(
             running=observed.running,
             mounted=_identify_mounted_volume(observed, mount.target, tagged),
@@ -378,7 +380,7 @@ def fetch_reencryption_state(
         )
         snapshots = aws.list_reencryption_snapshots()
         return derive_reencryption_state(
-            place, key, instance, host_state, tagged, snapshots, size_gib
+            volume_ref, key, instance, host_state, tagged, snapshots, size_gib
         )
 
     def is_consistent(candidate: ReencryptionState | None) -> bool:
@@ -393,10 +395,10 @@ def fetch_reencryption_state(
     if reencryption is None:
         return None
     if missing := _find_volume_missing_on_host(reencryption, observed):
-        find_nvme_device(place, missing, observed.disks)  # raises the refusal
+        find_nvme_device(volume_ref, missing, observed.disks)  # raises the refusal
     if mount.luks:
         raise EbsRefusedError(
-            f"{place}: holds a LUKS volume, which is already encrypted, so "
+            f"{volume_ref}: holds a LUKS volume, which is already encrypted, so "
             "deploys/ebs_reencrypt.py does not copy it: remove it from ebs_volumes to keep it as "
             "it is, or replace it with an empty volume under the KMS key (strongbox help aws)"
         )
@@ -520,9 +522,15 @@ def _reencryption_step_commands(
         case ReencryptionStep.MOUNT if now.new:
             new, old = nvme_serial(now.new.id), nvme_serial(now.new.copy_of)
             yield ebs_script_command(
-                "mount.sh", ROOT, mount.target, new, mount.filesystem, " ".join(units), old,
+                "mount.sh",
+                ROOT,
+                mount.target,
+                new,
+                mount.filesystem,
+                " ".join(units),
+                old,
                 mount.uuid,
-            )  # fmt: skip
+            )
         case ReencryptionStep.START if now.new:
             new, old_serial = nvme_serial(now.new.id), nvme_serial(now.new.copy_of)
             yield ebs_script_command("rename.sh", ROOT, mount.target, new, old_serial)

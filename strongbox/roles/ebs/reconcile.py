@@ -209,7 +209,7 @@ def create_and_attach_volume(
 
     :param created_id: the volume, if it is known to exist, even though AWS may not list it yet.
     """
-    place = host.volume_ref(name)
+    volume_ref = host.volume_ref(name)
     if created_id:
         aws.wait_for_volume(created_id, CREATED)
     while True:
@@ -219,18 +219,20 @@ def create_and_attach_volume(
                 f"AWS: {created_id} was created, but is not listed with its tags yet: run again"
             )
         if disk is None:
-            created_id = aws.create_volume(place, host.settings, key, instance.zone, node=host.node)
-            log(f"{place}: {created_id} was created")
+            created_id = aws.create_volume(
+                volume_ref, host.settings, key, instance.zone, node=host.node
+            )
+            log(f"{volume_ref}: {created_id} was created")
             aws.wait_for_volume(created_id, "available")
         elif disk.is_attached:
             return disk
         else:
-            _attach_when_available(aws, place, disk, instance)
-            log(f"{place}: {disk.id} is attached")
+            _attach_when_available(aws, volume_ref, disk, instance)
+            log(f"{volume_ref}: {disk.id} is attached")
 
 
 def _attach_when_available(
-    aws: EbsAwsClient, place: VolumeRef, disk: EbsDisk, instance: Ec2Instance
+    aws: EbsAwsClient, volume_ref: VolumeRef, disk: EbsDisk, instance: Ec2Instance
 ) -> None:
     """Wait for any pending change to a volume, attach it, and wait for the attachment."""
     if disk.state == "in-use" and disk.attachment != "detaching":
@@ -241,7 +243,7 @@ def _attach_when_available(
     device = find_free_device_name(instance.devices)
     if device is None:
         raise EbsRefusedError(
-            f"{place}: {instance.id} has no free device name: detach unused volumes from the "
+            f"{volume_ref}: {instance.id} has no free device name: detach unused volumes from the "
             "instance in EC2, then run again"
         )
     aws.attach_volume(disk.id, instance.id, device)
@@ -254,7 +256,7 @@ def apply_reencryption_step(
 
     :raises AwsError: if the step fails. The next run resumes at that step.
     """
-    place, key, timeout_s = now.place, now.key, aws.wait_s * SNAPSHOT_TIMEOUT_FACTOR
+    volume_ref, key, timeout_s = now.place, now.key, aws.wait_s * SNAPSHOT_TIMEOUT_FACTOR
     old, new = now.old, now.new
     match step:
         case ReencryptionStep.DETACH if old and old.is_detach_accepted:
@@ -265,15 +267,17 @@ def apply_reencryption_step(
         case ReencryptionStep.SNAPSHOT if now.snapshot:
             aws.wait_for_snapshot(now.snapshot.id, timeout_s)
         case ReencryptionStep.SNAPSHOT if old:
-            aws.wait_for_snapshot(aws.create_snapshot(place, old.id, host.settings.tags), timeout_s)
+            aws.wait_for_snapshot(
+                aws.create_snapshot(volume_ref, old.id, host.settings.tags), timeout_s
+            )
         case ReencryptionStep.CREATE if old and now.snapshot:
             zone, snapshot = now.instance.zone, now.snapshot.id
             resource_id = aws.create_volume(
-                place, host.settings, key, zone, old.id, snapshot, node=host.node
+                volume_ref, host.settings, key, zone, old.id, snapshot, node=host.node
             )
             aws.wait_for_volume(resource_id, CREATED)
         case ReencryptionStep.ATTACH if new:
-            _attach_when_available(aws, place, new, now.instance)
+            _attach_when_available(aws, volume_ref, new, now.instance)
         case ReencryptionStep.RETIRE if old:
             aws.set_reencryption_stage_tag(old.id, ReencryptionStage.REPLACED)
         case ReencryptionStep.SWAP if new:

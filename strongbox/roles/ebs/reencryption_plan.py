@@ -341,9 +341,9 @@ def plan_old_volume_deletion(
 
     :param instances: IDs of the instances to which its replacement may be attached.
     """
-    place, old = _find_volume_to_delete(name, volumes)
+    volume_ref, old = _find_volume_to_delete(name, volumes)
     _check_replaced_and_detached(old)
-    replacement = _find_latest_copy(old, volumes[place])
+    replacement = _find_latest_copy(old, volumes[volume_ref])
     is_in_use = (
         replacement.stage is ReencryptionStage.CURRENT
         and replacement.is_attached
@@ -352,12 +352,12 @@ def plan_old_volume_deletion(
     )
     if not is_in_use:
         raise EbsRefusedError(
-            f"ebs_delete_old: {name} ({place}) is not deleted: it is kept until its replacement is "
-            f"in use and encrypted under {key or 'the KMS key'}. Run deploys/ebs_reencrypt.py "
-            "without ebs_delete_old to finish the re-encryption first"
+            f"ebs_delete_old: {name} ({volume_ref}) is not deleted: it is kept until its "
+            f"replacement is in use and encrypted under {key or 'the KMS key'}. Run "
+            "deploys/ebs_reencrypt.py without ebs_delete_old to finish the re-encryption first"
         )
-    old_snapshots = [item for item in snapshots.get(place, []) if item.copy_of == name]
-    trial_volumes = _list_trial_volumes(volumes[place], old_snapshots)
+    old_snapshots = [item for item in snapshots.get(volume_ref, []) if item.copy_of == name]
+    trial_volumes = _list_trial_volumes(volumes[volume_ref], old_snapshots)
     return (*trial_volumes, *(snapshot.id for snapshot in old_snapshots))
 
 

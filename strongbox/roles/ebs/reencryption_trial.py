@@ -33,24 +33,30 @@ def try_reencryption(aws: EbsAwsClient, host: EbsHost, now: ReencryptionState, l
 
 def _try_each_request(aws: EbsAwsClient, host: EbsHost, now: ReencryptionState, log: Log) -> None:
     assert now.old
-    place, old, settings = now.place, now.old.id, host.settings
+    volume_ref, old, settings = now.place, now.old.id, host.settings
     where = {"InstanceId": now.instance.id, "Device": now.old.device}
     state = [{"Key": STATE, "Value": ReencryptionStage.REPLACED.value}]
     aws.require_permission("detach_volume", VolumeId=old, **where)
     aws.require_permission("create_tags", Resources=[old], Tags=state)
-    for left in now.trial_volumes:
-        _delete_trial_volume(aws, left, log)
+    for leftover in now.trial_volumes:
+        _delete_trial_volume(aws, leftover, log)
     if now.trial:
-        aws.require_snapshot_permission(place, old, settings.tags)
+        aws.require_snapshot_permission(volume_ref, old, settings.tags)
         snapshot = now.trial.id
     else:
-        snapshot = aws.create_snapshot(place, old, settings.tags, SnapshotPurpose.TRIAL)
+        snapshot = aws.create_snapshot(volume_ref, old, settings.tags, SnapshotPurpose.TRIAL)
     aws.wait_for_snapshot(snapshot, aws.wait_s * SNAPSHOT_TIMEOUT_FACTOR)
     # Tagged as replaced from the start: no run uses such a volume, and IAM may let it be deleted.
     volume = aws.create_volume(
-        place, settings, now.key, now.instance.zone, snapshot=snapshot,
-        request=repeat_or_begin_request(None), stage=ReencryptionStage.REPLACED, node=host.node,
-    )  # fmt: skip
+        volume_ref,
+        settings,
+        now.key,
+        now.instance.zone,
+        snapshot=snapshot,
+        request=repeat_or_begin_request(None),
+        stage=ReencryptionStage.REPLACED,
+        node=host.node,
+    )
     keys = " and ".join(filter(None, (now.old.key, now.key)))
     aws.wait_for_volume(
         volume, "available", f"check that your role may use {keys} (strongbox help aws)"

@@ -58,13 +58,14 @@ class EbsVolume(Settings):
     @model_validator(mode="after")
     def _validate_size_and_iops_limits(self) -> EbsVolume:
         """Check size, IOPS and throughput against AWS's limits for the volume type."""
-        smallest, fewest, most, per_gib = _LIMITS[self.type]
-        if self.size_gib < smallest:
-            raise ValueError(f"size_gib of {self.type} must be at least {smallest}")
-        most = min(most, max(_BASELINE, per_gib * self.size_gib))
-        if not fewest <= self.iops <= most:
+        min_gib, min_iops, max_iops, per_gib = _LIMITS[self.type]
+        if self.size_gib < min_gib:
+            raise ValueError(f"size_gib of {self.type} must be at least {min_gib}")
+        max_iops = min(max_iops, max(_BASELINE, per_gib * self.size_gib))
+        if not min_iops <= self.iops <= max_iops:
             raise ValueError(
-                f"iops of {self.type} must be {fewest} to {most} with size_gib = {self.size_gib}"
+                f"iops of {self.type} must be {min_iops} to {max_iops} with "
+                f"size_gib = {self.size_gib}"
             )
         if self.type == "gp3" and self.throughput_mib * 4 > self.iops:
             raise ValueError(

@@ -25,10 +25,10 @@ def explain_wrong_volume(
     """
     if disk and (disk.attached_to or disk.node in ("", host.node)):
         return ""
-    place, former = host.volume_ref(name), _find_former_volumes(host, name, hosts, volumes)
+    volume_ref, former = host.volume_ref(name), _find_former_volumes(host, name, hosts, volumes)
     found = " and ".join(f"{item.id} of {at}" for at, items in former.items() for item in items)
     if disk:
-        problem = f"{place}: {disk.id} belongs to {disk.node}, not to {host.node}"
+        problem = f"{volume_ref}: {disk.id} belongs to {disk.node}, not to {host.node}"
         if not former:
             return (
                 f"{problem}. For new volumes, give the host an unused name: "
@@ -37,7 +37,7 @@ def explain_wrong_volume(
             )
         problem += f", and {found} may hold its data"
     elif former:
-        problem = f"{place}: is not created, because {found} may hold its data"
+        problem = f"{volume_ref}: is not created, because {found} may hold its data"
     else:
         return ""
     is_certain = len(former) == 1 and all(item.node for items in former.values() for item in items)
@@ -58,13 +58,19 @@ def _find_former_volumes(
     """
     nodes = {item.hostname: item.node for item in hosts}
     found: dict[str, list[EbsDisk]] = {}
-    for place, disks in sorted(volumes.items()):
-        if place.volume != name or not place.host or nodes.get(place.host) == host.node:
+    for volume_ref, disks in sorted(volumes.items()):
+        if (
+            volume_ref.volume != name
+            or not volume_ref.host
+            or nodes.get(volume_ref.host) == host.node
+        ):
             continue
         for disk in sorted(disks, key=lambda disk: disk.id):
             is_gone = disk.stage is ReencryptionStage.REPLACED or disk.state.startswith("delet")
-            if not is_gone and (disk.node == host.node if disk.node else place.host not in nodes):
-                found.setdefault(place.host, []).append(disk)
+            if not is_gone and (
+                disk.node == host.node if disk.node else volume_ref.host not in nodes
+            ):
+                found.setdefault(volume_ref.host, []).append(disk)
     return found
 
 

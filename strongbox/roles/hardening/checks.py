@@ -23,21 +23,24 @@ class CheckInput:
     settings: HardeningSettings
 
 
-def _protects_kernel(it: CheckInput) -> bool:
-    return not it.settings.kernel_unprotected
+def _protects_kernel(check_input: CheckInput) -> bool:
+    return not check_input.settings.kernel_unprotected
 
 
-def _check_sysctls(it: CheckInput, *keys: str) -> CheckResult:
+def _check_sysctls(check_input: CheckInput, *keys: str) -> CheckResult:
     return CheckResult(
-        evidence.find_sysctl_deviations(it.name, it.settings, keys),
-        evidence.describe_sysctl_values(it.name, it.settings, keys),
+        evidence.find_sysctl_deviations(check_input.name, check_input.settings, keys),
+        evidence.describe_sysctl_values(check_input.name, check_input.settings, keys),
     )
 
 
 @define_check(
-    "host.swap", "Memory is not swapped to disk unencrypted by any active swap device or file",
-    "164.312(a)(2)(iv)", "SC-4", "SC-28",
-)  # fmt: skip
+    "host.swap",
+    "Memory is not swapped to disk unencrypted by any active swap device or file",
+    "164.312(a)(2)(iv)",
+    "SC-4",
+    "SC-28",
+)
 def check_swap(it: CheckInput) -> CheckResult:
     return CheckResult(
         evidence.find_unencrypted_swap(it.name, it.settings),
@@ -47,9 +50,12 @@ def check_swap(it: CheckInput) -> CheckResult:
 
 
 @define_check(
-    "host.time", "The clock is synchronized with a declared time server", "PCI 10.6.2", "SC-45(1)",
+    "host.time",
+    "The clock is synchronized with a declared time server",
+    "PCI 10.6.2",
+    "SC-45(1)",
     off=lambda it: "" if it.settings.time_servers else "hardening_time_servers is not set",
-)  # fmt: skip
+)
 def check_time_source(it: CheckInput) -> CheckResult:
     return CheckResult(
         evidence.find_undeclared_time_source(it.name, it.settings.time_servers),
@@ -58,42 +64,59 @@ def check_time_source(it: CheckInput) -> CheckResult:
 
 
 @define_check(
-    "host.system", "Sleep states, crash kernels and core dump storage are as declared",
-    "PCI 2.2.6", "CM-6", "SC-4", where=_protects_kernel,
-)  # fmt: skip
+    "host.system",
+    "Sleep states, crash kernels and core dump storage are as declared",
+    "PCI 2.2.6",
+    "CM-6",
+    "SC-4",
+    where=_protects_kernel,
+)
 def check_memory_dumps(it: CheckInput) -> CheckResult:
     risks = evidence.find_memory_dump_risks(it.name, it.settings)
     return CheckResult(risks, "units, kexec and systemd-coredump")
 
 
 @define_check(
-    "host.core-pattern", "The kernel passes no core dump to a file or program", "SC-4", "SI-11",
+    "host.core-pattern",
+    "The kernel passes no core dump to a file or program",
+    "SC-4",
+    "SI-11",
     where=_protects_kernel,
-)  # fmt: skip
+)
 def check_core_pattern(it: CheckInput) -> CheckResult:
     return _check_sysctls(it, _CORE_PATTERN)
 
 
 @define_check(
-    "host.suid-dumpable", "Programs that changed their user ID (setuid) write no core dump",
-    "SC-4", "SI-11", where=_protects_kernel,
-)  # fmt: skip
+    "host.suid-dumpable",
+    "Programs that changed their user ID (setuid) write no core dump",
+    "SC-4",
+    "SI-11",
+    where=_protects_kernel,
+)
 def check_suid_dumps(it: CheckInput) -> CheckResult:
     return _check_sysctls(it, _SUID_DUMPABLE)
 
 
 @define_check(
-    "host.ptrace", "No unprivileged user, including the service's, can trace a process (ptrace)",
-    "PCI 2.2.6", "AC-6", "SC-39", where=_protects_kernel,
-)  # fmt: skip
+    "host.ptrace",
+    "No unprivileged user, including the service's, can trace a process (ptrace)",
+    "PCI 2.2.6",
+    "AC-6",
+    "SC-39",
+    where=_protects_kernel,
+)
 def check_ptrace(it: CheckInput) -> CheckResult:
     return _check_sysctls(it, _PTRACE_SCOPE)
 
 
 @define_check(
-    "host.sysctls", "Other kernel parameters are as declared", "PCI 2.2.6", "CM-6",
+    "host.sysctls",
+    "Other kernel parameters are as declared",
+    "PCI 2.2.6",
+    "CM-6",
     where=_protects_kernel,
-)  # fmt: skip
+)
 def check_other_sysctls(it: CheckInput) -> CheckResult:
     covered = {_CORE_PATTERN, _SUID_DUMPABLE, _PTRACE_SCOPE}
     return _check_sysctls(it, *sorted(get_desired_sysctls(it.settings).keys() - covered))
@@ -102,7 +125,8 @@ def check_other_sysctls(it: CheckInput) -> CheckResult:
 @define_check(
     "host.recordings",
     "sudo's I/O recordings have no session in which an earlier release sent secrets unencrypted",
-    "SC-12", "SC-28",
-)  # fmt: skip
+    "SC-12",
+    "SC-28",
+)
 def check_sudo_recordings(it: CheckInput) -> CheckResult:
     return evaluate_recordings(search_recordings(it.name), it.settings.sudo_recordings_reviewed)

@@ -86,10 +86,11 @@ def build_find_command(folders: Sequence[str], state: str) -> StringCommand:
     because files can disappear during the search.
     """
     return StringCommand(
-        "{ find", *quote_shell_words(folders),
+        "{ find",
+        *quote_shell_words(folders),
         f"-xdev -mindepth 1 $wanted; find {state} $wanted; }}",
         "2>/dev/null",
-    )  # fmt: skip
+    )
 
 
 def build_wrong_owner_find_expr(user: str) -> str:

@@ -53,14 +53,16 @@ _DIE = 'die() { echo "$(uname -n): $1" >&2; exit 1; }; '
 
 
 def _plan_kernel_steps_or_stop(
-    settings: HardeningSettings, seen: KernelState
+    settings: HardeningSettings, observed: KernelState
 ) -> KernelHardeningSteps:
     """Return the kernel hardening steps. Stop the run if the host has a problem that no step can
     fix.
     """
-    if refused := plan.find_unfixable_kernel_problems(settings, seen, host_distro().crash_kernel):
+    if refused := plan.find_unfixable_kernel_problems(
+        settings, observed, host_distro().crash_kernel
+    ):
         raise host_error("\n    ".join(refused))
-    return plan.plan_kernel_hardening(settings, seen, host_distro().takes_cores)
+    return plan.plan_kernel_hardening(settings, observed, host_distro().takes_cores)
 
 
 def check_kernel_can_be_hardened(settings: HardeningSettings) -> None:
@@ -69,11 +71,11 @@ def check_kernel_can_be_hardened(settings: HardeningSettings) -> None:
     """
     if not settings.kernel_unprotected:
         probe = make_kernel_probe(settings)
-        seen = require_fact(get_cached_or_query(probe), "the kernel's settings")
-        _plan_kernel_steps_or_stop(settings, seen)
+        observed = require_fact(get_cached_or_query(probe), "the kernel's settings")
+        _plan_kernel_steps_or_stop(settings, observed)
         # No refusal: a deploy that sets up unlocking at boot changes crypttab itself.
-        unknown_keys = plan.list_unknown_swap_keys(seen)
-        for warning in (*list_sysctls_lowered_at_boot(settings, seen), *unknown_keys):
+        unknown_keys = plan.list_unknown_swap_keys(observed)
+        for warning in (*list_sysctls_lowered_at_boot(settings, observed), *unknown_keys):
             logger.warning(f"{host.name}: {warning}")
 
 
@@ -82,20 +84,20 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
     """Configure sysctls, swap and sleep so that memory reaches neither a disk nor another
     process.
     """
-    seen = read_cached_or_recheck(
+    observed = read_cached_or_recheck(
         make_kernel_probe(settings),
         "the kernel's settings",
-        lambda seen: bool(_plan_kernel_steps_or_stop(settings, seen)),
+        lambda observed: bool(_plan_kernel_steps_or_stop(settings, observed)),
     )
-    steps = _plan_kernel_steps_or_stop(settings, seen)
+    steps = _plan_kernel_steps_or_stop(settings, observed)
     if not steps:
         host.noop("kernel, swap and hibernation are as declared")
         return
-    commands = [*_build_hardening_commands(seen, steps)]
+    commands = [*_build_hardening_commands(observed, steps)]
     _report_changes([Change(description) for description, _ in commands])
     if should_print_changes():
-        for swap in seen.swaps:
-            if swap.path in steps.swap_off and not plan.is_swap_encrypted(swap, seen):
+        for swap in observed.swaps:
+            if swap.path in steps.swap_off and not plan.is_swap_encrypted(swap, observed):
                 logger.warning(
                     f"{host.name}: {swap.path} keeps what was swapped to it: if this host has "
                     "handled keys or messages, overwrite it once swap is off"
@@ -108,7 +110,7 @@ def ensure_kernel_hardened(settings: HardeningSettings) -> Commands:
 
 
 def _build_hardening_commands(
-    seen: KernelState, steps: KernelHardeningSteps
+    observed: KernelState, steps: KernelHardeningSteps
 ) -> Iterator[tuple[str, StringCommand]]:
     """Yield a description and a shell command for each kernel hardening step."""
     for unit in steps.stop:
@@ -116,7 +118,7 @@ def _build_hardening_commands(
         stop = f"{{ systemctl stop --quiet {unit} 2>/dev/null || :; }}"
         yield f"mask {unit}", StringCommand(f"systemctl mask --quiet {unit} && {stop}")
     for key, value in steps.sysctl.items():
-        yield f"{key}: {seen.sysctl[key]} -> {value}", _build_sysctl_command(key, value)
+        yield f"{key}: {observed.sysctl[key]} -> {value}", _build_sysctl_command(key, value)
     for verb, units in (("mask", steps.mask), ("unmask", steps.unmask)):
         if units:
             yield f"{verb} {' '.join(units)}", StringCommand(f"systemctl {verb} --quiet", *units)
@@ -153,13 +155,15 @@ def _build_swapoff_command(path: str) -> StringCommand:
     make room.
     """
     return StringCommand(
-        _DIE, "set --", QuoteString(path),
-            "; path=$1; used=$(awk -v p=\"$path\" '$1 == p { print $4 }' /proc/swaps); free=$(awk "
-            "'/^MemAvailable:/ { print $2 }' /proc/meminfo); [ \"${used:-0}\" -le \"$free\" ] || "
-            'die "swap on $path is in use and memory is short: it was left on; free some memory, '
-            'then run again"; [ -z "$used" ] || swapoff -- "$path" || die "swap on $path cannot '
-            'be turned off: see dmesg, or remove it from /etc/fstab and reboot"',
-    )  # fmt: skip
+        _DIE,
+        "set --",
+        QuoteString(path),
+        "; path=$1; used=$(awk -v p=\"$path\" '$1 == p { print $4 }' /proc/swaps); free=$(awk "
+        '\'/^MemAvailable:/ { print $2 }\' /proc/meminfo); [ "${used:-0}" -le "$free" ] || '
+        'die "swap on $path is in use and memory is short: it was left on; free some memory, '
+        'then run again"; [ -z "$used" ] || swapoff -- "$path" || die "swap on $path cannot '
+        'be turned off: see dmesg, or remove it from /etc/fstab and reboot"',
+    )
 
 
 @operation()
@@ -202,9 +206,12 @@ def build_take_over_command(directory: ManagedDirectory) -> StringCommand:
     search = build_foreign_files_search(directory)
     chown = ["-execdir", "chown", "-h", f"{directory.owner}:{directory.group}", "{}", "+"]
     return StringCommand(
-        "cd /; [ ! -d", QuoteString(directory.path), "] ||",
-        "find", *quote_shell_words([*search, "-ignore_readdir_race", *chown]),
-    )  # fmt: skip
+        "cd /; [ ! -d",
+        QuoteString(directory.path),
+        "] ||",
+        "find",
+        *quote_shell_words([*search, "-ignore_readdir_race", *chown]),
+    )
 
 
 def _build_make_private_command(

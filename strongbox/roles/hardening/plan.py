@@ -132,14 +132,14 @@ def list_unknown_swap_keys(seen: KernelState) -> list[str]:
     ]
 
 
-def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
-    plain = [swap.path for swap in seen.swaps if not is_swap_encrypted(swap, seen)]
+def _describe_unencrypted_swap(observed: KernelState) -> list[str]:
+    plain = [swap.path for swap in observed.swaps if not is_swap_encrypted(swap, observed)]
     plain += [
         source
-        for source, *_ in map(str.split, seen.fstab)
-        if source.removeprefix("/dev/mapper/") not in seen.random and source not in plain
+        for source, *_ in map(str.split, observed.fstab)
+        if source.removeprefix("/dev/mapper/") not in observed.random and source not in plain
     ]
-    problems = {swap.path: describe_mapping_problem(swap, seen) for swap in seen.swaps}
+    problems = {swap.path: describe_mapping_problem(swap, observed) for swap in observed.swaps}
     return [
         problems.get(path)
         or f"swap on {path} is not encrypted with a random key: `strongbox help hardening` shows "
@@ -148,8 +148,8 @@ def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
     ]
 
 
-def _is_sysctl_above_minimum(seen: str, least: str) -> bool:
-    return seen != UNKNOWN and int(seen) > int(least)
+def _is_sysctl_above_minimum(actual: str, minimum: str) -> bool:
+    return actual != UNKNOWN and int(actual) > int(minimum)
 
 
 def find_sysctls_to_change(

@@ -47,15 +47,15 @@ def evaluate_recordings(found: Recordings, is_reviewed: bool) -> CheckResult:
         gaps.append("sudo sends recordings to a log server (log_servers), which was not searched")
     if not found.is_complete:
         gaps.append(f"the search stopped after {_LIMIT_S} s and {found.sessions} sessions")
-    seen = (
+    searched = (
         f"{count_with_noun(found.sessions, 'session')} in {_join(found.folders)}"
         if found.folders
         else "sudo's configuration; no folder of recordings exists"
     )
     if is_reviewed:
-        return CheckResult(findings, seen, off=[f"{_SETTING} is set: {gap}" for gap in gaps])
+        return CheckResult(findings, searched, off=[f"{_SETTING} is set: {gap}" for gap in gaps])
     fix = f"examine the rest yourself and set {_SETTING}, {_HELP}"
-    return CheckResult(findings, seen, unclear=[f"{gap}: {fix}" for gap in gaps])
+    return CheckResult(findings, searched, unclear=[f"{gap}: {fix}" for gap in gaps])
 
 
 def _format_day(seconds: int) -> str:

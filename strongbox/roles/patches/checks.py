@@ -16,8 +16,10 @@ UPDATES_ID = "host.updates"
     UPDATES_ID,
     "No security update from the host's repositories was reported as pending for longer than "
     "patch_within_days",
-    "PCI 6.3.3", "SI-2", off=lambda it: "" if it.days else "patch_within_days is not set",
-)  # fmt: skip
+    "PCI 6.3.3",
+    "SI-2",
+    off=lambda it: "" if it.days else "patch_within_days is not set",
+)
 def check_updates(it: OverdueUpdatesCheck) -> CheckResult:
     baseline = it.format_baseline()
     try:

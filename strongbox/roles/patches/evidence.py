@@ -36,7 +36,7 @@ class OverdueUpdatesCheck:
         further_units: Sequence[str] = (),
     ) -> None:
         self.name, self.days, self.before = name, days, before
-        self.java, self.unit, self._further_units = java, unit, further_units
+        self.java, self.unit, self._other_units = java, unit, further_units
 
     def get_pending_updates(self) -> PendingUpdates:
         """Return the updates that are not in effect yet.
@@ -46,9 +46,9 @@ class OverdueUpdatesCheck:
         pending by itself, as deploys/patch_hosts.py restarts only the cluster's services.
         """
         manager = host_distro(self.name).manager.name
-        question = make_updates_probe(self.unit, manager, self.java, *self._further_units)
+        probe = make_updates_probe(self.unit, manager, self.java, *self._other_units)
         found = require_fact(
-            get_cached_or_query(question, self.name), f"the pending updates of {self.name}"
+            get_cached_or_query(probe, self.name), f"the pending updates of {self.name}"
         )
         steps = []
         if found.kernel or found.stale:

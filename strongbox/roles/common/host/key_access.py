@@ -59,7 +59,7 @@ def probe_key_access(forbidden: dict[str, list[str]]) -> dict[str, KeyAccess]:
 
 def read_process_credentials(pid: int) -> Credentials:
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    status = {name: values.split() for name, _, values in (it.partition(":") for it in lines)}
+    status = {name: values.split() for name, _, values in (line.partition(":") for line in lines)}
     groups = [int(number) for number in status["Groups"]]
     return Credentials(int(status["Uid"][1]), int(status["Gid"][1]), groups, f"/proc/{pid}/root")
 

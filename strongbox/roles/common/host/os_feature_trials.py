@@ -43,9 +43,16 @@ def run_command_for_error(*command: str) -> str:
     """Run a command, and return why it failed or an empty string."""
     try:
         done = subprocess.run(
-            command, cwd=_WORK, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE, text=True, errors="replace", check=False, timeout=_LIMIT_S,
-        )  # fmt: skip
+            command,
+            cwd=_WORK,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+            errors="replace",
+            check=False,
+            timeout=_LIMIT_S,
+        )
     except subprocess.TimeoutExpired:
         return f"it did not end within {_LIMIT_S} s"
     except OSError as error:

@@ -91,8 +91,9 @@ def find_firewalled_ports(ports: list[int]) -> list[int]:
     if not ports:  # firewall-cmd is slow
         return []
     try:
-        listing = subprocess.run([_FIREWALL, "--list-all-zones"], capture_output=True, text=True,
-                              check=False, timeout=60)  # fmt: skip
+        listing = subprocess.run(
+            [_FIREWALL, "--list-all-zones"], capture_output=True, text=True, check=False, timeout=60
+        )
     except FileNotFoundError:
         return []
     direct = re.search(
@@ -156,5 +157,5 @@ def find_fapolicyd_denied_folders(folders: list[str]) -> list[str]:
     return [
         folder
         for folder in folders
-        if not any(f"{folder}/".startswith(place) for place in open_to_all)
+        if not any(f"{folder}/".startswith(prefix) for prefix in open_to_all)
     ]

@@ -47,9 +47,13 @@ def probe_heap_dump_state(unit: str, root: str, folder: str, guard: str) -> Heap
     resident = re.findall(r"^(?:RssAnon|RssShmem|VmSwap):\s+(\d+)", status, re.MULTILINE)
     filesystem = os.statvfs(root) if Path(root).exists() else None
     guard_result = subprocess.run(
-        ["sh", "-c", guard], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-        check=False, timeout=60,
-    )  # fmt: skip
+        ["sh", "-c", guard],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+        timeout=60,
+    )
     return HeapDumpState(
         pid=pid,
         ptrace_scope=int(scope[0]) if scope else -1,

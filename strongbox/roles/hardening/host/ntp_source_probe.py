@@ -27,12 +27,12 @@ class TimeSource:
 
 
 def probe_time_source() -> TimeSource:
-    for keeper, query_server in (
+    for service, query_server in (
         ("chronyd", _query_chrony_server),
         ("systemd-timesyncd", _query_timesyncd_server),
     ):
         try:
-            return TimeSource(keeper, query_server())
+            return TimeSource(service, query_server())
         except (OSError, subprocess.SubprocessError):
             continue  # this service is not installed or not running
     return TimeSource("", [])

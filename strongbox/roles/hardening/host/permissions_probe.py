@@ -25,4 +25,7 @@ def find_wrong_permission_files(searches: list[list[str]]) -> list[str]:
             process.kill()
     # The service controls these names, and they are printed on the operator's terminal.
     names = (name.decode(errors="replace") for name in output.split(b"\0")[:-1])
-    return ["".join(it if it.isprintable() else "?" for it in name) for name in names][:_MOST_NAMED]
+    return [
+        "".join(character if character.isprintable() else "?" for character in name)
+        for name in names
+    ][:_MOST_NAMED]

@@ -76,11 +76,11 @@ def probe_sudo_recordings(limit_s: float) -> Recordings:
     return found
 
 
-def _read_sudoers(path: Path, seen: set[Path], found: Recordings) -> Iterator[str]:
+def _read_sudoers(path: Path, visited: set[Path], found: Recordings) -> Iterator[str]:
     """Yield the lines of a sudoers file and of those that it includes."""
-    if path.resolve() in seen:
+    if path.resolve() in visited:
         return
-    seen.add(path.resolve())
+    visited.add(path.resolve())
     try:
         for line in "\n".join(read_file_lines(path)).replace("\\\n", " ").split("\n"):
             yield line
@@ -91,7 +91,7 @@ def _read_sudoers(path: Path, seen: set[Path], found: Recordings) -> Iterator[st
                 files = sorted(target.iterdir()) if target.is_dir() else [target]
                 for file in files:
                     if file.is_file():
-                        yield from _read_sudoers(file, seen, found)
+                        yield from _read_sudoers(file, visited, found)
     except OSError as error:
         found.add_unreadable(path, error)
 
@@ -118,8 +118,8 @@ def _list_folders(rules: str) -> list[str]:
     for quoted, plain in _FOLDER.findall(rules):
         fixed, escape, _ = (quoted or plain).replace("\\", "").partition("%")
         folders.add(os.path.dirname(fixed) if escape else fixed)  # noqa: PTH120
-    paths = {Path(os.path.realpath(it)) for it in folders}
-    return sorted(str(it) for it in paths if paths.isdisjoint(it.parents))
+    paths = {Path(os.path.realpath(path)) for path in folders}
+    return sorted(str(path) for path in paths if paths.isdisjoint(path.parents))
 
 
 def _search(folder: str, deadline: float, found: Recordings, depth: int = 0) -> None:

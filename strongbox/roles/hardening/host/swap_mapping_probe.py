@@ -28,8 +28,8 @@ def inspect_swap_mapping(name: str, crypttab: Path) -> MappingVerdict:
     if not table or any(row[2:3] != ["crypt"] or "null" in row[3] for row in table):
         return "no cipher"
     unit_name = command_stdout("systemd-escape", "--template=systemd-cryptsetup@.service", name)
-    wanted = f"ExecStart,InvocationID,{_STARTED},{_FINISHED}"
-    unit = _read_properties("systemctl", "show", "-p", wanted, unit_name.strip())
+    property_names = f"ExecStart,InvocationID,{_STARTED},{_FINISHED}"
+    unit = _read_properties("systemctl", "show", "-p", property_names, unit_name.strip())
     # The unit also succeeds if the mapping exists, and stays active when it is replaced.
     device = _read_properties("udevadm", "info", "--query=property", f"/dev/mapper/{name}")
     if not int(unit[_STARTED]) < int(device.get("USEC_INITIALIZED", 0)) <= int(unit[_FINISHED]):

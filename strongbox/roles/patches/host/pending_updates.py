@@ -136,7 +136,7 @@ def find_newer_kernel(runs: str, installed: list[str]) -> str:
 
 def is_using_replaced_libraries(unit: str) -> bool:
     """Return whether the unit's process has libraries loaded that have since been replaced."""
-    main_pid = subprocess.run(["systemctl", "show", "-P", "MainPID", f"{unit}.service"],
-                           capture_output=True, text=True, check=False).stdout  # fmt: skip
+    command = ["systemctl", "show", "-P", "MainPID", f"{unit}.service"]
+    main_pid = subprocess.run(command, capture_output=True, text=True, check=False).stdout
     maps = Path("/proc", main_pid.strip() or "0", "maps")
     return maps.exists() and bool(re.search(r" /usr/\S+ \(deleted\)$", maps.read_text(), re.M))
