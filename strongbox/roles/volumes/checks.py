@@ -40,25 +40,30 @@ class CheckInput:
         return self.hosts[self.name]
 
 
-def _is_encrypted(it: CheckInput) -> bool:
-    return not it.host.settings.unencrypted
+def _is_encrypted(check_input: CheckInput) -> bool:
+    return not check_input.host.settings.unencrypted
 
 
-def _lists_key_checks(it: CheckInput) -> bool:
+def _lists_key_checks(check_input: CheckInput) -> bool:
     """Return whether the host has LUKS, or no host lists the checks of LUKS keys otherwise."""
-    is_listed = any(other.luks_volumes or other.settings.unencrypted for other in it.hosts.values())
-    return _is_encrypted(it) and (bool(it.host.luks_volumes) or not is_listed)
+    is_listed = any(
+        other.luks_volumes or other.settings.unencrypted for other in check_input.hosts.values()
+    )
+    return _is_encrypted(check_input) and (bool(check_input.host.luks_volumes) or not is_listed)
 
 
-def _explain_no_luks(it: CheckInput) -> str:
-    return "" if it.host.luks_volumes else "volumes_layout has no LUKS volume"
+def _explain_no_luks(check_input: CheckInput) -> str:
+    return "" if check_input.host.luks_volumes else "volumes_layout has no LUKS volume"
 
 
 @define_check(
     "volumes.declared",
     "Every volume is on the declared disk, unlocked, and mounted as declared",
-    "164.312(a)(2)(iv)", "CM-6", "SC-28(1)", where=_is_encrypted,
-)  # fmt: skip
+    "164.312(a)(2)(iv)",
+    "CM-6",
+    "SC-28(1)",
+    where=_is_encrypted,
+)
 def check_volumes(it: CheckInput) -> CheckResult:
     volumes = ", ".join(it.host.settings.layout)
     return CheckResult(find_volume_deviations(it.name, it.hosts), f"volumes {volumes}")
@@ -68,9 +73,11 @@ def check_volumes(it: CheckInput) -> CheckResult:
     "volumes.ebs",
     "AWS reports every volume without LUKS as encrypted with its KMS key, and no unencrypted "
     "volume or snapshot of the cluster is left in the regions of its account that were read",
-    "164.312(a)(2)(iv)", "SC-12", "SC-28(1)",
+    "164.312(a)(2)(iv)",
+    "SC-12",
+    "SC-28(1)",
     where=lambda it: _is_encrypted(it) and evidence.list_ebs_volume_ids(it.host),
-)  # fmt: skip
+)
 def check_ebs_keys(it: CheckInput) -> CheckResult:
     return evidence.check_ebs_volumes(it.name, it.host, it.ebs_kms_key, it.ask_aws)
 
@@ -79,9 +86,14 @@ def check_ebs_keys(it: CheckInput) -> CheckResult:
     "volumes.keys",
     "LUKS headers and key backups match the host's pin, have no undeclared keyslot, and are "
     "wrapped for the declared key holders",
-    "PCI 3.5.1.3", "PCI 3.6.1.2", "SC-12", "SC-28(1)",
-    where=_lists_key_checks, off=_explain_no_luks, off_serves=("PCI 3.6.1.2",),
-)  # fmt: skip
+    "PCI 3.5.1.3",
+    "PCI 3.6.1.2",
+    "SC-12",
+    "SC-28(1)",
+    where=_lists_key_checks,
+    off=_explain_no_luks,
+    off_serves=("PCI 3.6.1.2",),
+)
 def check_luks_keys(it: CheckInput) -> CheckResult:
     return evidence.check_luks_headers_and_backups(it.name, it.host)
 
@@ -90,9 +102,10 @@ def check_luks_keys(it: CheckInput) -> CheckResult:
     "volumes.tried",
     "Every key holder has recorded a test of every LUKS volume's current keys within "
     "custody_try_days",
-    "SC-12(1)", where=_lists_key_checks,
+    "SC-12(1)",
+    where=_lists_key_checks,
     off=lambda it: _explain_no_luks(it) or ("" if it.key_test_days else _NO_KEY_TESTS),
-)  # fmt: skip
+)
 def check_key_tests(it: CheckInput) -> CheckResult:
     findings = find_overdue_drills(it.host, it.key_test_days)
     if not findings:

@@ -111,9 +111,9 @@ class ErasureLog:
         """Return the folders of the complete records that await a signature."""
         if not self.signing.is_in_use:
             return []
-        unsigned = [it for it in self.list_finished() if not (it / _SIGNATURE).exists()]
+        unsigned = [folder for folder in self.list_finished() if not (folder / _SIGNATURE).exists()]
         start = self.signing.read_start_date() if unsigned else None
-        return [it for it in unsigned if not start or it.name >= f"{start:%Y%m%d}"]
+        return [folder for folder in unsigned if not start or folder.name >= f"{start:%Y%m%d}"]
 
     def list_unfinished(self) -> list[ErasureRecord]:
         """Return the erasures that were begun and not completed.
@@ -146,7 +146,14 @@ class ErasureLog:
             with suppress(OSError, ValueError):  # `strongbox evidence` reports it
                 records.append(_RECORD.validate_json((folder / _FILE).read_bytes()))
         newest_first = reversed([*records, *self.list_unfinished()])
-        return next((it for it in newest_first if (it.volume, it.serial) == (volume, serial)), None)
+        return next(
+            (
+                record
+                for record in newest_first
+                if (record.volume, record.serial) == (volume, serial)
+            ),
+            None,
+        )
 
     def begin(self, record: ErasureRecord) -> None:
         """Store the record of an erasure that is about to start, and test that it can be signed."""

@@ -104,24 +104,30 @@ class VolumesHost:
         confirmed = self.settings.header_confirm.split(",")
         return [
             LuksVolume(
-                self.cluster, self.hostname, name, volume.device,
-                f"{self.hostname}/{name}" in confirmed,
+                cluster=self.cluster,
+                host=self.hostname,
+                volume=name,
+                device=volume.device,
+                confirmed=f"{self.hostname}/{name}" in confirmed,
             )
             for name, volume in sorted(self.settings.layout.items())
             if volume.encryption == "luks"
-        ]  # fmt: skip
+        ]
 
     @property
     def desired_volumes(self) -> list[DesiredVolume]:
         volumes = plan.list_desired_volumes(
             self.settings, self.cluster, self.hostname, self.base_dir
         )
-        volumes = [replace(it, has_only_copy=self.has_only_copy) for it in volumes]
+        volumes = [replace(volume, has_only_copy=self.has_only_copy) for volume in volumes]
         if not self.unit:
             return volumes
         # systemctl ignores a pattern that matches no unit.
         on_main = (self.unit, *self.further_units, "host-audit*", "host-metrics*")
-        return [replace(it, units=on_main if it.name == MAIN else (self.unit,)) for it in volumes]
+        return [
+            replace(volume, units=on_main if volume.name == MAIN else (self.unit,))
+            for volume in volumes
+        ]
 
     def make_machine_key_wrap_context(self, volume: str) -> KeyContext:
         return KeyContext(self.cluster, self.hostname, volume, "volume")

@@ -189,14 +189,14 @@ def check_all_volumes_unlocked(hosts: Hosts) -> None:
     """
     # All hosts probe their own volumes in parallel first; the results are then combined.
     _get_cached_volume_plans(host.name, hosts)
-    answers = once_per_run(
+    plans_by_host = once_per_run(
         "volumes", lambda: {name: _get_cached_volume_plans(name, hosts) for name in sorted(hosts)}
     )
     refused = [
-        f"{name}: {answer}"
-        for name, by_volume in answers.items()
-        for answer in by_volume.values()
-        if isinstance(answer, str)
+        f"{name}: {volume_plan}"
+        for name, by_volume in plans_by_host.items()
+        for volume_plan in by_volume.values()
+        if isinstance(volume_plan, str)
     ]
     if refused:
         raise OperationError("\n    ".join([*refused, "Nothing was changed."]))
@@ -214,39 +214,39 @@ def had_locked_volume_at_planning(name: str, hosts: Hosts) -> bool:
     safely, when the run was planned.
     """
     return any(
-        isinstance(answer, str) or plan.needs_unlocking(answer)
-        for answer in _get_cached_volume_plans(name, hosts).values()
+        isinstance(volume_plan, str) or plan.needs_unlocking(volume_plan)
+        for volume_plan in _get_cached_volume_plans(name, hosts).values()
     )
 
 
 def has_volume_with_data(name: str, hosts: Hosts) -> bool:
     """Return whether the named host had a volume that is set up when the run was planned."""
     return any(
-        isinstance(answer, list)
+        isinstance(volume_plan, list)
         and (
-            plan.needs_unlocking(answer)
-            or all(it.action is VolumeAction.AUTHENTICATE for it in answer)
+            plan.needs_unlocking(volume_plan)
+            or all(step.action is VolumeAction.AUTHENTICATE for step in volume_plan)
         )
-        for answer in _get_cached_volume_plans(name, hosts).values()
+        for volume_plan in _get_cached_volume_plans(name, hosts).values()
     )
 
 
 def has_volume_to_set_up(name: str, hosts: Hosts) -> bool:
     """Return whether the named host had a new or replaced disk when the run was planned."""
     return any(
-        isinstance(answer, list) and plan.is_new_volume_setup(answer)
-        for answer in _get_cached_volume_plans(name, hosts).values()
+        isinstance(volume_plan, list) and plan.is_new_volume_setup(volume_plan)
+        for volume_plan in _get_cached_volume_plans(name, hosts).values()
     )
 
 
 def find_volume_deviations(name: str, hosts: Hosts) -> list[str]:
     """Return one line for each volume of the named host that differs from the declaration."""
     findings = []
-    for volume, answer in _get_cached_volume_plans(name, hosts).items():
-        if isinstance(answer, str):
-            findings.append(answer)
-        elif answer:
-            findings.append(f"volume {volume!r}: {'; '.join(map(str, answer))}")
+    for volume, volume_plan in _get_cached_volume_plans(name, hosts).items():
+        if isinstance(volume_plan, str):
+            findings.append(volume_plan)
+        elif volume_plan:
+            findings.append(f"volume {volume!r}: {'; '.join(map(str, volume_plan))}")
     if hosts[name].settings.unencrypted:
         return findings
     return [*findings, *find_size_deviations(hosts[name], _get_cached_volumes(hosts[name], name))]
@@ -263,19 +263,19 @@ def find_size_deviations(volumes: VolumesHost, looked: ObservedVolumes) -> list[
     return [*_list_size_mismatches(volumes, looked), *growing]
 
 
-def _list_size_mismatches(volumes: VolumesHost, looked: ObservedVolumes) -> list[str]:
+def _list_size_mismatches(volumes: VolumesHost, observed: ObservedVolumes) -> list[str]:
     return [
         line
         for item in volumes.desired_volumes
-        for line in growth.list_size_mismatches(item, looked.get_disk(item.name))
+        for line in growth.list_size_mismatches(item, observed.get_disk(item.name))
     ]
 
 
-def _list_shared_links(volumes: VolumesHost, looked: ObservedVolumes) -> list[str]:
+def _list_shared_links(volumes: VolumesHost, observed: ObservedVolumes) -> list[str]:
     """Return a warning for each volume in use whose link may lead elsewhere after a reboot."""
     warnings = []
     for volume in volumes.desired_volumes:
-        disk = looked.get_disk(volume.name)
+        disk = observed.get_disk(volume.name)
         if disk.rivals:
             detail = f"now {disk.kernel}, also {', '.join(disk.rivals)}"
             warnings.append(
@@ -286,9 +286,9 @@ def _list_shared_links(volumes: VolumesHost, looked: ObservedVolumes) -> list[st
 
 def check_disks_are_large_enough(volumes: VolumesHost) -> None:
     """Stop the run during planning if a volume of the current host cannot get its declared size."""
-    looked = _get_cached_volumes(volumes, host.name)
+    observed = _get_cached_volumes(volumes, host.name)
     for item in volumes.desired_volumes:
-        if problem := growth.explain_missing_growth(item, looked.get_disk(item.name)):
+        if problem := growth.explain_missing_growth(item, observed.get_disk(item.name)):
             raise OperationError(f"{host.name}: {problem}\n    Nothing was changed.")
 
 
@@ -532,21 +532,21 @@ def _warn_of_full_volumes(mounts: list[str]) -> None:
 
 
 def _find_fstab_crypttab_changes(
-    volumes: VolumesHost, looked: ObservedVolumes
+    volumes: VolumesHost, observed: ObservedVolumes
 ) -> dict[str, list[str]]:
     """Return the desired lines of strongbox's block in fstab and crypttab, for each file where they
     differ.
     """
-    lines = _render_fstab_crypttab_blocks(volumes, looked)
-    return {path: new for path, new in lines.items() if new != looked.blocks.get(path, [])}
+    lines = _render_fstab_crypttab_blocks(volumes, observed)
+    return {path: new for path, new in lines.items() if new != observed.blocks.get(path, [])}
 
 
 def _render_fstab_crypttab_blocks(
-    volumes: VolumesHost, looked: ObservedVolumes
+    volumes: VolumesHost, observed: ObservedVolumes
 ) -> dict[str, list[str]]:
     """Return the desired lines of strongbox's block in fstab and crypttab, by file path."""
     rotational = {
-        item.name: looked.get_disk(item.name).rotational for item in volumes.desired_volumes
+        item.name: observed.get_disk(item.name).rotational for item in volumes.desired_volumes
     }
     return {
         FSTAB: files.render_fstab_lines(volumes),
@@ -585,18 +585,18 @@ def _write_fstab_crypttab_blocks(blocks: Mapping[str, list[str]]) -> Commands:
 
 
 def _plan_growth_of_volumes(
-    volumes: VolumesHost, looked: ObservedVolumes
+    volumes: VolumesHost, observed: ObservedVolumes
 ) -> dict[str, list[growth.GrowthStep]]:
     """Return the steps of each usable volume that has to grow, by name."""
-    if not any(map(growth.may_have_to_grow, looked.volumes.values())):
+    if not any(map(growth.may_have_to_grow, observed.volumes.values())):
         return {}
-    mount_plans = plan_or_refuse_volumes(volumes, looked)
+    mount_plans = plan_or_refuse_volumes(volumes, observed)
     growth_plans = {}
     for volume in volumes.desired_volumes:
         is_refused = isinstance(mount_plans[volume.name], str)
         if is_refused:
             continue
-        if steps := growth.plan_growth(volume, looked.get_disk(volume.name)):
+        if steps := growth.plan_growth(volume, observed.get_disk(volume.name)):
             growth_plans[volume.name] = steps
     return growth_plans
 
@@ -607,7 +607,7 @@ def ensure_volumes_fill_disks(volumes: VolumesHost) -> Commands:
     observed = read_cached_or_recheck(
         make_volume_state_probe(volumes),
         "the state of the volumes",
-        lambda seen: bool(_plan_growth_of_volumes(volumes, seen)),
+        lambda cached: bool(_plan_growth_of_volumes(volumes, cached)),
     )
     plans = _plan_growth_of_volumes(volumes, observed)
     if not plans:
@@ -619,14 +619,15 @@ def ensure_volumes_fill_disks(volumes: VolumesHost) -> Commands:
     if not state.is_executing:
         yield StringCommand("true")  # no key is unwrapped during planning
         return
-    for item in volumes.desired_volumes:
-        seen, device = observed.get_disk(item.name), item.settings.device
-        target = device, item.uuid, item.mapping if item.is_luks else "", seen.size
-        for step in plans.get(item.name, ()):
+    for volume in volumes.desired_volumes:
+        disk, device = observed.get_disk(volume.name), volume.settings.device
+        mapping = volume.mapping if volume.is_luks else ""
+        target = (device, volume.uuid, mapping, disk.size)
+        for step in plans.get(volume.name, ()):
             if step.layer is growth.Layer.MAPPING:
-                token = seen.luks.keys.machine_key_token if seen.luks else None
-                key = unwrap_machine_key(volumes, item, token, outcome="cannot grow")
+                token = disk.luks.keys.machine_key_token if disk.luks else None
+                key = unwrap_machine_key(volumes, volume, token, outcome="cannot grow")
                 call = host_call(grow_mapping, *target, key)
             else:
-                call = host_call(grow_filesystem, *target, item.mount, item.settings.filesystem)
+                call = host_call(grow_filesystem, *target, volume.mount, volume.settings.filesystem)
             yield build_volume_step_command(call, device)

@@ -32,6 +32,9 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from strongbox.operator_io._problem import Problem
+from strongbox.roles.volumes._refusal_reasons import IF_REPLICATED
+from strongbox.roles.volumes._refusal_reasons import SUBSTITUTION_PAGE as SUBSTITUTION_PAGE
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason as VolumeRefusalReason
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
@@ -109,193 +112,32 @@ def list_desired_volumes(
     return sorted(volumes, key=lambda item: item.mount)
 
 
-_RESTORE = (
-    "restore the header: pyinfra INVENTORY deploys/restore_header.py --data "
-    "volumes_restore={host}/{name}"
-)
-SUBSTITUTION_PAGE = "see 'Replace a substituted disk' in strongbox help volume-keys"
-_IF_REPLICATED = "if other hosts have replicas of its data"
 _ONLY_COPY = "a snapshot of it (strongbox help backup), as this host has data without replicas"
 #: In the refusal of a volume without replicas, this begins the advice that gives up its data.
 IF_DATA_IS_LOST = "; only if that data is lost for good, "
 #: This ends the step that lists a header backup in the trust anchor.
 FOR_A_NEW_HOST = "so that a new host can restore it"
-_STOP_AND_CLOSE = (
-    "stop the services that use it now, and close it: run `{close}` on the host, then pyinfra "
-    f"INVENTORY deploys/unlock.py, which opens it or prints the next step ({SUBSTITUTION_PAGE})"
-)
-
-
-class VolumeRefusalReason(Enum):
-    """The reasons to refuse a volume, each as a problem and its remedy.
-
-    Each needs both, as a page of the manual is generated from them. `VolumeRefusal` fills in
-    placeholders such as ``{device}``.
-    """
-
-    ABSENT = "{device} does not exist", "attach the disk, or correct volumes_layout"
-    UNREADABLE = (
-        "its state is unknown: {detail}",
-        "fix the cause (see dmesg), then run again; if the disk has failed, see 'Replace a failed "
-        "disk' in strongbox help volumes",
-    )
-    WRONG_KIND = (
-        "{device} has the unsupported device type {detail}",
-        "declare a disk, a partition, an LVM volume or a multipath device",
-    )
-    WRONG_SIZE = (
-        "{device} has {detail}, outside min_gib and max_gib",
-        "check that it is the right disk, then correct volumes_layout",
-    )
-    TOO_SMALL = (
-        "{device} is too small for {detail}",
-        "use a larger disk, or ext4, which needs less space than xfs",
-    )
-    READ_ONLY = (
-        "{device} is read-only",
-        "make it writable (check blockdev --getro and the storage system), or declare another disk",
-    )
-    SAME_DISK = (
-        "{device} is the same disk as volume {detail}",
-        "declare a separate disk for each volume",
-    )
-    SHARED_LINK = (
-        "{device} is a name of several disks ({detail}), and can move between them",
-        "declare a link that only the right disk has (udevadm info --query=symlink /dev/DISK lists "
-        "a disk's links)",
-    )
-    REENCRYPTING = (
-        "it is being re-encrypted",
-        "wait until that has ended, then finish it with deploys/reencrypt_volumes.py --data "
-        "volumes_reencrypt_confirm={host}/{name}",
-    )
-    MAPPING_ELSEWHERE = (
-        "/dev/mapper/{mapping} is open on {detail}",
-        "inspect that mapping (dmsetup table), and close it (cryptsetup close) if nothing needs "
-        "it; if common_cluster, common_hostname or the volume's name was changed, set it back "
-        "instead",
-    )
-    MOUNT_TAKEN = "{detail} is mounted on {mount}", "unmount it, or declare another mount point"
-    MOUNT_NOT_EMPTY = (
-        "{mount} contains files while nothing is mounted there",
-        "they are unencrypted and the mount would hide them; review them and move them away",
-    )
-    MOUNT_NOT_A_FOLDER = (
-        "{mount} is not a folder, or there is a symbolic link in its path",
-        "declare the real path",
-    )
-    MOUNTED_ELSEWHERE = "the volume is mounted on {detail}, not on {mount}", "unmount it there"
-    CONFLICT = (
-        "{detail} has an entry that strongbox does not manage for {mount} or {mapping}",
-        "remove that entry",
-    )
-    MOUNTED = (
-        "{device} is in use, mounted on {detail}",
-        "declare another disk, or unmount it first",
-    )
-    HELD = "{device} is in use by {detail}", "declare another disk, or release it first"
-    SWAP_IN_USE = "{device} is in use as swap", "declare another disk, or swapoff first"
-    LISTED = "{device} is listed in {detail}", "declare another disk, or remove that entry first"
-    BUSY = (
-        "{device} is open in another process or in the kernel",
-        "declare another disk, or stop whatever uses it",
-    )
-    FOREIGN_LUKS = (
-        "{device} holds a LUKS volume that strongbox did not create (UUID {detail})",
-        "{wipe}",
-    )
-    OTHER_VOLUME = (
-        "{device} is the disk of {detail}",
-        "attach it there, or erase it there first (strongbox help volume-keys); no confirmation "
-        "allows formatting it",
-    )
-    OTHER_CLUSTER = (
-        "{device} is a volume of another cluster, host or name (LUKS UUID {detail})",
-        "if common_cluster, common_hostname or the volume's name was changed, set it back (or set "
-        "volumes_host to the former host name), as the disk then holds this host's data; otherwise "
-        "attach the disk where it belongs; {wipe}",
-    )
-    PARTITION_TABLE = "{device} has a partition table ({detail})", "{wipe}"
-    BACKUP_GPT = (
-        "{device} has a backup GPT at its end, so it was partitioned and has lost its primary GPT",
-        "{wipe}",
-    )
-    FILESYSTEM = "{device} holds a file system ({detail})", "{wipe}"
-    LVM = "{device} is an LVM physical volume", "{wipe}"
-    MD_MEMBER = "{device} is a member of a RAID array ({detail})", "{wipe}"
-    SWAP = "{device} is swap space, not in use now", "{wipe}"
-    SIGNATURE = "{device} holds {detail}", "{wipe}"
-    AMBIVALENT = "{device} has signatures of several kinds (wipefs {device} lists them)", "{wipe}"
-    DATA_WITHOUT_SIGNATURE = (
-        "{device} has no signature but is not empty",
-        "find out whether it has lost its header, is encrypted without one, or was filled with "
-        "random data; {wipe}",
-    )
-    DAMAGED_HEADER = (
-        "{device} has a damaged LUKS header: {detail}",
-        f"something overwrote it; {_RESTORE}",
-    )
-    HEADER_GONE = (
-        "{device} has lost its LUKS header while the volume is open",
-        f"do not close it or reboot before you {_RESTORE}",
-    )
-    OTHER_KEY = (
-        "/dev/mapper/{mapping} is open with another volume key than the pinned one, so whoever "
-        "has that key can read what is written to it",
-        _STOP_AND_CLOSE,
-    )
-    SUBSTITUTED_OPEN = (
-        "{device} is open, and its LUKS header is not authentic: it has another volume key, so "
-        "whoever made it may be able to read what is written to it",
-        _STOP_AND_CLOSE,
-    )
-    SUBSTITUTED = (
-        "the LUKS header of {device} is not authentic: it has another volume key, so the disk may "
-        "have been substituted",
-        "do not open it, and first rule out a restored snapshot (strongbox help backup) or an "
-        f"overwritten header ({SUBSTITUTION_PAGE}); {{wipe}}",
-    )
-    SUBSTITUTED_PLAIN = (
-        "{device} has this volume's UUID on an unencrypted file system, so the disk may have been "
-        "substituted",
-        "if you changed its encryption in volumes_layout, set that back; otherwise do not mount "
-        f"it, and attach the original disk or, {_IF_REPLICATED}, an empty one "
-        f"({SUBSTITUTION_PAGE})",
-    )
-    ZEROED = (
-        "{device} is empty, but this volume was in use, so its disk was replaced or zeroed",
-        "{wipe}",
-    )
-    KEY_UNKNOWN = (
-        "the LUKS header of {device} has no usable machine key ({detail})",
-        f"{_RESTORE} (see strongbox help volume-keys)",
-    )
-    NO_FILESYSTEM = (
-        "the volume is open, but its file system is gone",
-        "it is never formatted again; inspect it, then erase or replace the disk (strongbox help "
-        "volume-keys), and Kafka refills it from the other replicas",
-    )
-    OTHER_FILESYSTEM = (
-        "the volume holds {detail}, but volumes_layout declares {filesystem}",
-        "correct filesystem in volumes_layout",
-    )
-    EBS_UNVERIFIED = (
-        "{detail} is not in /etc/strongbox/ebs-verified, so it may be unencrypted",
-        "run deploys/ebs.py, which verifies it",
-    )
-    EBS_OTHER_DISK = (
-        "{device} has the serial number {detail}: it is not the EBS volume {ebs_volume}",
-        "correct device or ebs_volume in volumes_layout",
-    )
-
-    def __init__(self, problem: str, remedy: str) -> None:
-        self.problem = problem
-        self.remedy = remedy
 
 
 #: Refusals that the operator can override by confirming host and serial number, as their remedy
 #: says. They protect only data on a disk that nothing uses now.
-CONFIRMABLE = frozenset(reason for reason in VolumeRefusalReason if "{wipe}" in reason.remedy)
+CONFIRMABLE = frozenset(
+    {
+        VolumeRefusalReason.FOREIGN_LUKS,
+        VolumeRefusalReason.OTHER_CLUSTER,
+        VolumeRefusalReason.PARTITION_TABLE,
+        VolumeRefusalReason.BACKUP_GPT,
+        VolumeRefusalReason.FILESYSTEM,
+        VolumeRefusalReason.LVM,
+        VolumeRefusalReason.MD_MEMBER,
+        VolumeRefusalReason.SWAP,
+        VolumeRefusalReason.SIGNATURE,
+        VolumeRefusalReason.AMBIVALENT,
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
+        VolumeRefusalReason.SUBSTITUTED,
+        VolumeRefusalReason.ZEROED,
+    }
+)
 #: Candidate refusals as (condition, reason, detail). The first whose condition is true applies.
 Reasons = Sequence[tuple[object, VolumeRefusalReason, str]]
 
@@ -348,7 +190,7 @@ class VolumeRefusal:
             close=self._format_close_command(),
         )
         if self.volume.has_only_copy:
-            text = text.replace(f", {_IF_REPLICATED}, an", f" {_ONLY_COPY}{IF_DATA_IS_LOST}use an")
+            text = text.replace(f", {IF_REPLICATED}, an", f" {_ONLY_COPY}{IF_DATA_IS_LOST}use an")
         return f"volume {self.volume.name!r}: {text}"
 
     def describe(self) -> Problem:
@@ -369,19 +211,21 @@ class VolumeRefusal:
                 "declare another disk, or, if nothing on it is needed, wipe it by hand: wipefs "
                 f"--all {device} && blkdiscard --zeroout {device}"
             )
-        instead = "attach the original disk" if self.replaces else "declare another disk"
+        alternative = "attach the original disk" if self.replaces else "declare another disk"
         if not self.confirmation:
-            return f"{instead}, or wipe it by hand (it has no unique serial number to confirm)"
+            return f"{alternative}, or wipe it by hand (it has no unique serial number to confirm)"
         values = dict.fromkeys(filter(None, (*self.confirmed, self.confirmation)))
         option = format_wipe_option(",".join(values))
         if self.replaces:
             deploys = ("unlock", "site") if self.is_host_locked else ("site",)
-            command = " && ".join(f"pyinfra INVENTORY deploys/{it}.py {option}" for it in deploys)
+            command = " && ".join(
+                f"pyinfra INVENTORY deploys/{deploy}.py {option}" for deploy in deploys
+            )
             start = f"start with an empty volume: `{command}`"
             if self.volume.has_only_copy:
-                return f"{instead} or {_ONLY_COPY}{IF_DATA_IS_LOST}{start}"
-            return f"{instead}, or, {_IF_REPLICATED}, {start}"
-        return f"{instead}, or, if nothing on it is needed, run once with {option}"
+                return f"{alternative} or {_ONLY_COPY}{IF_DATA_IS_LOST}{start}"
+            return f"{alternative}, or, {IF_REPLICATED}, {start}"
+        return f"{alternative}, or, if nothing on it is needed, run once with {option}"
 
 
 class VolumeAction(Enum):
@@ -551,9 +395,9 @@ def plan_volume(
     return _plan_new_disk(volume, seen, confirmed)
 
 
-def _has_pinned_key(uuid: str, seen: ObservedDisk) -> bool | None:
+def _has_pinned_key(uuid: str, disk: ObservedDisk) -> bool | None:
     """Return whether the volume is open with its pinned key; None if it is closed or untested."""
-    return ((seen.mapping or _CLOSED).has_key_of or {}).get(uuid)
+    return ((disk.mapping or _CLOSED).has_key_of or {}).get(uuid)
 
 
 def is_open_with_other_key(uuid: str, seen: ObservedDisk) -> bool:
@@ -584,60 +428,60 @@ def has_volume_in_use(volume: DesiredVolume, seen: ObservedDisk) -> bool:
 
 
 def _find_first_refusal(
-    volume: DesiredVolume, seen: ObservedDisk, reasons: Reasons
+    volume: DesiredVolume, disk: ObservedDisk, reasons: Reasons
 ) -> VolumeRefusal | None:
     for applies, reason, detail in reasons:
         if applies:
-            return VolumeRefusal(reason, volume, detail, seen.serial)
+            return VolumeRefusal(reason, volume, detail, disk.serial)
     return None
 
 
-def _list_device_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
+def _list_device_problems(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each way a device can be unusable: unreadable,
     absent, ambiguous, read-only, or of the wrong kind or size.
     """
-    settings, gib = volume.settings, seen.size / GIB
+    settings, gib = volume.settings, disk.size / GIB
     kind, smallest = settings.filesystem, SMALLEST[settings.filesystem]
     # By its EBS volume id, its open mapping or its UUID.
-    is_identified = not volume.is_luks or seen.mapping or has_volume_in_use(volume, seen)
+    is_identified = not volume.is_luks or disk.mapping or has_volume_in_use(volume, disk)
     return (
-        (seen.unknown, VolumeRefusalReason.UNREADABLE, "".join(seen.unknown[:1])),
-        (not seen.kernel, VolumeRefusalReason.ABSENT, ""),
+        (disk.unknown, VolumeRefusalReason.UNREADABLE, "".join(disk.unknown[:1])),
+        (not disk.kernel, VolumeRefusalReason.ABSENT, ""),
         (
-            seen.rivals and not is_identified,
+            disk.rivals and not is_identified,
             VolumeRefusalReason.SHARED_LINK,
-            ", ".join((seen.kernel, *seen.rivals)),
+            ", ".join((disk.kernel, *disk.rivals)),
         ),
-        (seen.kind not in KINDS, VolumeRefusalReason.WRONG_KIND, seen.kind or "unknown"),
+        (disk.kind not in KINDS, VolumeRefusalReason.WRONG_KIND, disk.kind or "unknown"),
         (
-            not settings.min_gib <= gib <= settings.max_gib and not has_volume_in_use(volume, seen),
+            not settings.min_gib <= gib <= settings.max_gib and not has_volume_in_use(volume, disk),
             VolumeRefusalReason.WRONG_SIZE,
             f"{gib:.3f} GiB",
         ),
         (
-            seen.size < smallest,
+            disk.size < smallest,
             VolumeRefusalReason.TOO_SMALL,
             f"{kind}, which needs {smallest >> 20} MiB",
         ),
-        (seen.read_only, VolumeRefusalReason.READ_ONLY, ""),
+        (disk.read_only, VolumeRefusalReason.READ_ONLY, ""),
     )
 
 
-def _list_mount_point_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
+def _list_mount_point_problems(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each way a mount point or device-mapper name
     can be unusable or taken.
     """
-    point, opened = seen.mount_point, seen.mapping or _CLOSED
-    is_ours = volume.is_luks and opened.has_luks_uuid(volume.uuid) and opened.on == (seen.kernel,)
+    point, opened = disk.mount_point, disk.mapping or _CLOSED
+    is_ours = volume.is_luks and opened.has_luks_uuid(volume.uuid) and opened.on == (disk.kernel,)
     on = ", ".join(opened.on) or "a device that no longer exists"
-    source = seen.kernel if not volume.is_luks else seen.mapping and opened.kernel
+    source = disk.kernel if not volume.is_luks else disk.mapping and opened.kernel
     is_taken = point.state == "mounted" and point.source != source
     is_known = point.state in ("absent", "empty", "mounted")
     # While cryptsetup re-encrypts a volume, it puts devices of its own below the mapping.
-    is_reencrypting = opened.has_luks_uuid(volume.uuid) and seen.header.mandatory_requirements
+    is_reencrypting = opened.has_luks_uuid(volume.uuid) and disk.header.mandatory_requirements
     return (
         (is_reencrypting and not is_ours, VolumeRefusalReason.REENCRYPTING, ""),
-        (seen.mapping and not is_ours, VolumeRefusalReason.MAPPING_ELSEWHERE, on),
+        (disk.mapping and not is_ours, VolumeRefusalReason.MAPPING_ELSEWHERE, on),
         (point.conflict, VolumeRefusalReason.CONFLICT, ", ".join(point.conflict)),
         (point.state in ("link", "file"), VolumeRefusalReason.MOUNT_NOT_A_FOLDER, ""),
         (point.state == "full", VolumeRefusalReason.MOUNT_NOT_EMPTY, ""),
@@ -747,14 +591,14 @@ def _detect_mounted_elsewhere(
     return elsewhere, VolumeRefusalReason.MOUNTED_ELSEWHERE, elsewhere
 
 
-def _plan_mount_steps(volume: DesiredVolume, seen: ObservedDisk) -> list[VolumeStep]:
-    is_new = volume.uuid in seen.never_mounted
-    if seen.mount_point.state != "mounted":
+def _plan_mount_steps(volume: DesiredVolume, disk: ObservedDisk) -> list[VolumeStep]:
+    is_new = volume.uuid in disk.never_mounted
+    if disk.mount_point.state != "mounted":
         why = VolumeStepReason.INTERRUPTED if is_new else VolumeStepReason.UNMOUNTED
         return [VolumeStep(VolumeAction.MOUNT, why)]
     if is_new:  # this step removes the host's record
         return [VolumeStep(VolumeAction.REMOUNT, VolumeStepReason.UNRECORDED)]
-    if not seen.mount_point.options >= MOUNT_OPTIONS:
+    if not disk.mount_point.options >= MOUNT_OPTIONS:
         return [VolumeStep(VolumeAction.REMOUNT, VolumeStepReason.OPTIONS)]
     return []
 
@@ -839,38 +683,38 @@ def _get_short_key_id(pin: Pin) -> str:
     return pin.volume_key[:8]
 
 
-def _list_disk_in_use_problems(seen: ObservedDisk) -> Reasons:
+def _list_disk_in_use_problems(disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each sign that a disk is in use, including a
     line in fstab, crypttab or mdstat.
     """
     return (
-        (seen.mounted, VolumeRefusalReason.MOUNTED, ", ".join(seen.mounted)),
-        (seen.swap, VolumeRefusalReason.SWAP_IN_USE, ""),
-        (seen.holders, VolumeRefusalReason.HELD, ", ".join(seen.holders)),
-        (seen.listed, VolumeRefusalReason.LISTED, ", ".join(dict.fromkeys(seen.listed))),
-        (not seen.exclusive, VolumeRefusalReason.BUSY, ""),
+        (disk.mounted, VolumeRefusalReason.MOUNTED, ", ".join(disk.mounted)),
+        (disk.swap, VolumeRefusalReason.SWAP_IN_USE, ""),
+        (disk.holders, VolumeRefusalReason.HELD, ", ".join(disk.holders)),
+        (disk.listed, VolumeRefusalReason.LISTED, ", ".join(dict.fromkeys(disk.listed))),
+        (not disk.exclusive, VolumeRefusalReason.BUSY, ""),
     )
 
 
-def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
+def _list_existing_data_problems(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each sign of existing data on a disk. Only for
     a blank disk is no condition true.
     """
-    device, luks, type_ = volume.settings.device, seen.luks or LuksSummary(""), seen.type
-    is_unread = type_ == "crypto_LUKS" and not seen.luks
+    device, luks, type_ = volume.settings.device, disk.luks or LuksSummary(""), disk.type
+    is_unread = type_ == "crypto_LUKS" and not disk.luks
     is_strongbox = luks.label.startswith("strongbox-") or luks.keys.tokens or luks.keys.damaged
-    table = seen.partition_table or ", ".join(seen.children)
-    has_backup_gpt = any(item.endswith(" gpt") for item in seen.signatures)
-    is_known = seen.blkid == BLKID_NOTHING and None not in (seen.head_zero, seen.tail_zero)
-    is_blank = seen.is_blank() or (volume.is_luks and seen.is_blank(but_for=volume.uuid))
+    table = disk.partition_table or ", ".join(disk.children)
+    has_backup_gpt = any(item.endswith(" gpt") for item in disk.signatures)
+    is_known = disk.blkid == BLKID_NOTHING and None not in (disk.head_zero, disk.tail_zero)
+    is_blank = disk.is_blank() or (volume.is_luks and disk.is_blank(but_for=volume.uuid))
     return (
         (is_unread, VolumeRefusalReason.UNREADABLE, f"the header of {device} could not be read"),
         # It may be this very volume: its header's content is lost or unreliable.
         (luks.damaged, VolumeRefusalReason.DAMAGED_HEADER, luks.damaged),
-        (is_substituted(seen, volume.uuid), VolumeRefusalReason.SUBSTITUTED, ""),
+        (is_substituted(disk, volume.uuid), VolumeRefusalReason.SUBSTITUTED, ""),
         (is_strongbox, VolumeRefusalReason.OTHER_CLUSTER, luks.uuid),
-        (seen.luks, VolumeRefusalReason.FOREIGN_LUKS, luks.uuid),
-        (seen.blkid == BLKID_AMBIVALENT, VolumeRefusalReason.AMBIVALENT, ""),
+        (disk.luks, VolumeRefusalReason.FOREIGN_LUKS, luks.uuid),
+        (disk.blkid == BLKID_AMBIVALENT, VolumeRefusalReason.AMBIVALENT, ""),
         (table, VolumeRefusalReason.PARTITION_TABLE, table),
         (type_ == "swap", VolumeRefusalReason.SWAP, ""),
         (type_ == "LVM2_member", VolumeRefusalReason.LVM, ""),
@@ -878,7 +722,7 @@ def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> R
         (type_.endswith("_member"), VolumeRefusalReason.SIGNATURE, type_),
         (type_, VolumeRefusalReason.FILESYSTEM, type_),
         (has_backup_gpt, VolumeRefusalReason.BACKUP_GPT, ""),
-        (seen.signatures, VolumeRefusalReason.SIGNATURE, ", ".join(seen.signatures)),
+        (disk.signatures, VolumeRefusalReason.SIGNATURE, ", ".join(disk.signatures)),
         (not is_known, VolumeRefusalReason.UNREADABLE, f"what is on {device} could not be read"),
         (not is_blank, VolumeRefusalReason.DATA_WITHOUT_SIGNATURE, ""),
     )
@@ -947,9 +791,11 @@ def describe_volume_steps(
         disk += f" ({seen.kernel}, {seen.size / GIB:.1f} GiB"
         disk += f", serial {seen.serial})" if seen.serial else ")"
     lines = []
-    for at, step in enumerate(steps):
-        where = f" on {disk}" if not at or step.action is VolumeAction.FORMAT else ""
-        is_explained = any(it.why is step.why for it in steps[:at]) and not step.destroys_data
+    for index, step in enumerate(steps):
+        where = f" on {disk}" if not index or step.action is VolumeAction.FORMAT else ""
+        is_explained = (
+            any(earlier.why is step.why for earlier in steps[:index]) and not step.destroys_data
+        )
         lines.append(
             f"volume {volume.name!r}{where}: {step.action.value if is_explained else step}"
         )

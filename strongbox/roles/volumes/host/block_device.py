@@ -317,18 +317,20 @@ class Disk:
             return parse_luks_summary(self.read(0, 2 * AREAS[-1]))
         return summary
 
-    def _add_setup_records(self, seen: ObservedDisk) -> ObservedDisk:
-        """Return the observed state *seen* with what the host has recorded of this disk's setup."""
-        stages = read_setup_records(seen.serial)
+    def _add_setup_records(self, observed: ObservedDisk) -> ObservedDisk:
+        """Return *observed* with what the host has recorded of this disk's setup."""
+        stages = read_setup_records(observed.serial)
         begun = next((uuid for uuid, stage in stages.items() if stage == MKFS_BEGUN), "")
         # mkfs.ext4 writes its signature last, and mkfs.xfs first.
-        is_unfinished = seen.has_no_signature or (
-            (seen.uuid, seen.signatures) == (begun, ("0x0 xfs",))
+        is_unfinished = observed.has_no_signature or (
+            (observed.uuid, observed.signatures) == (begun, ("0x0 xfs",))
             and self.read_exactly(_XFS_IN_PROGRESS, 1) != b"\0"
         )
         never_mounted = tuple(uuid for uuid, stage in stages.items() if stage != FORMAT_BEGUN)
         return replace(
-            seen, never_mounted=never_mounted, unfinished_filesystem=begun if is_unfinished else ""
+            observed,
+            never_mounted=never_mounted,
+            unfinished_filesystem=begun if is_unfinished else "",
         )
 
     def read_luks_header(self, probed: tuple[int, dict[str, str]] | None = None) -> LuksHeader:
@@ -398,9 +400,8 @@ class Disk:
             yield piece
             end = at + len(piece)
 
-    def _sample_for_zeros(self, seen: ObservedDisk, samples: int) -> ObservedDisk:
-        """Test whether the disk is blank, and return its observed state *seen* with the results
-        added.
+    def _sample_for_zeros(self, observed: ObservedDisk, samples: int) -> ObservedDisk:
+        """Test whether the disk is blank, and return *observed* with the results added.
 
         Reads the LUKS header area, evenly spaced blocks and the last 4 MiB. Also reads the marker
         that strongbox writes after the header area when it begins to format a disk.
@@ -414,15 +415,16 @@ class Disk:
         )
         mark = text.removeprefix(FORMAT_MARKER) if text.startswith(FORMAT_MARKER) else ""
         head_zero = is_zero((at, MIB) for at in range(0, LUKS_DATA_OFFSET, MIB))
-        if not text and not head_zero and seen.serial:
+        if not text and not head_zero and observed.serial:
             # On a striped device, luksFormat moves the data to the next full stripe, and zeroes
             # the marker with all else before it.
-            stages = read_setup_records(seen.serial)
+            stages = read_setup_records(observed.serial)
             mark = next((uuid for uuid, stage in stages.items() if stage == FORMAT_BEGUN), "")
         return replace(
-            seen,
+            observed,
             head_zero=head_zero,
-            tail_zero=bool(mark or not text) and is_zero(list_sampled_blocks(seen.size, samples)),
+            tail_zero=bool(mark or not text)
+            and is_zero(list_sampled_blocks(observed.size, samples)),
             mark=mark,
         )
 
@@ -570,9 +572,13 @@ class Disk:
         # In a file, as a pipe would end the command with SIGPIPE once this process is gone.
         with os.fdopen(os.memfd_create("stderr"), "r+b") as errors:
             result = subprocess.run(
-                command, input=given, stdout=subprocess.DEVNULL, stderr=errors, close_fds=False,
+                command,
+                input=given,
+                stdout=subprocess.DEVNULL,
+                stderr=errors,
+                close_fds=False,
                 check=False,
-            )  # fmt: skip
+            )
             errors.seek(0)
             text = " ".join(errors.read().decode(errors="replace").split())[-_MAX_ERROR:]
         self._last_error = text or f"exit status {result.returncode}"
@@ -711,7 +717,7 @@ def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
         for table, number, name in lookups
         if name in read_unmanaged_fstab_column(table, number)
     )
-    mounts_here = [
+    mounts_at_path = [
         (number, options) for number, _, mounted, options in read_mountinfo() if mounted == path
     ]
     if str(directory.resolve()) != path:
@@ -720,9 +726,9 @@ def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
         state = "absent"
     elif not directory.is_dir():
         state = "file"
-    elif mounts_here:
-        source = Path("/sys/dev/block", mounts_here[-1][0]).resolve().name
-        return MountPoint("mounted", source, frozenset(mounts_here[-1][1].split(",")), conflict)
+    elif mounts_at_path:
+        source = Path("/sys/dev/block", mounts_at_path[-1][0]).resolve().name
+        return MountPoint("mounted", source, frozenset(mounts_at_path[-1][1].split(",")), conflict)
     else:
         state = "full" if any(directory.iterdir()) else "empty"
     return MountPoint(state, conflict=conflict)

@@ -161,14 +161,12 @@ def add_key(
     require_key_opens(disk, old, slot)
     if read_file_lines("/proc/sys/crypto/fips_enabled") == ["1"]:  # FIPS mode allows no other KDF
         kdf = "pbkdf2"
-    slots = ("--key-slot", str(slot), "--new-key-slot", str(new_slot))
-    disk.run_checked(
-        "adding a key", "cryptsetup", "luksAddKey", "--batch-mode", *_KDF[kdf],
-        *(slots if has_cryptsetup_option("--new-key-slot") else ("--key-slot", str(new_slot))),
-        "--key-file", "-",
-        "--keyfile-size", str(len(old)), "--new-keyfile-size", str(len(new)), disk.path, "-",
-        given=old + new,
-    )  # fmt: skip
+    slots = ["--key-slot", str(new_slot)]
+    if has_cryptsetup_option("--new-key-slot"):
+        slots = ["--key-slot", str(slot), "--new-key-slot", str(new_slot)]
+    sizes = ("--keyfile-size", str(len(old)), "--new-keyfile-size", str(len(new)))
+    command = ("cryptsetup", "luksAddKey", "--batch-mode", *_KDF[kdf], *slots, "--key-file", "-")
+    disk.run_checked("adding a key", *command, *sizes, disk.path, "-", given=old + new)
     require_key_opens(disk, new, new_slot)
     log_step("keys-add", device, digest, slot, new_slot, kdf)
     return read_header(device)
@@ -211,10 +209,9 @@ def write_token(
     disk = lock_disk_if_header_matches(device, digest)
     require_key_opens(disk, key, slot)
     if has_cryptsetup_option("--token-replace"):
-        disk.run_checked(
-            "changing a token", "cryptsetup", "token", "import", "--token-id", str(number),
-            "--token-replace", "--json-file", "-", disk.path, given=text.encode(),
-        )  # fmt: skip
+        options = ("--token-id", str(number), "--token-replace", "--json-file", "-")
+        command = ("cryptsetup", "token", "import", *options, disk.path)
+        disk.run_checked("changing a token", *command, given=text.encode())
     else:
         replace_token_atomically(disk, number, text.encode())
     log_step("keys-token", device, digest, "write", number, slot)
@@ -433,13 +430,11 @@ def erase_luks_header(device: str, digest: str, serial: str, uuid: str = "") -> 
     # luksErase fails on a damaged header; the overwrite below does not depend on it.
     disk.run_command("cryptsetup", "luksErase", "--batch-mode", disk.path)
     # Overwrite both copies of the header and the whole keyslot area, including any remnants.
+    size = ("bs=1M", f"count={LUKS_DATA_OFFSET // MIB}")
+    flags = ("iflag=fullblock", "oflag=direct", "conv=notrunc,fsync", "status=none")
     for source in ("urandom", "zero"):
-        disk.run_checked(
-            "overwriting its header", "dd", f"if=/dev/{source}", f"of={disk.path}", "bs=1M",
-            f"count={LUKS_DATA_OFFSET // MIB}", "iflag=fullblock", "oflag=direct",
-            "conv=notrunc,fsync",
-            "status=none",
-        )  # fmt: skip
+        command = ("dd", f"if=/dev/{source}", f"of={disk.path}", *size, *flags)
+        disk.run_checked("overwriting its header", *command)
     if disk.read_exactly(0, LUKS_DATA_OFFSET).strip(b"\0"):
         disk.raise_refusal(
             "its LUKS header is still present after overwriting: the disk does not store writes "

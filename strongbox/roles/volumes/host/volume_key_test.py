@@ -55,18 +55,21 @@ def try_volume_keys(disk: Disk, header_path: str, metadata: Any, key: bytes) -> 
     """
     volume_keys = {}
     for name, digest in list_volume_key_digests(metadata).items():
-        slots = [it for it in digest["keyslots"] if it in metadata["keyslots"]]
+        slots = [slot for slot in digest["keyslots"] if slot in metadata["keyslots"]]
         # The machine key's keyslot comes first, as testing another can take a gigabyte.
         slots.sort(key=lambda slot: metadata["keyslots"][slot]["kdf"]["type"] != "pbkdf2")
         unlocked = _unlock_keyslots(header_path, slots, key)
-        volume_keys[name] = next((it for it in unlocked if _matches_digest(it, digest)), b"")
+        matching = (candidate for candidate in unlocked if _matches_digest(candidate, digest))
+        volume_keys[name] = next(matching, b"")
     if not all(volume_keys.values()):
         disk.raise_refusal(
             "its key does not unlock the volume key: run deploys/restore_header.py", WrongKeyError
         )
     segment = metadata["segments"]["0"]
     stored, sector = read_uncached_block(disk.path, int(segment["offset"])), segment["sector_size"]
-    plaintexts = [_apply_xts(it, stored, sector, encrypt=False) for it in volume_keys.values()]
+    plaintexts = [
+        _apply_xts(volume_key, stored, sector, encrypt=False) for volume_key in volume_keys.values()
+    ]
     values = {
         compute_check_value(text, _apply_xts(volume_key, text, sector, encrypt=True)): name
         for text in plaintexts

@@ -46,19 +46,19 @@ def follow_reencryption(host: Any, volume: LuksVolume, rewrite: Callable[[], Non
             call = gevent.spawn(try_rewrite)
             while True:
                 call.join(_POLL_S)
-                has_returned, seen = call.ready(), _read_state(host, volume)
-                if has_returned and not seen.is_running:
+                has_returned, status = call.ready(), _read_state(host, volume)
+                if has_returned and not status.is_running:
                     break
                 if progress.is_report_due(now := time.monotonic()):
-                    host.log(f"{volume.name}: {progress.report(now, seen.done, 're-encrypted')}")
+                    host.log(f"{volume.name}: {progress.report(now, status.done, 're-encrypted')}")
                 if has_returned:
                     gevent.sleep(_POLL_S)
             if (failure := call.get()) and failure.kind:  # otherwise, only the reply is missing
                 raise failure
-            if seen.is_unfinished:
+            if status.is_unfinished:
                 raise OperatorError(
-                    f"the re-encryption has stopped at {seen.done:.0%}: run again to resume it; if "
-                    "the host has rebooted, run deploys/unlock.py first"
+                    f"the re-encryption has stopped at {status.done:.0%}: run again to resume it; "
+                    "if the host has rebooted, run deploys/unlock.py first"
                 )
     except SessionError as error:
         raise OperatorError(str(error)) from None

@@ -9,11 +9,13 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.operation import operation
 
 from strongbox.engine.fact_cache import make_probe_query, query_fresh_before_change
+from strongbox.engine.host_calls import host_call
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, report_change, require_fact
 from strongbox.roles.volumes.erasure_log import ErasureLog, format_signing_command
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.enabled_units import list_enabled_services
+from strongbox.roles.volumes.host.volume_setup import replace_managed_block
 from strongbox.roles.volumes.keys import crypto_erase
 from strongbox.roles.volumes.keys.erasure_record import complete_record
 from strongbox.roles.volumes.keys.operations import observe_luks_headers
@@ -22,10 +24,10 @@ from strongbox.roles.volumes.keys.step_executor import KeyExecutor
 from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.operations import (
     _drop_luks_lines,
-    _write_fstab_crypttab_blocks,
     observe_volumes,
 )
 from strongbox.roles.volumes.plan import DesiredVolume
+from strongbox.roles.volumes.scripts import build_volume_step_command
 
 
 @operation()
@@ -62,7 +64,8 @@ def remove_boot_entries(volume: LuksVolume, keys: VolumesHost) -> Commands:
     if enabled_units:
         services = [f"{unit}.service" for unit in enabled_units]
         yield StringCommand("systemctl disable --quiet", *services)
-    yield from _write_fstab_crypttab_blocks(blocks)
+    for path, lines in blocks.items():
+        yield build_volume_step_command(host_call(replace_managed_block, path, lines), path)
 
 
 def _find_enabled_units(volumes: Sequence[DesiredVolume]) -> list[str]:

@@ -114,7 +114,7 @@ def list_backup_files(volume: LuksVolume, records: KeyBackupStore) -> list[str]:
     context = volume.make_encryption_context("header")
     backups = [*records.list_recovery_keys(context), *records.list_header_backups(context)]
     hidden = records.list_hidden_backups(context)
-    return [*(it.file_name for it in backups), *(it.name for it in hidden)]
+    return [*(item.file_name for item in backups), *(item.name for item in hidden)]
 
 
 def is_header_erased(volume: LuksVolume, found: LuksHeader) -> bool:
@@ -165,28 +165,30 @@ def _can_serve_as_proof(backup: KeyBackupMetadata, pin: Pin, listed: HeaderBacku
     return listed.read() is None or is_backup_trusted(backup, pin, listed)
 
 
-def _is_backup_of_disk(life: KeyExecutor, found: LuksHeader) -> bool:
+def _is_backup_of_disk(executor: KeyExecutor, found: LuksHeader) -> bool:
     """Return whether the newest header backup has the disk's volume key, by the disk's header or
     else by decrypting the start of its data.
     """
-    volume, pin = life.volume, _get_pin(life.volume, found)
-    head = _find_newest_backup(volume, life.records)
-    if not head or not _can_serve_as_proof(head, pin, get_header_list(volume, life.records)):
+    volume, pin = executor.volume, _get_pin(executor.volume, found)
+    backup_metadata = _find_newest_backup(volume, executor.records)
+    if not backup_metadata or not _can_serve_as_proof(
+        backup_metadata, pin, get_header_list(volume, executor.records)
+    ):
         return False
     try:
-        image = life.records.decrypt_header(head.context, head.path)
+        image = executor.records.decrypt_header(backup_metadata.context, backup_metadata.path)
         backup = parse_header_backup(image)
         if backup is None or has_other_volume_key(backup.metadata, pin):
             return False
         if found.metadata:
             return not has_other_volume_key(found.metadata, pin_of(backup.metadata))
-        key = unwrap_key_of_backup(life, backup)
+        key = unwrap_key_of_backup(executor, backup)
     except (CustodyError, OperatorError, HeaderMismatchError) as error:
-        life.warn(f"{head.path} was not compared with the disk: {error}")
+        executor.warn(f"{backup_metadata.path} was not compared with the disk: {error}")
         return False
     packed = gzip.compress(image, mtime=0)
     call = host_call(can_backup_decrypt_disk, volume.device, found.digest, packed, key)
-    return run_key_query(life.runner, call)
+    return run_key_query(executor.runner, call)
 
 
 def _find_newest_backup(volume: LuksVolume, records: KeyBackupStore) -> KeyBackupMetadata | None:

@@ -32,8 +32,8 @@ def build_unfinished_record(
     store, context = keys.key_backup_store, volume.make_encryption_context("header")
     backups = [*store.list_recovery_keys(context), *store.list_header_backups(context)]
     backups = [] if was_replaced else backups
-    wrapped = [it.wrapped for it in found.keyslots_and_tokens.tokens if it.wrapped]
-    wrapped += (it.wrapped for it in backups)
+    wrapped = [token.wrapped for token in found.keyslots_and_tokens.tokens if token.wrapped]
+    wrapped += (backup.wrapped for backup in backups)
     return ErasureRecord(
         cluster=volume.cluster,
         volume=volume.name,
@@ -75,29 +75,37 @@ def _list_remaining_copies(volume: LuksVolume, keys: VolumesHost) -> Iterator[Ke
     yield _search_git_history(Path(keys.records_dir, volume.host, volume.volume).resolve())
     if kept := list_backup_files(volume, keys.key_backup_store):
         yield KeyCopy(
-            "this cluster folder", "unknown",
-            f"the volume's key backups were kept ({', '.join(kept)}); a header backup that was "
-            "made from this disk, as an .unused one may be, still opens it",
-        )  # fmt: skip
+            where="this cluster folder",
+            state="unknown",
+            detail=f"the volume's key backups were kept ({', '.join(kept)}); a header backup "
+            "that was made from this disk, as an .unused one may be, still opens it",
+        )
     yield KeyCopy(
-        "other copies of the cluster folder", "unknown",
-        "clones and backups keep the encrypted header and the wrapped recovery key",
-    )  # fmt: skip
-    yield KeyCopy(
-        "printed recovery keys", "unknown", "one opens the disk together with a copy of its header"
+        where="other copies of the cluster folder",
+        state="unknown",
+        detail="clones and backups keep the encrypted header and the wrapped recovery key",
     )
     yield KeyCopy(
-        "disk snapshots", "unknown", "each holds the data, and a header with a wrapped machine key"
+        where="printed recovery keys",
+        state="unknown",
+        detail="one opens the disk together with a copy of its header",
     )
     yield KeyCopy(
-        "wrapping key", "remains",
-        f"it unwraps those copies, and was not destroyed ({keys.custody().describe()})",
-    )  # fmt: skip
+        where="disk snapshots",
+        state="unknown",
+        detail="each holds the data, and a header with a wrapped machine key",
+    )
+    yield KeyCopy(
+        where="wrapping key",
+        state="remains",
+        detail=f"it unwraps those copies, and was not destroyed ({keys.custody().describe()})",
+    )
     if keys.settings.unlock == "boot":
         yield KeyCopy(
-            "the host's access to the key service", "remains",
-            "it unwraps the machine key in a copy of the header, until it is revoked there",
-        )  # fmt: skip
+            where="the host's access to the key service",
+            state="remains",
+            detail="it unwraps the machine key in a copy of the header, until it is revoked there",
+        )
 
 
 def _search_git_history(backups: Path) -> KeyCopy:

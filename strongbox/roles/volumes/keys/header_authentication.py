@@ -148,20 +148,20 @@ def retire_keys(
 
 
 def _check_backup_uuids(
-    volume: LuksVolume, heads: list[KeyBackupMetadata]
+    volume: LuksVolume, backups: list[KeyBackupMetadata]
 ) -> list[KeyBackupMetadata]:
     """Return the key backups unchanged. Raise `KeyBackupError` if one has another volume's
     LUKS UUID.
     """
-    for head in heads:
-        if head.uuid != volume.uuid:
-            raise _make_forged_backup_error(head, f"it has another LUKS UUID than {volume.name}")
-    return heads
+    for backup in backups:
+        if backup.uuid != volume.uuid:
+            raise _make_forged_backup_error(backup, f"it has another LUKS UUID than {volume.name}")
+    return backups
 
 
-def _make_forged_backup_error(head: KeyBackupMetadata, why: str) -> KeyBackupError:
+def _make_forged_backup_error(backup: KeyBackupMetadata, why: str) -> KeyBackupError:
     return KeyBackupError(
-        f"key backup {head.path} is not authentic: {why}. Find out who added it, then remove it"
+        f"key backup {backup.path} is not authentic: {why}. Find out who added it, then remove it"
     )
 
 
@@ -170,10 +170,11 @@ def check_epochs_plausible(heads: list[KeyBackupMetadata], pin: Pin) -> None:
 
     The next epoch follows the highest one found, so a forged backup could otherwise exhaust them.
     """
-    for head in heads:
-        if head.epoch > max(_HIGHEST_EPOCH, pin.get_newest_epoch(head.context.purpose)):
+    for backup in heads:
+        if backup.epoch > max(_HIGHEST_EPOCH, pin.get_newest_epoch(backup.context.purpose)):
             raise _make_forged_backup_error(
-                head, "no volume reaches that epoch (the key generation number in the file's name)"
+                backup,
+                "no volume reaches that epoch (the key generation number in the file's name)",
             )
 
 
@@ -214,7 +215,7 @@ def _needs_confirmation(
 def is_newly_confirmed(pin: Pin) -> bool:
     """Return whether a confirmation has retired the keys, and no header was backed up since."""
     retired, backups = pin.get_newest_epoch(RETIRED), pin.list_entries(BACKUP)
-    return retired > 0 and not any(it.digest and it.epoch > retired for it in backups)
+    return retired > 0 and not any(entry.digest and entry.epoch > retired for entry in backups)
 
 
 def find_last_epoch(
@@ -222,7 +223,7 @@ def find_last_epoch(
 ) -> int:
     """Return the highest plausible epoch of *backups* and of those that were set aside, or 0."""
     epochs = records.list_hidden_epochs(volume.make_encryption_context(BACKUP))
-    epochs += (head.epoch for head in backups)
+    epochs += (backup.epoch for backup in backups)
     # The keys that follow must have plausible epochs too.
     return max((epoch for epoch in epochs if epoch <= _HIGHEST_EPOCH // 2), default=0)
 
@@ -516,15 +517,15 @@ def _check_unpinned_header_trustable(
     has_backup: bool,
     has_unused_keys: bool,
 ) -> None:
-    was_here = was_volume_set_up_on_this_host(volume, found)
+    was_set_up_on_host = was_volume_set_up_on_this_host(volume, found)
     if must_be_pinned(found.declared, names.mapping(volume.volume)):
         problem = (
             f"its pin {PIN_DIR}/{volume.uuid}.json was removed, though {DECLARED} lists it (the "
             "pin is the host's record of the header's digests)"
         )
-    elif not was_here and not has_backup:
+    elif not was_set_up_on_host and not has_backup:
         problem = "it was not set up on this host, and custody_records_dir has no backup of it"
-    elif not was_here and has_unused_keys:
+    elif not was_set_up_on_host and has_unused_keys:
         problem = (
             "it was not set up on this host, and a key is announced that no keyslot has (a LUKS2 "
             "token or a key backup names a key that the header lacks)"

@@ -54,13 +54,15 @@ def describe_header_pin_update(
                 for token in assessed.adoption.tokens
             ),
             *(
-                f"set {head.path} aside: it does not belong to this header"
-                for head in assessed.adoption.records
+                f"set {key_backup.path} aside: it does not belong to this header"
+                for key_backup in assessed.adoption.records
             ),
             "pin the LUKS header on this host",
             *listing,
         ]
-    steps = [f"check {head.path}, which has changed, and pin it" for head in assessed.changed]
+    steps = [
+        f"check {key_backup.path}, which has changed, and pin it" for key_backup in assessed.changed
+    ]
     is_behind = assessed.pin != header_authentication.parse_stored_header_pin(volume, found)
     if is_behind and not steps:
         steps = ["update the pin after an interrupted run"]
@@ -77,16 +79,21 @@ def update_header_pin(life: KeyAccess, found: LuksHeader) -> tuple[LuksHeader, l
     if assessed.adoption:
         return _create_first_header_pin(life, found, assessed.pin, assessed.adoption)
     entries = [
-        _verify_changed_key_backup(life, found, assessed.pin, head) for head in assessed.changed
+        _verify_changed_key_backup(life, found, assessed.pin, key_backup)
+        for key_backup in assessed.changed
     ]
-    messages = [
-        f"done: {head.path} holds the pinned key"
-        if entry.digest == life.records.backup_sha256(head)
-        else f"{head.path} has changed, and is not pinned: whatever its label says, it is not "
-        "wrapped for the declared recipients or key. Run `strongbox custody rewrap`, then run again"
-        for head, entry in zip(assessed.changed, entries, strict=True)
-        if entry.fingerprint
-    ]
+    messages = []
+    for key_backup, entry in zip(assessed.changed, entries, strict=True):
+        if not entry.fingerprint:
+            continue
+        if entry.digest == life.records.backup_sha256(key_backup):
+            messages.append(f"done: {key_backup.path} holds the pinned key")
+        else:
+            messages.append(
+                f"{key_backup.path} has changed, and is not pinned: whatever its label says, it is "
+                "not wrapped for the declared recipients or key. Run `strongbox custody rewrap`, "
+                "then run again"
+            )
     found = life.write_header_pin_to_host(found, assessed.pin.with_entries(*entries))
     if backup := header_authentication.find_backup_to_list(life.volume, assessed.pin, life.records):
         header_authentication.get_header_list(life.volume, life.records).replace_older(backup)
@@ -108,7 +115,7 @@ def make_pin_entry_with_fingerprint(life: KeyAccess, pin: Pin, token: Token) -> 
 
 
 def _verify_changed_key_backup(
-    life: KeyAccess, found: LuksHeader, pin: Pin, head: KeyBackupMetadata
+    executor: KeyAccess, found: LuksHeader, pin: Pin, key_backup: KeyBackupMetadata
 ) -> PinEntry:
     """Verify that a changed key backup still holds the volume's recovery key, and return the record
     that trusts its new digest.
@@ -116,62 +123,66 @@ def _verify_changed_key_backup(
     A verification unwraps nothing, and believes the label of a pinned backup. So only a backup that
     is really wrapped for the declared key holders is pinned again.
     """
-    entry = pin.find_entry(Purpose.RECOVERY, head.epoch)
+    entry = pin.find_entry(Purpose.RECOVERY, key_backup.epoch)
     assert entry is not None
     bound = [
         token
         for token in found.keyslots_and_tokens.bound(Purpose.RECOVERY)
-        if token.epoch == head.epoch
+        if token.epoch == key_backup.epoch
     ]
     if entry.fingerprint:
-        life.unwrap_verified_key(found, Token(None, head.epoch, purpose=Purpose.RECOVERY))
-    elif not bound or found.mandatory_requirements or head.epoch <= pin.get_newest_epoch(RETIRED):
+        executor.unwrap_verified_key(found, Token(None, key_backup.epoch, purpose=Purpose.RECOVERY))
+    elif (
+        not bound
+        or found.mandatory_requirements
+        or key_backup.epoch <= pin.get_newest_epoch(RETIRED)
+    ):
         return entry  # it cannot be verified, and a new recovery key will replace it
     # Anyone who once had a key can replace a keyslot, so only a known header proves anything.
     elif found.image in {
         pin.adopted,
         *pin.get_backed_up_header_digests(),
-    } and life.can_key_open_keyslot(found, bound[0]):
-        entry = make_pin_entry_with_fingerprint(life, pin, bound[0])
+    } and executor.can_key_open_keyslot(found, bound[0]):
+        entry = make_pin_entry_with_fingerprint(executor, pin, bound[0])
     else:
-        raise header_authentication.make_replaced_backup_error(head.path)
-    if life.custody.needs_rewrap(head.wrapped, head.context):
+        raise header_authentication.make_replaced_backup_error(key_backup.path)
+    if executor.custody.needs_rewrap(key_backup.wrapped, key_backup.context):
         return entry
-    return replace(entry, digest=life.records.backup_sha256(head))
+    return replace(entry, digest=executor.records.backup_sha256(key_backup))
 
 
 def _create_first_header_pin(
-    life: KeyAccess, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
+    executor: KeyAccess, found: LuksHeader, pin: Pin, adoption: PinAdoptionPlan
 ) -> tuple[LuksHeader, list[str]]:
     """Verify a LUKS header that has no pin (trusted digests on the host), discard keys that cannot
     be authenticated, and store a pin for it.
 
     Return the header with its pin, and messages for the operator.
     """
-    volume, messages = life.volume, []
+    volume, messages = executor.volume, []
     unpinned = replace(found, pins={})  # a confirmation overrides the former pin
     try:
         if adoption.backup:
-            _check_header_against_backup(life, found, adoption.backup)
+            _check_header_against_backup(executor, found, adoption.backup)
         if adoption.prove:
-            tested = _test_token_keys_on_keyslots(life, unpinned, pin, adoption.records)
+            tested = _test_token_keys_on_keyslots(executor, unpinned, pin, adoption.records)
             pin = pin.with_entries(*tested)
     except HeaderMismatchError as error:
         raise header_authentication.make_header_mismatch_error(
             volume, error, f" {header_authentication.format_header_confirm_option(volume)}"
         ) from None
     for token in adoption.tokens:
-        found = life.remove_luks_token(found, token.id)
+        found = executor.remove_luks_token(found, token.id)
         messages.append(
             f"removed token {token.id}: its {token.purpose.display_name} cannot be authenticated"
         )
-    for head in adoption.records:
-        path = life.records.hide_unused_backup(head)
+    for key_backup in adoption.records:
+        path = executor.records.hide_unused_backup(key_backup)
         messages.append(
-            f"{head.path} cannot be authenticated and is not used: renamed to {path.name}"
+            f"{key_backup.path} cannot be authenticated and is not used: renamed to {path.name}"
         )
-    pin = pin.with_key_creation_dates_from(life.get_stored_header_pin(found))
-    found = life.write_header_pin_to_host(found, replace(pin, adopted=found.image))
+    pin = pin.with_key_creation_dates_from(executor.get_stored_header_pin(found))
+    found = executor.write_header_pin_to_host(found, replace(pin, adopted=found.image))
     keys = filter(None, map(found.keyslots_and_tokens.get_current_token, Purpose))
     taken = ", ".join(f"{token.purpose.display_name} of epoch {token.epoch}" for token in keys)
     messages.append(
@@ -183,22 +194,25 @@ def _create_first_header_pin(
 
 
 def _check_header_against_backup(
-    life: KeyAccess, found: LuksHeader, head: KeyBackupMetadata
+    executor: KeyAccess, found: LuksHeader, key_backup: KeyBackupMetadata
 ) -> None:
     """Raise `HeaderMismatchError` unless legitimate key changes can have led from the backup to the
     current header.
     """
-    backup = parse_header_backup(life.records.decrypt_header(head.context, head.path))
+    backup = parse_header_backup(
+        executor.records.decrypt_header(key_backup.context, key_backup.path)
+    )
     if backup is None:
         raise NotAuthenticError(
-            f"the header backup {head.path} is not a LUKS header: restore it from version control"
+            f"the header backup {key_backup.path} is not a LUKS header: restore it from "
+            "version control"
         )
     backup_pin = pin_of(backup.metadata)
     backup_pin = replace(backup_pin, next_volume_key=backup_pin.next_volume_key or ANY_KEY)
     current_pin = pin_of(found.metadata)
     check_no_swap_or_rollback(current_pin, backup_pin)
     if header_authentication.was_volume_set_up_on_this_host(
-        life.volume, found
+        executor.volume, found
     ):  # an interrupted rotation has added keys
         newer = [
             entry
@@ -210,7 +224,7 @@ def _check_header_against_backup(
 
 
 def _test_token_keys_on_keyslots(
-    life: KeyAccess, found: LuksHeader, pin: Pin, unused: Collection[KeyBackupMetadata]
+    executor: KeyAccess, found: LuksHeader, pin: Pin, unused: Collection[KeyBackupMetadata]
 ) -> list[PinEntry]:
     """Test each available key against its keyslot, and return a record of each key's trusted digest
     and fingerprint.
@@ -218,9 +232,11 @@ def _test_token_keys_on_keyslots(
     :raises HeaderMismatchError: if a token's key does not open its keyslot.
     """
     escrowed = {
-        head.epoch
-        for head in header_authentication.list_recovery_key_backups(life.volume, life.records)
-        if head not in unused
+        key_backup.epoch
+        for key_backup in header_authentication.list_recovery_key_backups(
+            executor.volume, executor.records
+        )
+        if key_backup not in unused
     }
     if (
         found.mandatory_requirements
@@ -233,12 +249,12 @@ def _test_token_keys_on_keyslots(
         ):
             continue
         # During a re-encryption the key needs both of its keyslots, so none is named.
-        if not life.can_key_open_keyslot(
+        if not executor.can_key_open_keyslot(
             found, replace(token, slot=None) if found.mandatory_requirements else token
         ):
             raise HeaderMismatchError(
                 f"the {token.purpose.display_name} of token {token.id} does not open keyslot "
                 f"{token.slot}"
             )
-        entries.append(make_pin_entry_with_fingerprint(life, pin, token))
+        entries.append(make_pin_entry_with_fingerprint(executor, pin, token))
     return entries

@@ -206,9 +206,9 @@ def update_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
         return SnapshotHeader.KEPT
 
 
-def _replace_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
-    volume, records = life.volume, life.records
-    found = fetch_luks_header(life.runner, volume)
+def _replace_header_of_snapshot(executor: KeyExecutor) -> SnapshotHeader:
+    volume, records = executor.volume, executor.records
+    found = fetch_luks_header(executor.runner, volume)
     backups = header_authentication.list_header_backups(volume, records)
     if found.there and not found.claimed and backups:
         return SnapshotHeader.NO_BACKUP_FITS
@@ -222,10 +222,12 @@ def _replace_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
             if backups or header_authentication.is_newly_confirmed(pin):
                 return SnapshotHeader.KEPT
     old = header_authentication.validate_header_and_compute_pin(volume, found, records)
-    is_other_key_pinned = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
+    is_other_key_pinned = has_other_volume_key(
+        found.metadata, executor.get_stored_header_pin(found)
+    )
     if not backups or old.next_volume_key or is_other_key_pinned:
         return SnapshotHeader.NO_BACKUP_FITS
-    is_trusted = _is_backup_trusted(life, found, backups[0])
+    is_trusted = _is_backup_trusted(executor, found, backups[0])
     if is_trusted and volume.confirmed:
         return SnapshotHeader.KEPT
     image = records.decrypt_header(volume.make_encryption_context(BACKUP), backups[0].path)
@@ -234,21 +236,21 @@ def _replace_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
         return SnapshotHeader.NO_BACKUP_FITS
     if backup and not (is_trusted or volume.confirmed):
         # Offer no confirmation for a backup that it would not restore.
-        _build_pin_for_restored_header(life, found, backup, backups[0], old)
+        _build_pin_for_restored_header(executor, found, backup, backups[0], old)
         return SnapshotHeader.BACKUP_UNLISTED
-    _restore_from_backup(life, found, backups[0], image, is_authentic=False, predecessor=old)
+    _restore_from_backup(executor, found, backups[0], image, is_authentic=False, predecessor=old)
     return SnapshotHeader.REPLACED
 
 
-def _is_backup_trusted(life: KeyExecutor, found: LuksHeader, backup: KeyBackupMetadata) -> bool:
-    listed = header_authentication.get_header_list(life.volume, life.records)
+def _is_backup_trusted(executor: KeyExecutor, found: LuksHeader, backup: KeyBackupMetadata) -> bool:
+    listed = header_authentication.get_header_list(executor.volume, executor.records)
     return header_authentication.is_backup_trusted(
-        backup, life.get_stored_header_pin(found), listed
+        backup, executor.get_stored_header_pin(found), listed
     )
 
 
 def _restore_from_backup(
-    life: KeyExecutor,
+    executor: KeyExecutor,
     found: LuksHeader,
     newest: KeyBackupMetadata,
     image: bytes,
@@ -260,37 +262,39 @@ def _restore_from_backup(
 
     :param predecessor: the digests of a header that the backup must be a successor of.
     """
-    volume = life.volume
+    volume = executor.volume
     backup = _check_backup_restorable(volume, found if is_authentic else LuksHeader(), image)
-    pin = _build_pin_for_restored_header(life, found, backup, newest, predecessor)
-    is_trusted = _is_backup_trusted(life, found, newest)
+    pin = _build_pin_for_restored_header(executor, found, backup, newest, predecessor)
+    is_trusted = _is_backup_trusted(executor, found, newest)
     if not is_trusted:
         header_authentication.check_epochs_plausible([newest], Pin())
-        pin = header_authentication.retire_keys(volume, pin, life.records)
+        pin = header_authentication.retire_keys(volume, pin, executor.records)
     packed = gzip.compress(image, mtime=0)
     # A header with another volume key may be the only way to the data, as that of a snapshot from
     # before a re-encryption. A confirmation gives it up only if the host has pinned another key.
-    is_foreign = has_other_volume_key(found.metadata, life.get_stored_header_pin(found))
+    is_foreign = has_other_volume_key(found.metadata, executor.get_stored_header_pin(found))
     is_given_up = volume.confirmed and (is_foreign or not found.metadata)
     # Without the volume key in a readable header, only its data shows that this is the right disk.
     must_decrypt = bool(predecessor) or (
         has_other_volume_key(found.metadata, pin) and not is_given_up
     )
-    key = unwrap_key_of_backup(life, backup) if found.holders or must_decrypt else b""
+    key = unwrap_key_of_backup(executor, backup) if found.holders or must_decrypt else b""
     target = volume.device, found.digest, volume.uuid
     if not is_trusted:  # or the run after a killed one would pin the header with its keys
-        header_authentication.get_header_list(volume, life.records).create()
+        header_authentication.get_header_list(volume, executor.records).create()
     try:
-        life.run_call(host_call(restore_header, *target, newest.sha256, packed, key, must_decrypt))
+        executor.run_call(
+            host_call(restore_header, *target, newest.sha256, packed, key, must_decrypt)
+        )
     except ScriptError as error:
         if error.kind != OtherVolumeKeyError.__name__:
             raise
         raise header_authentication.NotAuthenticError(f"{error} ({SUBSTITUTION_PAGE})") from None
     # Otherwise the next run adopts the volume.
-    if life.get_stored_header_pin(found).volume_key or volume.confirmed or predecessor:
-        life.write_header_pin_to_host(fetch_luks_header(life.runner, volume), pin)
+    if executor.get_stored_header_pin(found).volume_key or volume.confirmed or predecessor:
+        executor.write_header_pin_to_host(fetch_luks_header(executor.runner, volume), pin)
     if not is_trusted:
-        life.warn(
+        executor.warn(
             f"nothing authenticates {newest.path}, so the next deploys/site.py replaces its keys. "
             "Whoever wrote it may know the volume key, so then run pyinfra INVENTORY "
             f"deploys/reencrypt_volumes.py --data volumes_reencrypt_confirm={volume.name}"
@@ -309,10 +313,10 @@ def unwrap_key_of_backup(life: KeyExecutor, backup: HeaderCopy) -> bytes:
 
 
 def _build_pin_for_restored_header(
-    life: KeyExecutor,
+    executor: KeyExecutor,
     found: LuksHeader,
     backup: HeaderCopy,
-    head: KeyBackupMetadata,
+    backup_metadata: KeyBackupMetadata,
     predecessor: Pin | None,
 ) -> Pin:
     """Return the trusted digests to store for a LUKS header that is restored from a backup.
@@ -320,24 +324,27 @@ def _build_pin_for_restored_header(
     The backup may predate an interrupted key rotation, so the recovery keys and header backups that
     were trusted before stay trusted.
     """
-    former = life.get_stored_header_pin(found)
+    former = executor.get_stored_header_pin(found)
     try:
         pin = pin_of(backup.metadata)
         # A confirmed backup is one that the pin does not know, so it must be a successor.
-        if former.volume_key and head.sha256 not in former.get_backed_up_header_digests():
+        if (
+            former.volume_key
+            and backup_metadata.sha256 not in former.get_backed_up_header_digests()
+        ):
             check_no_swap_or_rollback(pin, former)
         if predecessor:
             check_no_swap_or_rollback(pin, predecessor)
     except HeaderMismatchError as error:
         raise header_authentication.NotAuthenticError(
-            f"refusing to restore the header backup {head.path}, as {error}: get the right backup "
-            "from version control"
+            f"refusing to restore the header backup {backup_metadata.path}, as {error}: get the "
+            "right backup from version control"
         ) from None
     retained_entries = (
         entry for kind in (Purpose.RECOVERY, BACKUP, RETIRED) for entry in former.list_entries(kind)
     )
     return pin.with_entries(
-        PinEntry(BACKUP, head.epoch, "", head.sha256), *retained_entries
+        PinEntry(BACKUP, backup_metadata.epoch, "", backup_metadata.sha256), *retained_entries
     ).with_key_creation_dates_from(former)
 
 
@@ -370,13 +377,13 @@ def _extract_key_metadata(metadata: Any) -> Any:
     return [metadata.get(part) for part in ("keyslots", "digests", "segments")]
 
 
-def _find_slot_machine_key_opens(life: KeyExecutor, found: LuksHeader) -> int | None:
+def _find_slot_machine_key_opens(executor: KeyExecutor, found: LuksHeader) -> int | None:
     """Return the keyslot that the machine key opens, or None if the key fails or has no token."""
     token = found.keyslots_and_tokens.machine_key_token
-    return token.slot if token is not None and life.can_key_open_keyslot(found, token) else None
+    return token.slot if token is not None and executor.can_key_open_keyslot(found, token) else None
 
 
-def _find_keyslot_if_header_usable(life: KeyExecutor, found: LuksHeader) -> int | None:
+def _find_keyslot_if_header_usable(executor: KeyExecutor, found: LuksHeader) -> int | None:
     """Return the machine key's keyslot if the header is fully usable, otherwise None.
 
     It is unusable if the machine key or an escrowed recovery key fails, or if cryptsetup rejects it
@@ -385,12 +392,14 @@ def _find_keyslot_if_header_usable(life: KeyExecutor, found: LuksHeader) -> int 
     token = found.keyslots_and_tokens.get_current_token(Purpose.RECOVERY)
     escrowed = {
         item.epoch
-        for item in header_authentication.list_recovery_key_backups(life.volume, life.records)
+        for item in header_authentication.list_recovery_key_backups(
+            executor.volume, executor.records
+        )
     }
     try:
-        slot = _find_slot_machine_key_opens(life, found)
+        slot = _find_slot_machine_key_opens(executor, found)
         if slot is not None and token and token.epoch in escrowed:
-            life.check_key_opens_keyslot(found, token)
+            executor.check_key_opens_keyslot(found, token)
     except ScriptError as error:
         if not error.kind:  # without a reply, nothing is known about the header
             raise

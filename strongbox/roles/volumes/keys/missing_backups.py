@@ -27,7 +27,8 @@ def describe_missing_backup(volume: LuksVolume, found: LuksHeader, records: KeyB
     :raises KeyBackupError: if a key backup cannot be read.
     """
     pin = parse_stored_header_pin(volume, found)
-    in_header = [it.epoch for it in _list_tokens(volume, found) if it.purpose is Purpose.RECOVERY]
+    tokens = _list_tokens(volume, found)
+    in_header = [token.epoch for token in tokens if token.purpose is Purpose.RECOVERY]
     if pin:
         # Anyone with the disk can write a token, so only pinned ones count.
         written = [epoch for epoch in in_header if pin.find_entry(Purpose.RECOVERY, epoch)]
@@ -37,7 +38,7 @@ def describe_missing_backup(volume: LuksVolume, found: LuksHeader, records: KeyB
     else:
         written = in_header if was_volume_set_up_on_this_host(volume, found) else []
     recovery = max(written, default=0)
-    stored = [it.epoch for it in list_recovery_key_backups(volume, records)]
+    stored = [backup.epoch for backup in list_recovery_key_backups(volume, records)]
     if volume.confirmed:  # a killed run with this confirmation may have set them aside
         stored += records.list_hidden_epochs(volume.make_encryption_context(BACKUP), "recovery")
     if recovery > max(stored, default=0):

@@ -84,8 +84,8 @@ def _probe_host_volumes(name: str, keys: VolumesHost) -> ObservedVolumes:
     )
 
 
-def _require_readable_header(volume: LuksVolume, looked: ObservedVolumes) -> LuksHeader:
-    disk = looked.get_disk(volume.volume)
+def _require_readable_header(volume: LuksVolume, observed: ObservedVolumes) -> LuksHeader:
+    disk = observed.get_disk(volume.volume)
     if disk.unknown:
         raise host_error(
             f"the LUKS header of {volume.name} could not be read: {disk.unknown[0]}; check "
@@ -208,9 +208,9 @@ def reconcile_volume_keys(
         return
 
     def decide(
-        looked: ObservedVolumes,
+        observed_volumes: ObservedVolumes,
     ) -> tuple[ObservedVolumeKeys, KeyGoal, list[plan.KeyStep | str]]:
-        header = _require_readable_header(volume, looked)
+        header = _require_readable_header(volume, observed_volumes)
         observed, goal, steps = plan_volume_keys(volume, header, keys, rotate, before)
         pinning = (
             []
@@ -219,18 +219,18 @@ def reconcile_volume_keys(
         )
         return observed, goal, [*pinning, *steps]
 
-    def act(life: KeyExecutor) -> Iterable[str]:
+    def act(executor: KeyExecutor) -> Iterable[str]:
         add_next_step(keys.commit_reminder)
-        yield from life.fetch_and_pin_header()
-        yield from map(_done, life.run_key_steps_until_done(goal))
+        yield from executor.fetch_and_pin_header()
+        yield from map(_done, executor.run_key_steps_until_done(goal))
 
     try:
-        looked = read_cached_or_recheck(
+        observed_volumes = read_cached_or_recheck(
             make_volume_state_probe(keys),
             "the LUKS headers",
-            lambda looked: bool(decide(looked)[2]),
+            lambda cached: bool(decide(cached)[2]),
         )
-        observed, goal, steps = decide(looked)
+        observed, goal, steps = decide(observed_volumes)
     except KEY_STEP_ERRORS as error:
         raise host_error(format_volume_error(volume, error)) from None
     if should_print_changes():
@@ -262,12 +262,12 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     if should_print_changes():
         host.log(f"{volume.name} gets a new volume key; {OLDER_SNAPSHOTS}", logger.warning)
 
-    def act(life: KeyExecutor) -> Iterable[str]:
+    def act(executor: KeyExecutor) -> Iterable[str]:
         add_next_step(keys.commit_reminder)
         target = inventory.get_host(host.name)
         wait_for_earlier_reencryption(target, volume)
         follow = partial(follow_reencryption, target, volume)
-        return map(_done, Reencryption(life, follow=follow).run_to_completion())
+        return map(_done, Reencryption(executor, follow=follow).run_to_completion())
 
     yield from _log_and_run_key_steps(volume, keys, steps, act)
 
@@ -288,8 +288,8 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
         lambda found: header_restore.choose_header_remedy(volume, found, keys.key_backup_store),
     )
 
-    def act(life: KeyExecutor) -> Iterable[str]:
-        remedy, tested = header_restore.recover_luks_header(life)
+    def act(executor: KeyExecutor) -> Iterable[str]:
+        remedy, tested = header_restore.recover_luks_header(executor)
         done = (
             "repaired"
             if remedy is header_restore.HeaderRemedy.REPAIR
@@ -332,9 +332,9 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
             record = build_unfinished_record(volume, found, keys, are_keys_kept)
         log.begin(record)
 
-    def act(life: KeyExecutor) -> Iterable[str]:
+    def act(executor: KeyExecutor) -> Iterable[str]:
         confirm = keys.settings.erase_confirm
-        yield crypto_erase.crypto_erase_volume(life, confirm, log, announce=begin_record)
+        yield crypto_erase.crypto_erase_volume(executor, confirm, log, announce=begin_record)
 
     step = "erase the LUKS header with all keyslots"
     if are_its_keys is not False:
@@ -350,8 +350,8 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
 def drill_volume_recovery(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Test a volume's keys and header backup, and record which key holder ran the test."""
 
-    def act(life: KeyExecutor) -> Iterable[str]:
-        yield from run_recovery_drill(life, keys.records_dir, keys.trust_folder)
+    def act(executor: KeyExecutor) -> Iterable[str]:
+        yield from run_recovery_drill(executor, keys.records_dir, keys.trust_folder)
         folders = " and ".join(filter(None, (keys.records_dir, keys.trust_folder)))
         add_next_step(f"commit the record of this test, in {folders}")
 
@@ -363,9 +363,9 @@ def verify_volumes_can_reopen(keys: VolumesHost) -> Commands:
     host closes them.
     """
 
-    def verify_key(life: KeyExecutor) -> Iterable[str]:
-        header, observed = life.fetch_header_and_keys()
-        life.check_key_opens_keyslot(header, plan.select_unlocking_token(observed))
+    def verify_key(executor: KeyExecutor) -> Iterable[str]:
+        header, observed = executor.fetch_header_and_keys()
+        executor.check_key_opens_keyslot(header, plan.select_unlocking_token(observed))
         return ()
 
     for volume in keys.luks_volumes:

@@ -60,23 +60,25 @@ def compute_target_key_epochs(
     return KeyGoal(epochs, kill, extra)
 
 
-def _compute_target_epoch(seen: ObservedVolumeKeys, purpose: Purpose, rotate: bool) -> int:
-    current, top = seen.get_current_token(purpose), seen.get_highest_epoch(purpose)
+def _compute_target_epoch(observed: ObservedVolumeKeys, purpose: Purpose, rotate: bool) -> int:
+    current, top = observed.get_current_token(purpose), observed.get_highest_epoch(purpose)
     # After a re-encryption, the recovery key is not current until it has a keyslot again.
-    added = max((it.epoch for it in seen.list_tokens(purpose) if not it.staged), default=0)
-    if rotate or (seen.retired and added <= seen.retired):
+    added = max(
+        (token.epoch for token in observed.list_tokens(purpose) if not token.staged), default=0
+    )
+    if rotate or (observed.retired and added <= observed.retired):
         # Above the keys of abandoned rotations too, so that the pin drops them.
-        return max(top, seen.announced.get(purpose, 0), seen.retired) + 1
-    announced = bool(seen.list_staged_tokens(purpose)) or (
+        return max(top, observed.announced.get(purpose, 0), observed.retired) + 1
+    announced = bool(observed.list_staged_tokens(purpose)) or (
         purpose is Purpose.RECOVERY
         and top > 0
-        and not seen.never_had_recovery_key
-        and top not in seen.unproven
+        and not observed.never_had_recovery_key
+        and top not in observed.unproven
     )
     if current is None:
         return top if announced else top + 1
-    begun = len(seen.list_tokens(purpose)) > 1 or (
-        purpose is Purpose.RECOVERY and max(seen.escrowed, default=0) > current.epoch
+    begun = len(observed.list_tokens(purpose)) > 1 or (
+        purpose is Purpose.RECOVERY and max(observed.escrowed, default=0) > current.epoch
     )
     return top if begun and announced else current.epoch
 
@@ -136,25 +138,27 @@ def plan_next_key_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | Non
 
 
 def _plan_step_towards_epoch(
-    seen: ObservedVolumeKeys, purpose: Purpose, epoch: int
+    observed: ObservedVolumeKeys, purpose: Purpose, epoch: int
 ) -> KeyStep | None:
     """Return the next step in adding a machine or recovery key of the given epoch (rotation
     counter), or None once it has its keyslot and token.
     """
-    current = seen.get_current_token(purpose)
+    current = observed.get_current_token(purpose)
     if current is not None and current.epoch >= epoch:
-        if _lacks_backup(seen, purpose, current.epoch):
+        if _lacks_backup(observed, purpose, current.epoch):
             raise KeyRepairNeededError(
                 f"the recovery key of epoch {current.epoch} is not in the key backups on this "
                 "machine: run `git pull`. Only if no copy is left, create a new one with "
                 "deploys/rotate_volume_keys.py --data volumes_rotate=recovery"
             )
         return None
-    select_unlocking_token(seen)  # raises if no key could authorize the steps
-    epoch = _choose_next_epoch(seen, purpose, epoch)
-    staged = next((item for item in seen.list_staged_tokens(purpose) if item.epoch == epoch), None)
+    select_unlocking_token(observed)  # raises if no key could authorize the steps
+    epoch = _choose_next_epoch(observed, purpose, epoch)
+    staged = next(
+        (item for item in observed.list_staged_tokens(purpose) if item.epoch == epoch), None
+    )
 
-    if _lacks_backup(seen, purpose, epoch):
+    if _lacks_backup(observed, purpose, epoch):
         if staged is not None:
             raise OperatorError(
                 f"a recovery key of epoch {epoch} was announced in the LUKS header by an "
@@ -163,47 +167,49 @@ def _plan_step_towards_epoch(
             )
         return KeyStep(KeyChange.ESCROW, Token(slot=None, epoch=epoch, purpose=purpose))
     if staged is None:
-        return KeyStep(KeyChange.STAGE, _make_staged_token(seen, purpose, epoch))
-    if staged.slot not in seen.keyslots:
+        return KeyStep(KeyChange.STAGE, _make_staged_token(observed, purpose, epoch))
+    if staged.slot not in observed.keyslots:
         return KeyStep(KeyChange.ADD, staged)
-    if _is_keyslot_of_other_key(seen, staged.slot):
+    if _is_keyslot_of_other_key(observed, staged.slot):
         why = f"keyslot {staged.slot} was taken by another key"
         return KeyStep(KeyChange.REMOVE_TOKEN, number=staged.id, why=why)
     return KeyStep(KeyChange.BIND, staged)
 
 
-def _lacks_backup(seen: ObservedVolumeKeys, purpose: Purpose, epoch: int) -> bool:
+def _lacks_backup(observed: ObservedVolumeKeys, purpose: Purpose, epoch: int) -> bool:
     """Return whether this is a recovery key that the key backups do not have."""
-    return purpose is Purpose.RECOVERY and epoch not in seen.escrowed
+    return purpose is Purpose.RECOVERY and epoch not in observed.escrowed
 
 
-def _choose_next_epoch(seen: ObservedVolumeKeys, purpose: Purpose, goal_epoch: int) -> int:
+def _choose_next_epoch(observed: ObservedVolumeKeys, purpose: Purpose, goal_epoch: int) -> int:
     """Return the epoch of the key to add next.
 
     An earlier run's key that has a keyslot gets its token first, so that it is retired in turn.
     """
-    current = seen.get_current_token(purpose)
+    current = observed.get_current_token(purpose)
     epochs = [goal_epoch]
-    for token in seen.list_staged_tokens(purpose):
+    for token in observed.list_staged_tokens(purpose):
         is_newer = current is None or token.epoch > current.epoch
-        if is_newer and token.slot in seen.keyslots:
+        if is_newer and token.slot in observed.keyslots:
             epochs.append(token.epoch)
     return min(epochs)
 
 
-def _make_staged_token(seen: ObservedVolumeKeys, purpose: Purpose, epoch: int) -> Token:
+def _make_staged_token(observed: ObservedVolumeKeys, purpose: Purpose, epoch: int) -> Token:
     """Return the token that announces a new key, with a free keyslot and token number."""
-    taken_slots = seen.keyslots | {token.slot for token in seen.tokens if token.staged}
+    taken_slots = observed.keyslots | {token.slot for token in observed.tokens if token.staged}
     slot = _find_free_slot_or_token_id(KEYSLOTS, taken_slots, "keyslots")
-    taken_ids = {token.id for token in seen.tokens} | seen.damaged.keys() | seen.other_tokens
+    taken_ids = (
+        {token.id for token in observed.tokens} | observed.damaged.keys() | observed.other_tokens
+    )
     token_id = _find_free_slot_or_token_id(TOKENS, taken_ids, "tokens")
     return Token(slot=slot, epoch=epoch, purpose=purpose, id=token_id, staged=True)
 
 
-def _is_keyslot_of_other_key(seen: ObservedVolumeKeys, slot: int | None) -> bool:
+def _is_keyslot_of_other_key(observed: ObservedVolumeKeys, slot: int | None) -> bool:
     """Return whether a regular token, or another program's, names the keyslot."""
-    bound_slots = {token.slot for token in seen.tokens if not token.staged}
-    return slot in seen.others or slot in bound_slots
+    bound_slots = {token.slot for token in observed.tokens if not token.staged}
+    return slot in observed.others or slot in bound_slots
 
 
 def _find_free_slot_or_token_id(count: int, taken: Set[int | None], what: str) -> int:
@@ -217,31 +223,31 @@ def _find_free_slot_or_token_id(count: int, taken: Set[int | None], what: str) -
     return free
 
 
-def _plan_old_key_cleanup_step(seen: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
+def _plan_old_key_cleanup_step(observed: ObservedVolumeKeys, goal: KeyGoal) -> KeyStep | None:
     """Return the next step that removes a replaced key or updates the key backups, or None if none
     is left.
     """
     current_tokens = {
-        purpose: token for purpose in Purpose if (token := seen.get_current_token(purpose))
+        purpose: token for purpose in Purpose if (token := observed.get_current_token(purpose))
     }
     current_slots = {token.slot for token in current_tokens.values()}
     # The header is also backed up before a keyslot is removed.
-    backup = KeyStep(KeyChange.BACKUP) if seen.backup != seen.image else None
+    backup = KeyStep(KeyChange.BACKUP) if observed.backup != observed.image else None
     # Confirmed keyslots go first: a replaced key's token stays while that key opens any keyslot.
-    for slot in sorted(goal.kill & seen.unknown_keyslots):
+    for slot in sorted(goal.kill & observed.unknown_keyslots):
         return backup or KeyStep(KeyChange.KILL, current_tokens[Purpose.VOLUME], slot)
-    for token in seen.tokens:
+    for token in observed.tokens:
         if token in current_tokens.values():
             continue
-        if token.staged or token.slot in current_slots or token.slot not in seen.keyslots:
+        if token.staged or token.slot in current_slots or token.slot not in observed.keyslots:
             why = "its key has been replaced"
             return KeyStep(KeyChange.REMOVE_TOKEN, number=token.id, why=why)
         assert token.slot is not None
         return backup or KeyStep(KeyChange.KILL, current_tokens[token.purpose], token.slot)
-    for damaged in sorted(seen.damaged):
+    for damaged in sorted(observed.damaged):
         return KeyStep(KeyChange.REMOVE_TOKEN, number=damaged, why="it cannot be read")
     forget = KeyStep(KeyChange.FORGET)
-    return backup or (forget if simulate_key_step(seen, forget) != seen else None)
+    return backup or (forget if simulate_key_step(observed, forget) != observed else None)
 
 
 def select_unlocking_token(seen: ObservedVolumeKeys) -> Token:

@@ -69,7 +69,9 @@ def _identify_keys(volume: LuksVolume, header: LuksHeader) -> str:
         raise InspectionError(
             f"the keys of volume {volume.volume!r} are unknown, as {error}: see volumes.keys"
         ) from None
-    machine, recovery = (pin.epochs.get(str(it), 0) for it in (Purpose.VOLUME, Purpose.RECOVERY))
+    machine, recovery = (
+        pin.epochs.get(str(purpose), 0) for purpose in (Purpose.VOLUME, Purpose.RECOVERY)
+    )
     return recovery_drill_log.compute_keys_digest(pin.volume_key, machine, recovery)
 
 

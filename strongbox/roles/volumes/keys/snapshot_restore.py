@@ -91,7 +91,7 @@ def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
 
 @operation()
 def _require_confirmations(keys: VolumesHost) -> Commands:
-    unfit = sorted(_get_unconfirmed_volumes(SnapshotHeader.NO_BACKUP_FITS))
+    without_backup = sorted(_get_unconfirmed_volumes(SnapshotHeader.NO_BACKUP_FITS))
     unlisted = sorted(_get_unconfirmed_volumes(SnapshotHeader.BACKUP_UNLISTED))
     problems = []
     if unlisted:
@@ -102,15 +102,18 @@ def _require_confirmations(keys: VolumesHost) -> Commands:
             "earlier release wrote the backup, check who committed it; a confirmation restores "
             "it and retires its keys, and you should then re-encrypt the volume."
         )
-    if unfit:
+    if without_backup:
         problems.append(
-            f"{', '.join(unfit)}: no volume was opened, as no header backup fits the disk. Check "
-            "that it was made from the snapshot, and that the key backups are the newest. Confirm "
-            "it if the snapshot is from before a re-encryption or replacement and nobody else "
-            "could write to it, or if it is lost and deploys/site.py is to format the empty disk."
+            f"{', '.join(without_backup)}: no volume was opened, as no header backup fits the "
+            "disk. Check that it was made from the snapshot, and that the key backups are the "
+            "newest. Confirm it if the snapshot is from before a re-encryption or replacement and "
+            "nobody else could write to it, or if it is lost and deploys/site.py is to format the "
+            "empty disk."
         )
     if problems:
-        confirmed = ",".join(filter(None, [keys.settings.header_confirm, *unlisted, *unfit]))
+        confirmed = ",".join(
+            filter(None, [keys.settings.header_confirm, *unlisted, *without_backup])
+        )
         command = (
             f"To confirm: pyinfra INVENTORY deploys/unlock.py --data {_SETTING}={keys.cluster} "
             f"--data volumes_header_confirm={confirmed}"

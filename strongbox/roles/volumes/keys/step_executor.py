@@ -75,7 +75,7 @@ def assess_volume_keys(
     observed = _add_key_backup_state(found.keyslots_and_tokens, volume, records, assessed.pin)
     if adoption := assessed.adoption:
         tokens = tuple(token for token in observed.tokens if token not in adoption.tokens)
-        set_aside = {(head.context.purpose, head.epoch) for head in adoption.records}
+        set_aside = {(backup.context.purpose, backup.epoch) for backup in adoption.records}
         escrowed = frozenset(
             epoch for epoch in observed.escrowed if (Purpose.RECOVERY, epoch) not in set_aside
         )
@@ -89,14 +89,14 @@ def predict_keys_after_format(volume: LuksVolume, records: KeyBackupStore) -> Ob
     """Return the key state that formatting will leave, including any key backups of the volume's
     previous disk.
     """
-    seen = ObservedVolumeKeys(frozenset({0}), (Token(0, 1),), image="formatted")
-    return _add_key_backup_state(seen, volume, records, Pin())
+    observed = ObservedVolumeKeys(frozenset({0}), (Token(0, 1),), image="formatted")
+    return _add_key_backup_state(observed, volume, records, Pin())
 
 
 def _add_key_backup_state(
-    seen: ObservedVolumeKeys, volume: LuksVolume, records: KeyBackupStore, pin: Pin
+    observed: ObservedVolumeKeys, volume: LuksVolume, records: KeyBackupStore, pin: Pin
 ) -> ObservedVolumeKeys:
-    """Return the key state *seen*, completed with which recovery keys and header backups exist and
+    """Return *observed*, completed with which recovery keys and header backups exist and
     which of them the host trusts.
     """
     backups = header_authentication.list_header_backups(volume, records)
@@ -111,7 +111,7 @@ def _add_key_backup_state(
     listed = header_authentication.get_header_list(volume, records).list_epochs()
     announced[BACKUP] = max([announced[BACKUP], *listed])
     return replace(
-        seen,
+        observed,
         escrowed=escrowed,
         backups=frozenset(item.epoch for item in backups),
         backup=backups[0].sha256 if is_pinned else "",
@@ -332,14 +332,14 @@ class KeyExecutor:
         if not pin.list_entries(BACKUP) and (old := self.records.list_header_backups(context)):
             pin = pin.with_entries(PinEntry(BACKUP, old[0].epoch))
 
-        def pin_backup(head: KeyBackupMetadata, digest: str) -> None:
+        def pin_backup(backup: KeyBackupMetadata, digest: str) -> None:
             nonlocal found
             found = self.write_header_pin_to_host(
-                found, pin.with_entries(PinEntry(BACKUP, epoch, digest, head.sha256))
+                found, pin.with_entries(PinEntry(BACKUP, epoch, digest, backup.sha256))
             )
             listed = self.records.get_header_list(context)
             listed.write_key_dates(list_dates_for_backup(pin))
-            listed.announce(head)
+            listed.announce(backup)
 
         self.records.save_header_backup(
             context, self.volume.uuid, epoch, self.fetch_header_backup(found), pin_backup
@@ -350,7 +350,7 @@ class KeyExecutor:
         return self.run_call(host_call(remove_token, self.volume.device, found.digest, number))
 
     def _execute_step(
-        self, step: KeyStep, found: LuksHeader, seen: ObservedVolumeKeys
+        self, step: KeyStep, found: LuksHeader, observed: ObservedVolumeKeys
     ) -> LuksHeader:
         """Make one planned change to the keyslots, tokens or key backups, and return the resulting
         LUKS header with its trusted digests.
@@ -360,27 +360,29 @@ class KeyExecutor:
             case KeyChange.ESCROW:
                 return self._escrow_new_recovery_key(found, token.epoch)
             case KeyChange.STAGE:
-                return self._write_staged_token(found, token, plan.select_unlocking_token(seen))
+                return self._write_staged_token(found, token, plan.select_unlocking_token(observed))
             case KeyChange.ADD:
                 return self._add_staged_key_to_keyslot(
-                    found, token, plan.select_unlocking_token(seen)
+                    found, token, plan.select_unlocking_token(observed)
                 )
             case KeyChange.BIND:
                 return self._write_token(found, replace(token, staged=False), token)
             case KeyChange.KILL:
                 return self._remove_keyslot(found, step.number, token)
             case KeyChange.REMOVE_TOKEN:
-                self._check_old_key_revoked(found, seen, step.number)
+                self._check_old_key_revoked(found, observed, step.number)
                 return self.remove_luks_token(found, step.number)
             case KeyChange.BACKUP:
                 pin = self.get_stored_header_pin(found)
                 if found.image not in pin.get_backed_up_header_digests():
                     pin = self.test_keys_before_header_backup(found)
-                return self.store_header_backup(found, pin, plan.compute_next_backup_epoch(seen))
+                return self.store_header_backup(
+                    found, pin, plan.compute_next_backup_epoch(observed)
+                )
             case KeyChange.FORGET:
-                newest = seen.get_current_token(Purpose.RECOVERY)
+                newest = observed.get_current_token(Purpose.RECOVERY)
                 context = self.volume.make_encryption_context(BACKUP)
-                self.records.delete_before_epoch(context, max(seen.backups, default=0), BACKUP)
+                self.records.delete_before_epoch(context, max(observed.backups, default=0), BACKUP)
                 if newest:
                     self.records.delete_before_epoch(context, newest.epoch, Purpose.RECOVERY)
                 return found
@@ -408,15 +410,17 @@ class KeyExecutor:
         )
         return found
 
-    def _write_staged_token(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
+    def _write_staged_token(
+        self, found: LuksHeader, token: Token, unlocking_token: Token
+    ) -> LuksHeader:
         """Write a LUKS token that announces a new key before it is added to a keyslot. A machine
         key is generated, wrapped and recorded as trusted here.
 
-        :param by: the token of an existing key, which authorizes the change.
+        :param unlocking_token: the token of an existing key, which authorizes the change.
         """
         if token.purpose is Purpose.VOLUME:
             # Fail first if this operator cannot unwrap, so that not even the pin changes.
-            self.unwrap_token_key(by)
+            self.unwrap_token_key(unlocking_token)
             # The plaintext key is discarded here: the next step unwraps it from the token.
             key, wrapped = self.custody.new_key(self.volume.make_encryption_context(token.purpose))
             token = replace(token, wrapped=wrapped)
@@ -428,14 +432,16 @@ class KeyExecutor:
                 .with_entries(entry)
                 .with_keys_dated_today(entry.stable_key_id),
             )
-        return self._write_token(found, token, by)
+        return self._write_token(found, token, unlocking_token)
 
-    def _write_token(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
-        """Write a LUKS token, provided that the key of the token *by* opens its keyslot."""
-        assert token.id is not None and by.slot is not None
-        device, key = self.volume.device, self.unwrap_verified_key(found, by)
-        call = host_call(write_token, device, found.digest, token.id, token.to_json(), by.slot, key)
-        with self.explain_wrong_key(found, by):
+    def _write_token(self, found: LuksHeader, token: Token, unlocking_token: Token) -> LuksHeader:
+        """Write a LUKS token, provided that the key of *unlocking_token* opens its keyslot."""
+        assert token.id is not None and unlocking_token.slot is not None
+        device, key = self.volume.device, self.unwrap_verified_key(found, unlocking_token)
+        call = host_call(
+            write_token, device, found.digest, token.id, token.to_json(), unlocking_token.slot, key
+        )
+        with self.explain_wrong_key(found, unlocking_token):
             return self.run_call(call)
 
     def _remove_keyslot(self, found: LuksHeader, slot: int, kept: Token) -> LuksHeader:
@@ -445,7 +451,9 @@ class KeyExecutor:
         with self.explain_wrong_key(found, kept):
             return self.run_call(call)
 
-    def _add_staged_key_to_keyslot(self, found: LuksHeader, token: Token, by: Token) -> LuksHeader:
+    def _add_staged_key_to_keyslot(
+        self, found: LuksHeader, token: Token, unlocking_token: Token
+    ) -> LuksHeader:
         entry = self.get_stored_header_pin(found).find_entry(token.purpose, token.epoch)
         if entry is None or not entry.fingerprint:
             raise header_authentication.NotAuthenticError(
@@ -456,21 +464,23 @@ class KeyExecutor:
                 f"remove --token-id {token.id} {self.volume.device}, and run again"
             )
         kdf = "pbkdf2" if token.purpose is Purpose.VOLUME else "argon2id"
-        assert by.slot is not None and token.slot is not None
-        old, new = (self.unwrap_verified_key(found, item) for item in (by, token))
+        assert unlocking_token.slot is not None and token.slot is not None
+        old, new = (self.unwrap_verified_key(found, item) for item in (unlocking_token, token))
         device = self.volume.device
-        call = host_call(add_key, device, found.digest, by.slot, token.slot, kdf, old, new)
-        with self.explain_wrong_key(found, by, token):
+        call = host_call(
+            add_key, device, found.digest, unlocking_token.slot, token.slot, kdf, old, new
+        )
+        with self.explain_wrong_key(found, unlocking_token, token):
             return self.run_call(call)
 
     def _check_old_key_revoked(
-        self, found: LuksHeader, seen: ObservedVolumeKeys, number: int
+        self, found: LuksHeader, observed: ObservedVolumeKeys, number: int
     ) -> None:
         """Raise `OperatorError` if a replaced key still opens a keyslot. Called before its token is
         removed.
         """
-        old = next((token for token in seen.tokens if token.id == number), None)
-        current = old and seen.get_current_token(old.purpose)
+        old = next((token for token in observed.tokens if token.id == number), None)
+        current = old and observed.get_current_token(old.purpose)
         if not old or not current or old.epoch >= current.epoch:
             return
         try:
@@ -483,7 +493,7 @@ class KeyExecutor:
                 f"the old {old.purpose.display_name} was not tested against the keyslots: {error}"
             )
             return
-        slots = sorted(seen.keyslots)
+        slots = sorted(observed.keyslots)
         call = host_call(list_keyslots_opened_by_key, self.volume.device, found.digest, slots, key)
         if opened := run_key_query(self.runner, call):
             raise OperatorError(
@@ -526,12 +536,18 @@ class KeyExecutor:
             ) from None
 
 
-def _strip_unpredictable_fields(seen: ObservedVolumeKeys) -> ObservedVolumeKeys:
+def _strip_unpredictable_fields(observed: ObservedVolumeKeys) -> ObservedVolumeKeys:
     """Return a volume's key state without what cannot be predicted (digests, wrapped keys, the
     host's trust records), to compare it with a simulated state.
     """
-    tokens = tuple(replace(token, wrapped=None) for token in seen.tokens)
-    backup = "" if seen.backup != seen.image else "current"
+    tokens = tuple(replace(token, wrapped=None) for token in observed.tokens)
+    backup = "" if observed.backup != observed.image else "current"
     return replace(
-        seen, tokens=tokens, image="", backup=backup, pinned={}, announced={}, unproven=frozenset()
+        observed,
+        tokens=tokens,
+        image="",
+        backup=backup,
+        pinned={},
+        announced={},
+        unproven=frozenset(),
     )
