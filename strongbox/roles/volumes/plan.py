@@ -786,17 +786,19 @@ def describe_volume_steps(
     """Return a line for each step. The first names the disk, as does one that formats it, and no
     reason is given twice.
     """
-    disk = volume.settings.device
-    if seen.kernel:
-        disk += f" ({seen.kernel}, {seen.size / GIB:.1f} GiB"
-        disk += f", serial {seen.serial})" if seen.serial else ")"
+    device = _describe_device(volume, seen)
     lines = []
     for index, step in enumerate(steps):
-        where = f" on {disk}" if not index or step.action is VolumeAction.FORMAT else ""
-        is_explained = (
-            any(earlier.why is step.why for earlier in steps[:index]) and not step.destroys_data
-        )
-        lines.append(
-            f"volume {volume.name!r}{where}: {step.action.value if is_explained else step}"
-        )
+        names_device = index == 0 or step.action is VolumeAction.FORMAT
+        where = f" on {device}" if names_device else ""
+        is_explained = any(earlier.why is step.why for earlier in steps[:index])
+        text = step.action.value if is_explained and not step.destroys_data else str(step)
+        lines.append(f"volume {volume.name!r}{where}: {text}")
     return lines
+
+
+def _describe_device(volume: DesiredVolume, disk: ObservedDisk) -> str:
+    if not disk.kernel:
+        return volume.settings.device
+    serial = f", serial {disk.serial}" if disk.serial else ""
+    return f"{volume.settings.device} ({disk.kernel}, {disk.size / GIB:.1f} GiB{serial})"

@@ -55,6 +55,19 @@ def test_boot_entries_of_other_volumes_stay_unless_the_host_is_decommissioned(
     } == {FSTAB: kept, CRYPTTAB: kept}
 
 
+@pytest.mark.parametrize("is_on_another_disk", [False, True])
+def test_nothing_is_changed_without_boot_entries_of_the_erased_disk(
+    monkeypatch, is_on_another_disk
+):
+    keys = declare()
+    enabled = UNITS if is_on_another_disk else []
+    blocks = {FSTAB: files.render_fstab_lines(keys) if is_on_another_disk else []}
+    monkeypatch.setattr(after_erasure, "_may_be_on_another_disk", lambda *_: is_on_another_disk)
+    monkeypatch.setattr(after_erasure, "query_fresh_before_change", lambda _: enabled)
+    with Run(ObservedVolumes(dict.fromkeys(LAYOUT, EMPTY), blocks=blocks)):
+        assert not [*after_erasure.remove_boot_entries._inner(keys.luks_volumes[0], keys)]
+
+
 def test_host_that_keeps_its_credential_is_named_after_its_last_disk():
     assert not [*after_erasure._list_steps_for_host(declare(), ["kafka1.example/main"])]
     (step,) = after_erasure._list_steps_for_host(declare(), [])
