@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -33,7 +33,13 @@ from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.ebs import reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
-from strongbox.roles.ebs.aws_resource_types import NODE, EbsDisk, Ec2Instance, nvme_serial
+from strongbox.roles.ebs.aws_resource_types import (
+    NODE,
+    EbsDisk,
+    Ec2Instance,
+    VolumeRef,
+    nvme_serial,
+)
 from strongbox.roles.ebs.enlargement import enlarge_volume
 from strongbox.roles.ebs.facts import (
     ROOT,
@@ -181,18 +187,18 @@ def _volume_setup_commands(
     """Yield the commands that create a volume if *disk* is None, attach it, and prepare it if the
     host's *request* shows that it is new. Each command runs before the next is planned.
     """
-    place, created = node.volume_ref(name), [disk.id] if disk else []
+    volume_ref, created = node.volume_ref(name), [disk.id] if disk else []
     if disk is None:
         request = repeat_or_begin_request(request)
         yield record_request_command(name, request)
         zone = aws.describe_instances([node.settings.instance])[node.settings.instance].zone
         create = partial(
-            aws.create_volume, place, node.settings, key, zone, request=request, node=node.node
+            aws.create_volume, volume_ref, node.settings, key, zone, request=request, node=node.node
         )
         yield _as_function_command(lambda: created.append(create()))
         request = replace(request, volume=created[0])
         yield record_request_command(name, request)
-        host.log(f"{place}: {request.volume} was created")
+        host.log(f"{volume_ref}: {request.volume} was created")
     elif request and not request.volume and request.has_created(disk):
         request = replace(request, volume=disk.id)
         yield record_request_command(name, request)
@@ -206,7 +212,9 @@ def _volume_setup_commands(
     if request is None:
         return
     if node.zero_new_disk and request.has_created(attached):
-        device = find_nvme_device(place, attached.id, observe_host_disks(host.name, node).disks)
+        device = find_nvme_device(
+            volume_ref, attached.id, observe_host_disks(host.name, node).disks
+        )
         yield node.zero_new_disk(f"/dev/{device}", serial)
     yield record_request_command(name, None)
 
@@ -280,10 +288,10 @@ def ensure_volumes_enlarged(hosts: Hosts) -> Commands:
         if disk is None:
             continue
         # The host may see a size before AWS lists it, or after.
-        seen = _find_size_on_host(observed, disk.id) or disk.size_gib * _GIB
-        if seen < size * _GIB:
+        size_on_host = _find_size_on_host(observed, disk.id) or disk.size_gib * _GIB
+        if size_on_host < size * _GIB:
             due.append((disk, size))
-            line = f"enlarge it from {seen // _GIB} to {size} GiB, which cannot be undone"
+            line = f"enlarge it from {size_on_host // _GIB} to {size} GiB, which cannot be undone"
             changes.append(Change(f"volume {name!r} ({disk.id}): {line}", is_destructive=True))
         elif disk.size_gib > size and should_print_changes():
             line = f"it has {disk.size_gib} GiB, and never shrinks: raise size_gib ({size}) to that"
@@ -304,8 +312,8 @@ def _find_size_on_host(observed: ObservedHostDisks, volume: str) -> int | None:
 
 def _wait_for_size_on_host(aws: EbsAwsClient, node: EbsHost, volume: str, size_gib: int) -> None:
     def has_size() -> bool:
-        seen = _find_size_on_host(observe_host_disks(host.name, node), volume)
-        return (seen or 0) >= size_gib * _GIB
+        size_on_host = _find_size_on_host(observe_host_disks(host.name, node), volume)
+        return (size_on_host or 0) >= size_gib * _GIB
 
     if not aws.poll_until(has_size, bool):
         raise host_error(
@@ -347,60 +355,100 @@ def fetch_reencryption_state(
     :param in_sync: returns whether the broker is back in all its ISRs. It is slow, so it is called
         only once the volume has been replaced.
     """
-    place = node.volume_ref(volume)
+    volume_ref = node.volume_ref(volume)
     if volume not in node.mounts:
         raise EbsRefusedError(
-            f"{place}: is in ebs_volumes but not in volumes_layout: declare it in both"
+            f"{volume_ref}: is in ebs_volumes but not in volumes_layout: declare it in both"
         )
     observed = observe_host_disks(name, node)
     if observed.blind:
         raise EbsRefusedError(
-            f"{place}: {name} has no python3, so its disks cannot be inspected: install it, then "
-            "run again"
+            f"{volume_ref}: {name} has no python3, so its disks cannot be inspected: install it, "
+            "then run again"
         )
-    instance = aws.describe_instances([node.settings.instance]).get(node.settings.instance)
-    if instance is None or instance.state != "running":
-        status = instance.state if instance else f"not found in {aws.region}"
-        remedy = "start it" if instance else "check ebs_region and your AWS account"
-        raise EbsRefusedError(
-            f"{place}: EC2 instance {node.settings.instance} is {status}: {remedy}, or correct "
-            "ebs_instance"
-        )
-    mount, size = node.mounts[volume], node.settings.volumes[volume].size_gib
-    device = observed.mounted.get(mount.target)
-    serials = {disk.serial for disk in observed.disks if f"/dev/{disk.name}" == device}
-    recorded = frozenset(name for name, under in observed.verified.items() if under == key)
-    expected = observed.expected.get(mount.target, "")
+    instance = _describe_running_instance(aws, node, volume_ref)
+    mount, size_gib = node.mounts[volume], node.settings.volumes[volume].size_gib
 
-    def read() -> ReencryptionState | None:
-        tagged = aws.list_volumes(node.cluster).get(place, [])
-        at_mount = next((disk.id for disk in tagged if nvme_serial(disk.id) in serials), OTHER)
+    def read_state() -> ReencryptionState | None:
+        tagged = aws.list_volumes(node.cluster).get(volume_ref, [])
         host_state = ReencryptionHostState(
-            observed.running, at_mount if device else "", recorded, in_sync, expected
+            running=observed.running,
+            mounted=_identify_mounted_volume(observed, mount.target, tagged),
+            recorded=_list_volumes_verified_under(observed, key),
+            in_sync=in_sync,
+            expected=observed.expected.get(mount.target, ""),
         )
         snapshots = aws.list_reencryption_snapshots()
-        return derive_reencryption_state(place, key, instance, host_state, tagged, snapshots, size)
+        return derive_reencryption_state(
+            volume_ref, key, instance, host_state, tagged, snapshots, size_gib
+        )
 
-    def find_unseen_volume(now: ReencryptionState | None) -> str:
-        """Return the old volume's ID if AWS reports it as attached here, and the host lacks it."""
-        old = now.old if now else None
-        if old is None or not old.is_attached or old.is_attached_elsewhere(instance):
-            return ""
-        return "" if any(it.serial == nvme_serial(old.id) for it in observed.disks) else old.id
+    def is_consistent(candidate: ReencryptionState | None) -> bool:
+        if candidate is None:
+            return True
+        return not candidate.outdated_copies and not _find_volume_missing_on_host(
+            candidate, observed
+        )
 
     # Right after a killed run, AWS may still report the old volume as attached.
-    reencryption = aws.read_until_consistent(
-        read, lambda now: not (now and now.outdated_copies) and not find_unseen_volume(now)
-    )
-    if unseen := find_unseen_volume(reencryption):
-        find_nvme_device(place, unseen, observed.disks)  # raises the refusal
-    if reencryption is not None and mount.luks:
+    reencryption = aws.read_until_consistent(read_state, is_consistent)
+    if reencryption is None:
+        return None
+    if missing := _find_volume_missing_on_host(reencryption, observed):
+        find_nvme_device(volume_ref, missing, observed.disks)  # raises the refusal
+    if mount.luks:
         raise EbsRefusedError(
-            f"{place}: holds a LUKS volume, which is already encrypted, so "
+            f"{volume_ref}: holds a LUKS volume, which is already encrypted, so "
             "deploys/ebs_reencrypt.py does not copy it: remove it from ebs_volumes to keep it as "
             "it is, or replace it with an empty volume under the KMS key (strongbox help aws)"
         )
     return reencryption
+
+
+def _describe_running_instance(
+    aws: EbsAwsClient, node: EbsHost, volume_ref: VolumeRef
+) -> Ec2Instance:
+    """Return the host's EC2 instance. Refuse the volume if that is not running."""
+    instance_id = node.settings.instance
+    instance = aws.describe_instances([instance_id]).get(instance_id)
+    if instance is None:
+        status, remedy = f"not found in {aws.region}", "check ebs_region and your AWS account"
+    elif instance.state != "running":
+        status, remedy = instance.state, "start it"
+    else:
+        return instance
+    raise EbsRefusedError(
+        f"{volume_ref}: EC2 instance {instance_id} is {status}: {remedy}, or correct ebs_instance"
+    )
+
+
+def _identify_mounted_volume(
+    observed: ObservedHostDisks, mount_point: str, tagged: Sequence[EbsDisk]
+) -> str:
+    """Return the ID of the tagged volume at a mount point, `OTHER` for another device, or "" if
+    nothing is mounted.
+    """
+    device = observed.mounted.get(mount_point)
+    if not device:
+        return ""
+    serials = {disk.serial for disk in observed.disks if f"/dev/{disk.name}" == device}
+    return next((disk.id for disk in tagged if nvme_serial(disk.id) in serials), OTHER)
+
+
+def _list_volumes_verified_under(observed: ObservedHostDisks, key: str) -> frozenset[str]:
+    """Return the IDs of the volumes that the host records as encrypted under this KMS key."""
+    return frozenset(volume for volume, its_key in observed.verified.items() if its_key == key)
+
+
+def _find_volume_missing_on_host(
+    reencryption: ReencryptionState, observed: ObservedHostDisks
+) -> str:
+    """Return the old volume's ID if AWS reports it as attached to the host, which lacks it."""
+    old = reencryption.old
+    if old is None or not old.is_attached or old.is_attached_elsewhere(reencryption.instance):
+        return ""
+    is_on_host = any(disk.serial == nvme_serial(old.id) for disk in observed.disks)
+    return "" if is_on_host else old.id
 
 
 @accepts_former_args("hosts", "volume", "key", "service")
@@ -474,9 +522,15 @@ def _reencryption_step_commands(
         case ReencryptionStep.MOUNT if now.new:
             new, old = nvme_serial(now.new.id), nvme_serial(now.new.copy_of)
             yield ebs_script_command(
-                "mount.sh", ROOT, mount.target, new, mount.filesystem, " ".join(units), old,
+                "mount.sh",
+                ROOT,
+                mount.target,
+                new,
+                mount.filesystem,
+                " ".join(units),
+                old,
                 mount.uuid,
-            )  # fmt: skip
+            )
         case ReencryptionStep.START if now.new:
             new, old_serial = nvme_serial(now.new.id), nvme_serial(now.new.copy_of)
             yield ebs_script_command("rename.sh", ROOT, mount.target, new, old_serial)

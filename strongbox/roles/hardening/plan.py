@@ -132,14 +132,14 @@ def list_unknown_swap_keys(seen: KernelState) -> list[str]:
     ]
 
 
-def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
-    plain = [swap.path for swap in seen.swaps if not is_swap_encrypted(swap, seen)]
+def _describe_unencrypted_swap(observed: KernelState) -> list[str]:
+    plain = [swap.path for swap in observed.swaps if not is_swap_encrypted(swap, observed)]
     plain += [
         source
-        for source, *_ in map(str.split, seen.fstab)
-        if source.removeprefix("/dev/mapper/") not in seen.random and source not in plain
+        for source, *_ in map(str.split, observed.fstab)
+        if source.removeprefix("/dev/mapper/") not in observed.random and source not in plain
     ]
-    problems = {swap.path: describe_mapping_problem(swap, seen) for swap in seen.swaps}
+    problems = {swap.path: describe_mapping_problem(swap, observed) for swap in observed.swaps}
     return [
         problems.get(path)
         or f"swap on {path} is not encrypted with a random key: `strongbox help hardening` shows "
@@ -148,8 +148,8 @@ def _describe_unencrypted_swap(seen: KernelState) -> list[str]:
     ]
 
 
-def _is_sysctl_above_minimum(seen: str, least: str) -> bool:
-    return seen != UNKNOWN and int(seen) > int(least)
+def _is_sysctl_above_minimum(actual: str, minimum: str) -> bool:
+    return actual != UNKNOWN and int(actual) > int(minimum)
 
 
 def find_sysctls_to_change(
@@ -188,11 +188,12 @@ def plan_kernel_hardening(
     keep_swap = settings.swap == "encrypted"
     stop = tuple(unit for unit in takes_cores if unit not in seen.masked)
     masked = SLEEP_TARGETS if keep_swap else UNITS
+    reset_sysctls = {}
+    if stop:  # stopping such a unit resets these sysctls, so they are written again
+        reset_sysctls = {key: get_desired_sysctls(settings)[key] for key in _OF_CORES}
     return KernelHardeningSteps(
         stop=stop,
-        # Stopping such a unit resets these sysctls, so they are written again.
-        sysctl={key: get_desired_sysctls(settings)[key] for key in (_OF_CORES if stop else ())}
-        | find_sysctls_to_change(settings, seen, seen.sysctl),
+        sysctl=reset_sysctls | find_sysctls_to_change(settings, seen, seen.sysctl),
         swap_off=() if keep_swap else [swap.path for swap in seen.swaps],
         fstab=() if keep_swap else seen.fstab,
         mask=[unit for unit in masked if unit not in seen.masked],

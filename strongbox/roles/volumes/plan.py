@@ -10,6 +10,18 @@ Each of these rules prevents data loss:
 - Anything that could not be read is unknown, and stops the run.
 - An existing strongbox volume is never formatted again, whatever was confirmed. A disk with its
   UUID and another volume key than the pinned one is not that volume.
+
+Start at `plan_volume`. It refuses an unusable device, and then only these functions format one:
+
+- `_plan_empty_disk`: the disk is empty. If the volume was in use, that needs a confirmation.
+- `_plan_disk_with_data`: it holds other data, and ``volumes_wipe_confirm`` names it.
+- `_plan_interrupted_format`: its header still has the label of an unfinished volume.
+- `_plan_ebs_volume`: a volume without LUKS gets only a file system, and is never wiped.
+
+Two later checks can still refuse. `operations.plan_or_refuse_volumes` does if the pin, a key backup
+or the header shows that an unfinished volume was in use. `host.volume_setup.format_luks_volume`
+inspects the disk again under a lock. The pin is the record on the host's root disk of a volume's
+keys; a volume counts as having been in use once it has a recovery key.
 """
 
 from __future__ import annotations
@@ -20,6 +32,9 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from strongbox.operator_io._problem import Problem
+from strongbox.roles.volumes._refusal_reasons import IF_REPLICATED
+from strongbox.roles.volumes._refusal_reasons import SUBSTITUTION_PAGE as SUBSTITUTION_PAGE
+from strongbox.roles.volumes._refusal_reasons import VolumeRefusalReason as VolumeRefusalReason
 from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.host.block_device import (
     BLKID_AMBIVALENT,
@@ -97,193 +112,32 @@ def list_desired_volumes(
     return sorted(volumes, key=lambda item: item.mount)
 
 
-_RESTORE = (
-    "restore the header: pyinfra INVENTORY deploys/restore_header.py --data "
-    "volumes_restore={host}/{name}"
-)
-SUBSTITUTION_PAGE = "see 'Replace a substituted disk' in strongbox help volume-keys"
-_IF_REPLICATED = "if other hosts have replicas of its data"
 _ONLY_COPY = "a snapshot of it (strongbox help backup), as this host has data without replicas"
 #: In the refusal of a volume without replicas, this begins the advice that gives up its data.
 IF_DATA_IS_LOST = "; only if that data is lost for good, "
 #: This ends the step that lists a header backup in the trust anchor.
 FOR_A_NEW_HOST = "so that a new host can restore it"
-_STOP_AND_CLOSE = (
-    "stop the services that use it now, and close it: run `{close}` on the host, then pyinfra "
-    f"INVENTORY deploys/unlock.py, which opens it or prints the next step ({SUBSTITUTION_PAGE})"
-)
-
-
-class VolumeRefusalReason(Enum):
-    """The reasons to refuse a volume, each as a problem and its remedy.
-
-    Each needs both, as a page of the manual is generated from them. `VolumeRefusal` fills in
-    placeholders such as ``{device}``.
-    """
-
-    ABSENT = "{device} does not exist", "attach the disk, or correct volumes_layout"
-    UNREADABLE = (
-        "its state is unknown: {detail}",
-        "fix the cause (see dmesg), then run again; if the disk has failed, see 'Replace a failed "
-        "disk' in strongbox help volumes",
-    )
-    WRONG_KIND = (
-        "{device} has the unsupported device type {detail}",
-        "declare a disk, a partition, an LVM volume or a multipath device",
-    )
-    WRONG_SIZE = (
-        "{device} has {detail}, outside min_gib and max_gib",
-        "check that it is the right disk, then correct volumes_layout",
-    )
-    TOO_SMALL = (
-        "{device} is too small for {detail}",
-        "use a larger disk, or ext4, which needs less space than xfs",
-    )
-    READ_ONLY = (
-        "{device} is read-only",
-        "make it writable (check blockdev --getro and the storage system), or declare another disk",
-    )
-    SAME_DISK = (
-        "{device} is the same disk as volume {detail}",
-        "declare a separate disk for each volume",
-    )
-    SHARED_LINK = (
-        "{device} is a name of several disks ({detail}), and can move between them",
-        "declare a link that only the right disk has (udevadm info --query=symlink /dev/DISK lists "
-        "a disk's links)",
-    )
-    REENCRYPTING = (
-        "it is being re-encrypted",
-        "wait until that has ended, then finish it with deploys/reencrypt_volumes.py --data "
-        "volumes_reencrypt_confirm={host}/{name}",
-    )
-    MAPPING_ELSEWHERE = (
-        "/dev/mapper/{mapping} is open on {detail}",
-        "inspect that mapping (dmsetup table), and close it (cryptsetup close) if nothing needs "
-        "it; if common_cluster, common_hostname or the volume's name was changed, set it back "
-        "instead",
-    )
-    MOUNT_TAKEN = "{detail} is mounted on {mount}", "unmount it, or declare another mount point"
-    MOUNT_NOT_EMPTY = (
-        "{mount} contains files while nothing is mounted there",
-        "they are unencrypted and the mount would hide them; review them and move them away",
-    )
-    MOUNT_NOT_A_FOLDER = (
-        "{mount} is not a folder, or there is a symbolic link in its path",
-        "declare the real path",
-    )
-    MOUNTED_ELSEWHERE = "the volume is mounted on {detail}, not on {mount}", "unmount it there"
-    CONFLICT = (
-        "{detail} has an entry that strongbox does not manage for {mount} or {mapping}",
-        "remove that entry",
-    )
-    MOUNTED = (
-        "{device} is in use, mounted on {detail}",
-        "declare another disk, or unmount it first",
-    )
-    HELD = "{device} is in use by {detail}", "declare another disk, or release it first"
-    SWAP_IN_USE = "{device} is in use as swap", "declare another disk, or swapoff first"
-    LISTED = "{device} is listed in {detail}", "declare another disk, or remove that entry first"
-    BUSY = (
-        "{device} is open in another process or in the kernel",
-        "declare another disk, or stop whatever uses it",
-    )
-    FOREIGN_LUKS = (
-        "{device} holds a LUKS volume that strongbox did not create (UUID {detail})",
-        "{wipe}",
-    )
-    OTHER_VOLUME = (
-        "{device} is the disk of {detail}",
-        "attach it there, or erase it there first (strongbox help volume-keys); no confirmation "
-        "allows formatting it",
-    )
-    OTHER_CLUSTER = (
-        "{device} is a volume of another cluster, host or name (LUKS UUID {detail})",
-        "if common_cluster, common_hostname or the volume's name was changed, set it back (or set "
-        "volumes_host to the former host name), as the disk then holds this host's data; otherwise "
-        "attach the disk where it belongs; {wipe}",
-    )
-    PARTITION_TABLE = "{device} has a partition table ({detail})", "{wipe}"
-    BACKUP_GPT = (
-        "{device} has a backup GPT at its end, so it was partitioned and has lost its primary GPT",
-        "{wipe}",
-    )
-    FILESYSTEM = "{device} holds a file system ({detail})", "{wipe}"
-    LVM = "{device} is an LVM physical volume", "{wipe}"
-    MD_MEMBER = "{device} is a member of a RAID array ({detail})", "{wipe}"
-    SWAP = "{device} is swap space, not in use now", "{wipe}"
-    SIGNATURE = "{device} holds {detail}", "{wipe}"
-    AMBIVALENT = "{device} has signatures of several kinds (wipefs {device} lists them)", "{wipe}"
-    DATA_WITHOUT_SIGNATURE = (
-        "{device} has no signature but is not empty",
-        "find out whether it has lost its header, is encrypted without one, or was filled with "
-        "random data; {wipe}",
-    )
-    DAMAGED_HEADER = (
-        "{device} has a damaged LUKS header: {detail}",
-        f"something overwrote it; {_RESTORE}",
-    )
-    HEADER_GONE = (
-        "{device} has lost its LUKS header while the volume is open",
-        f"do not close it or reboot before you {_RESTORE}",
-    )
-    OTHER_KEY = (
-        "/dev/mapper/{mapping} is open with another volume key than the pinned one, so whoever "
-        "has that key can read what is written to it",
-        _STOP_AND_CLOSE,
-    )
-    SUBSTITUTED_OPEN = (
-        "{device} is open, and its LUKS header is not authentic: it has another volume key, so "
-        "whoever made it may be able to read what is written to it",
-        _STOP_AND_CLOSE,
-    )
-    SUBSTITUTED = (
-        "the LUKS header of {device} is not authentic: it has another volume key, so the disk may "
-        "have been substituted",
-        "do not open it, and first rule out a restored snapshot (strongbox help backup) or an "
-        f"overwritten header ({SUBSTITUTION_PAGE}); {{wipe}}",
-    )
-    SUBSTITUTED_PLAIN = (
-        "{device} has this volume's UUID on an unencrypted file system, so the disk may have been "
-        "substituted",
-        "if you changed its encryption in volumes_layout, set that back; otherwise do not mount "
-        f"it, and attach the original disk or, {_IF_REPLICATED}, an empty one "
-        f"({SUBSTITUTION_PAGE})",
-    )
-    ZEROED = (
-        "{device} is empty, but this volume was in use, so its disk was replaced or zeroed",
-        "{wipe}",
-    )
-    KEY_UNKNOWN = (
-        "the LUKS header of {device} has no usable machine key ({detail})",
-        f"{_RESTORE} (see strongbox help volume-keys)",
-    )
-    NO_FILESYSTEM = (
-        "the volume is open, but its file system is gone",
-        "it is never formatted again; inspect it, then erase or replace the disk (strongbox help "
-        "volume-keys), and Kafka refills it from the other replicas",
-    )
-    OTHER_FILESYSTEM = (
-        "the volume holds {detail}, but volumes_layout declares {filesystem}",
-        "correct filesystem in volumes_layout",
-    )
-    EBS_UNVERIFIED = (
-        "{detail} is not in /etc/strongbox/ebs-verified, so it may be unencrypted",
-        "run deploys/ebs.py, which verifies it",
-    )
-    EBS_OTHER_DISK = (
-        "{device} has the serial number {detail}: it is not the EBS volume {ebs_volume}",
-        "correct device or ebs_volume in volumes_layout",
-    )
-
-    def __init__(self, problem: str, remedy: str) -> None:
-        self.problem = problem
-        self.remedy = remedy
 
 
 #: Refusals that the operator can override by confirming host and serial number, as their remedy
 #: says. They protect only data on a disk that nothing uses now.
-CONFIRMABLE = frozenset(reason for reason in VolumeRefusalReason if "{wipe}" in reason.remedy)
+CONFIRMABLE = frozenset(
+    {
+        VolumeRefusalReason.FOREIGN_LUKS,
+        VolumeRefusalReason.OTHER_CLUSTER,
+        VolumeRefusalReason.PARTITION_TABLE,
+        VolumeRefusalReason.BACKUP_GPT,
+        VolumeRefusalReason.FILESYSTEM,
+        VolumeRefusalReason.LVM,
+        VolumeRefusalReason.MD_MEMBER,
+        VolumeRefusalReason.SWAP,
+        VolumeRefusalReason.SIGNATURE,
+        VolumeRefusalReason.AMBIVALENT,
+        VolumeRefusalReason.DATA_WITHOUT_SIGNATURE,
+        VolumeRefusalReason.SUBSTITUTED,
+        VolumeRefusalReason.ZEROED,
+    }
+)
 #: Candidate refusals as (condition, reason, detail). The first whose condition is true applies.
 Reasons = Sequence[tuple[object, VolumeRefusalReason, str]]
 
@@ -336,7 +190,7 @@ class VolumeRefusal:
             close=self._format_close_command(),
         )
         if self.volume.has_only_copy:
-            text = text.replace(f", {_IF_REPLICATED}, an", f" {_ONLY_COPY}{IF_DATA_IS_LOST}use an")
+            text = text.replace(f", {IF_REPLICATED}, an", f" {_ONLY_COPY}{IF_DATA_IS_LOST}use an")
         return f"volume {self.volume.name!r}: {text}"
 
     def describe(self) -> Problem:
@@ -357,19 +211,21 @@ class VolumeRefusal:
                 "declare another disk, or, if nothing on it is needed, wipe it by hand: wipefs "
                 f"--all {device} && blkdiscard --zeroout {device}"
             )
-        instead = "attach the original disk" if self.replaces else "declare another disk"
+        alternative = "attach the original disk" if self.replaces else "declare another disk"
         if not self.confirmation:
-            return f"{instead}, or wipe it by hand (it has no unique serial number to confirm)"
+            return f"{alternative}, or wipe it by hand (it has no unique serial number to confirm)"
         values = dict.fromkeys(filter(None, (*self.confirmed, self.confirmation)))
         option = format_wipe_option(",".join(values))
         if self.replaces:
             deploys = ("unlock", "site") if self.is_host_locked else ("site",)
-            command = " && ".join(f"pyinfra INVENTORY deploys/{it}.py {option}" for it in deploys)
+            command = " && ".join(
+                f"pyinfra INVENTORY deploys/{deploy}.py {option}" for deploy in deploys
+            )
             start = f"start with an empty volume: `{command}`"
             if self.volume.has_only_copy:
-                return f"{instead} or {_ONLY_COPY}{IF_DATA_IS_LOST}{start}"
-            return f"{instead}, or, {_IF_REPLICATED}, {start}"
-        return f"{instead}, or, if nothing on it is needed, run once with {option}"
+                return f"{alternative} or {_ONLY_COPY}{IF_DATA_IS_LOST}{start}"
+            return f"{alternative}, or, {IF_REPLICATED}, {start}"
+        return f"{alternative}, or, if nothing on it is needed, run once with {option}"
 
 
 class VolumeAction(Enum):
@@ -462,32 +318,48 @@ def plan_host_volumes(
     :param confirmed: ``HOST:SERIAL`` of each disk that may be wiped in this run.
     """
     results: dict[str, list[VolumeStep] | VolumeRefusal] = {}
-    disks = {name: {item.kernel, *item.children} - {""} for name, item in seen.items()}
-    serials = [item.serial for item in seen.values()]
+    serials = [disk.serial for disk in seen.values()]
     for volume in volumes:
-        disk = seen.get(
-            volume.name, ObservedDisk(unknown=(f"{volume.settings.device} was not inspected",))
-        )
-        sharing_disk = [
-            repr(other.name) for other in volumes
-            if other.name != volume.name
-            and disks.get(other.name, set()) & disks.get(volume.name, set())
-        ]  # fmt: skip
-        same_disk = (sharing_disk, VolumeRefusalReason.SAME_DISK, "".join(sharing_disk[:1]))
+        uninspected = ObservedDisk(unknown=(f"{volume.settings.device} was not inspected",))
+        disk = seen.get(volume.name, uninspected)
         # a shared serial number does not identify one disk
         if volume.is_luks and serials.count(disk.serial) > 1:
             disk = replace(disk, serial="")
-        result = _find_first_refusal(volume, disk, [same_disk]) or plan_volume(
-            volume, disk, ours, verified_ebs, confirmed
-        )
-        results[volume.name] = result
-    # Any refusal or closed volume stops a run, so the advice for one disk covers the others.
-    refusals = {name: it for name, it in results.items() if isinstance(it, VolumeRefusal)}
-    is_locked = any(isinstance(it, list) and needs_unlocking(it) for it in results.values())
+        if other := _find_volume_on_same_disk(volume, volumes, seen):
+            reason = VolumeRefusalReason.SAME_DISK
+            results[volume.name] = VolumeRefusal(reason, volume, repr(other.name), disk.serial)
+        else:
+            results[volume.name] = plan_volume(volume, disk, ours, verified_ebs, confirmed)
+    return results | _combine_wipe_advice(results, confirmed)
+
+
+def _find_volume_on_same_disk(
+    volume: DesiredVolume, volumes: Sequence[DesiredVolume], disks: Mapping[str, ObservedDisk]
+) -> DesiredVolume | None:
+    """Return another volume that is declared on the same device, or on a part of it."""
+    devices = {name: {disk.kernel, *disk.children} - {""} for name, disk in disks.items()}
+    own_devices = devices.get(volume.name, set())
+    for other in volumes:
+        if other.name != volume.name and own_devices & devices.get(other.name, set()):
+            return other
+    return None
+
+
+def _combine_wipe_advice(
+    results: Mapping[str, list[VolumeStep] | VolumeRefusal], confirmed: str
+) -> dict[str, VolumeRefusal]:
+    """Return a host's refusals, each with advice that also covers its other volumes.
+
+    Any refusal or closed volume stops a run, so a command for one disk alone would not work.
+    """
+    refusals = {name: item for name, item in results.items() if isinstance(item, VolumeRefusal)}
+    is_locked = any(isinstance(item, list) and needs_unlocking(item) for item in results.values())
+    replacements = [refusal.confirmation for refusal in refusals.values() if refusal.replaces]
+    combined = {}
     for name, refusal in refusals.items():
-        others = [it.confirmation for it in refusals.values() if it.replaces and refusal.replaces]
-        results[name] = replace(refusal, confirmed=(confirmed, *others), is_host_locked=is_locked)
-    return results
+        needed = (confirmed, *replacements) if refusal.replaces else (confirmed,)
+        combined[name] = replace(refusal, confirmed=needed, is_host_locked=is_locked)
+    return combined
 
 
 def plan_volume(
@@ -501,10 +373,9 @@ def plan_volume(
     disk_uuid, kind = seen.uuid, "an unencrypted file system"
     if seen.luks:
         disk_uuid, kind = seen.luks.uuid, "LUKS"
-    is_this = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
-    is_other = disk_uuid in ours and not is_this
-    is_plain = volume.is_luks and disk_uuid == volume.uuid and not seen.luks
-    other = (is_other, VolumeRefusalReason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}")
+    is_this_volume = disk_uuid == volume.uuid and bool(seen.luks) is volume.is_luks
+    is_other_volume = disk_uuid in ours and not is_this_volume
+    lacks_luks = volume.is_luks and disk_uuid == volume.uuid and not seen.luks
     # Under a mapping with the pinned key, only the header was overwritten.
     substituted = is_substituted(seen, volume.uuid) and not _has_pinned_key(volume.uuid, seen)
     reasons: Reasons = (
@@ -512,21 +383,21 @@ def plan_volume(
         (substituted and seen.mapping, VolumeRefusalReason.SUBSTITUTED_OPEN, ""),
         *_list_device_problems(volume, seen),
         *_list_mount_point_problems(volume, seen),
-        (is_plain and is_other, VolumeRefusalReason.SUBSTITUTED_PLAIN, ""),
-        other,
+        (lacks_luks and is_other_volume, VolumeRefusalReason.SUBSTITUTED_PLAIN, ""),
+        (is_other_volume, VolumeRefusalReason.OTHER_VOLUME, f"{ours.get(disk_uuid)}, as {kind}"),
     )
     if refusal := _find_first_refusal(volume, seen, reasons):
         return refusal
     if not volume.is_luks:
         return _plan_ebs_volume(volume, seen, verified_ebs)
-    if seen.luks and is_this and not substituted:
+    if seen.luks and is_this_volume and not substituted:
         return _plan_existing_luks_volume(volume, seen, seen.luks)
     return _plan_new_disk(volume, seen, confirmed)
 
 
-def _has_pinned_key(uuid: str, seen: ObservedDisk) -> bool | None:
+def _has_pinned_key(uuid: str, disk: ObservedDisk) -> bool | None:
     """Return whether the volume is open with its pinned key; None if it is closed or untested."""
-    return ((seen.mapping or _CLOSED).has_key_of or {}).get(uuid)
+    return ((disk.mapping or _CLOSED).has_key_of or {}).get(uuid)
 
 
 def is_open_with_other_key(uuid: str, seen: ObservedDisk) -> bool:
@@ -557,60 +428,60 @@ def has_volume_in_use(volume: DesiredVolume, seen: ObservedDisk) -> bool:
 
 
 def _find_first_refusal(
-    volume: DesiredVolume, seen: ObservedDisk, reasons: Reasons
+    volume: DesiredVolume, disk: ObservedDisk, reasons: Reasons
 ) -> VolumeRefusal | None:
     for applies, reason, detail in reasons:
         if applies:
-            return VolumeRefusal(reason, volume, detail, seen.serial)
+            return VolumeRefusal(reason, volume, detail, disk.serial)
     return None
 
 
-def _list_device_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
+def _list_device_problems(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each way a device can be unusable: unreadable,
     absent, ambiguous, read-only, or of the wrong kind or size.
     """
-    settings, gib = volume.settings, seen.size / GIB
+    settings, gib = volume.settings, disk.size / GIB
     kind, smallest = settings.filesystem, SMALLEST[settings.filesystem]
     # By its EBS volume id, its open mapping or its UUID.
-    is_identified = not volume.is_luks or seen.mapping or has_volume_in_use(volume, seen)
+    is_identified = not volume.is_luks or disk.mapping or has_volume_in_use(volume, disk)
     return (
-        (seen.unknown, VolumeRefusalReason.UNREADABLE, "".join(seen.unknown[:1])),
-        (not seen.kernel, VolumeRefusalReason.ABSENT, ""),
+        (disk.unknown, VolumeRefusalReason.UNREADABLE, "".join(disk.unknown[:1])),
+        (not disk.kernel, VolumeRefusalReason.ABSENT, ""),
         (
-            seen.rivals and not is_identified,
+            disk.rivals and not is_identified,
             VolumeRefusalReason.SHARED_LINK,
-            ", ".join((seen.kernel, *seen.rivals)),
+            ", ".join((disk.kernel, *disk.rivals)),
         ),
-        (seen.kind not in KINDS, VolumeRefusalReason.WRONG_KIND, seen.kind or "unknown"),
+        (disk.kind not in KINDS, VolumeRefusalReason.WRONG_KIND, disk.kind or "unknown"),
         (
-            not settings.min_gib <= gib <= settings.max_gib and not has_volume_in_use(volume, seen),
+            not settings.min_gib <= gib <= settings.max_gib and not has_volume_in_use(volume, disk),
             VolumeRefusalReason.WRONG_SIZE,
             f"{gib:.3f} GiB",
         ),
         (
-            seen.size < smallest,
+            disk.size < smallest,
             VolumeRefusalReason.TOO_SMALL,
             f"{kind}, which needs {smallest >> 20} MiB",
         ),
-        (seen.read_only, VolumeRefusalReason.READ_ONLY, ""),
+        (disk.read_only, VolumeRefusalReason.READ_ONLY, ""),
     )
 
 
-def _list_mount_point_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
+def _list_mount_point_problems(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each way a mount point or device-mapper name
     can be unusable or taken.
     """
-    point, opened = seen.mount_point, seen.mapping or _CLOSED
-    is_ours = volume.is_luks and opened.has_luks_uuid(volume.uuid) and opened.on == (seen.kernel,)
+    point, opened = disk.mount_point, disk.mapping or _CLOSED
+    is_ours = volume.is_luks and opened.has_luks_uuid(volume.uuid) and opened.on == (disk.kernel,)
     on = ", ".join(opened.on) or "a device that no longer exists"
-    source = seen.kernel if not volume.is_luks else seen.mapping and opened.kernel
+    source = disk.kernel if not volume.is_luks else disk.mapping and opened.kernel
     is_taken = point.state == "mounted" and point.source != source
     is_known = point.state in ("absent", "empty", "mounted")
     # While cryptsetup re-encrypts a volume, it puts devices of its own below the mapping.
-    is_reencrypting = opened.has_luks_uuid(volume.uuid) and seen.header.mandatory_requirements
+    is_reencrypting = opened.has_luks_uuid(volume.uuid) and disk.header.mandatory_requirements
     return (
         (is_reencrypting and not is_ours, VolumeRefusalReason.REENCRYPTING, ""),
-        (seen.mapping and not is_ours, VolumeRefusalReason.MAPPING_ELSEWHERE, on),
+        (disk.mapping and not is_ours, VolumeRefusalReason.MAPPING_ELSEWHERE, on),
         (point.conflict, VolumeRefusalReason.CONFLICT, ", ".join(point.conflict)),
         (point.state in ("link", "file"), VolumeRefusalReason.MOUNT_NOT_A_FOLDER, ""),
         (point.state == "full", VolumeRefusalReason.MOUNT_NOT_EMPTY, ""),
@@ -620,66 +491,97 @@ def _list_mount_point_problems(volume: DesiredVolume, seen: ObservedDisk) -> Rea
 
 
 def _plan_existing_luks_volume(
-    volume: DesiredVolume, seen: ObservedDisk, luks: LuksSummary
+    volume: DesiredVolume, disk: ObservedDisk, luks: LuksSummary
 ) -> list[VolumeStep] | VolumeRefusal:
-    opened, mounted = seen.mapping or _CLOSED, seen.mount_point.state == "mounted"
-    new = luks.label == make_unfinished_volume_label(volume.name)
-    is_first = seen.blkid == 0 and seen.type == "crypto_LUKS" and not seen.partition_table
-    overwritten_by = seen.partition_table or seen.type or ", ".join(seen.signatures)
-    foreign_holders = [*opened.holders, *(name for name in seen.holders if name != opened.kernel)]
-    # The first copy is written first, so the second may be long out of date.
-    is_old = new and luks.torn == "first"
-    reasons: Reasons = (
-        (luks.damaged, VolumeRefusalReason.DAMAGED_HEADER, luks.damaged),
-        (
-            not is_first,
-            VolumeRefusalReason.DAMAGED_HEADER,
-            f"the first copy is gone, overwritten by {overwritten_by}",
-        ),
-        (is_old, VolumeRefusalReason.DAMAGED_HEADER, "the first copy is damaged"),
-        (foreign_holders, VolumeRefusalReason.HELD, ", ".join(foreign_holders)),
-        _detect_mounted_elsewhere(volume, opened.mounted),
-        (seen.mounted, VolumeRefusalReason.MOUNTED, ", ".join(seen.mounted)),
-    )
-    if refusal := _find_first_refusal(volume, seen, reasons):
+    """Return the steps for a disk that has this volume's LUKS header, or a refusal."""
+    problems = (*_list_header_problems(volume, disk, luks), *_list_other_users(volume, disk))
+    if refusal := _find_first_refusal(volume, disk, problems):
         return refusal
-    if new and not mounted:
-        # Formatting was interrupted before the first mount. The key may never have been stored.
-        setup_steps = _plan_format_and_mount_steps(VolumeStepReason.INTERRUPTED)
-        if seen.mapping:
-            return [VolumeStep(VolumeAction.CLOSE, VolumeStepReason.INTERRUPTED), *setup_steps]
-        return _find_first_refusal(volume, seen, _list_disk_in_use_problems(seen)) or setup_steps
-    key = luks.keys.machine_key_token
-    if key is None:
-        problem = next(iter(luks.keys.damaged.values()), "") or (
-            "its LUKS token names a keyslot that is gone"
-            if any(not token.staged for token in luks.keys.tokens)
-            else "it has no LUKS token of type strongbox"
-        )
-        return VolumeRefusal(VolumeRefusalReason.KEY_UNKNOWN, volume, problem)
-    repair = [VolumeStep(VolumeAction.REPAIR, VolumeStepReason.TORN)] if luks.torn else []
-    if not seen.mapping:
-        opening = [
-            VolumeStep(VolumeAction.OPEN, VolumeStepReason.CLOSED, key),
-            VolumeStep(VolumeAction.MOUNT, VolumeStepReason.CLOSED),
-        ]
-        return [*repair, *opening]
-    # Only a manual mount happens before the final label, and the volume may then hold data.
-    finish_steps = [VolumeStep(VolumeAction.FINISH, VolumeStepReason.MOUNTED)] if new else []
-    is_other = opened.filesystem != volume.settings.filesystem
-    reasons = (
-        (not opened.filesystem, VolumeRefusalReason.NO_FILESYSTEM, ""),
-        (is_other, VolumeRefusalReason.OTHER_FILESYSTEM, opened.filesystem),
+
+    is_unfinished = luks.label == make_unfinished_volume_label(volume.name)
+    if is_unfinished and disk.mount_point.state != "mounted":
+        return _plan_interrupted_format(volume, disk)
+
+    token = luks.keys.machine_key_token
+    if token is None:
+        return VolumeRefusal(VolumeRefusalReason.KEY_UNKNOWN, volume, _explain_missing_key(luks))
+
+    steps = []
+    if luks.torn:
+        steps.append(VolumeStep(VolumeAction.REPAIR, VolumeStepReason.TORN))
+    if not disk.mapping:
+        steps.append(VolumeStep(VolumeAction.OPEN, VolumeStepReason.CLOSED, token))
+        steps.append(VolumeStep(VolumeAction.MOUNT, VolumeStepReason.CLOSED))
+        return steps
+
+    # The volume is open already.
+    if refusal := _find_first_refusal(
+        volume, disk, _list_filesystem_problems(volume, disk.mapping)
+    ):
+        return refusal
+    checked_uuids = disk.mapping.has_key_of
+    if checked_uuids is not None and volume.uuid not in checked_uuids:
+        steps.append(VolumeStep(VolumeAction.AUTHENTICATE, VolumeStepReason.UNCHECKED, token))
+    if is_unfinished:
+        # Only a manual mount happens before the final label, and the volume may then hold data.
+        steps.append(VolumeStep(VolumeAction.FINISH, VolumeStepReason.MOUNTED))
+    return [*steps, *_plan_mount_steps(volume, disk)]
+
+
+def _plan_interrupted_format(
+    volume: DesiredVolume, disk: ObservedDisk
+) -> list[VolumeStep] | VolumeRefusal:
+    """Format a volume again that was never mounted, as its key may never have been stored."""
+    steps = _plan_format_and_mount_steps(VolumeStepReason.INTERRUPTED)
+    if disk.mapping:
+        return [VolumeStep(VolumeAction.CLOSE, VolumeStepReason.INTERRUPTED), *steps]
+    return _find_first_refusal(volume, disk, _list_disk_in_use_problems(disk)) or steps
+
+
+def _list_header_problems(volume: DesiredVolume, disk: ObservedDisk, luks: LuksSummary) -> Reasons:
+    """Return a (condition, reason, detail) entry for each way a LUKS header can be damaged."""
+    has_first_copy = disk.blkid == 0 and disk.type == "crypto_LUKS" and not disk.partition_table
+    overwritten_by = disk.partition_table or disk.type or ", ".join(disk.signatures)
+    # The first copy is written first, so the label in the second may be long out of date.
+    is_unfinished = luks.label == make_unfinished_volume_label(volume.name)
+    is_label_doubtful = is_unfinished and luks.torn == "first"
+    reason = VolumeRefusalReason.DAMAGED_HEADER
+    return (
+        (luks.damaged, reason, luks.damaged),
+        (not has_first_copy, reason, f"the first copy is gone, overwritten by {overwritten_by}"),
+        (is_label_doubtful, reason, "the first copy is damaged"),
     )
-    authenticate = []
-    if opened.has_key_of is not None and volume.uuid not in opened.has_key_of:
-        authenticate = [VolumeStep(VolumeAction.AUTHENTICATE, VolumeStepReason.UNCHECKED, key)]
-    return _find_first_refusal(volume, seen, reasons) or [
-        *repair,
-        *authenticate,
-        *finish_steps,
-        *_plan_mount_steps(volume, seen),
-    ]
+
+
+def _list_other_users(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
+    """Return a (condition, reason, detail) entry for each use of a LUKS volume other than its own
+    mapping and mount.
+    """
+    opened = disk.mapping or _CLOSED
+    holders = [*opened.holders, *(name for name in disk.holders if name != opened.kernel)]
+    return (
+        (holders, VolumeRefusalReason.HELD, ", ".join(holders)),
+        _detect_mounted_elsewhere(volume, opened.mounted),
+        (disk.mounted, VolumeRefusalReason.MOUNTED, ", ".join(disk.mounted)),
+    )
+
+
+def _list_filesystem_problems(volume: DesiredVolume, opened: OpenMapping) -> Reasons:
+    is_other_kind = opened.filesystem != volume.settings.filesystem
+    return (
+        (not opened.filesystem, VolumeRefusalReason.NO_FILESYSTEM, ""),
+        (is_other_kind, VolumeRefusalReason.OTHER_FILESYSTEM, opened.filesystem),
+    )
+
+
+def _explain_missing_key(luks: LuksSummary) -> str:
+    """Return why a header has no usable token for the machine key."""
+    first_damage = next(iter(luks.keys.damaged.values()), "")
+    if first_damage:
+        return first_damage
+    if any(not token.staged for token in luks.keys.tokens):
+        return "its LUKS token names a keyslot that is gone"
+    return "it has no LUKS token of type strongbox"
 
 
 def _detect_mounted_elsewhere(
@@ -689,14 +591,14 @@ def _detect_mounted_elsewhere(
     return elsewhere, VolumeRefusalReason.MOUNTED_ELSEWHERE, elsewhere
 
 
-def _plan_mount_steps(volume: DesiredVolume, seen: ObservedDisk) -> list[VolumeStep]:
-    is_new = volume.uuid in seen.never_mounted
-    if seen.mount_point.state != "mounted":
+def _plan_mount_steps(volume: DesiredVolume, disk: ObservedDisk) -> list[VolumeStep]:
+    is_new = volume.uuid in disk.never_mounted
+    if disk.mount_point.state != "mounted":
         why = VolumeStepReason.INTERRUPTED if is_new else VolumeStepReason.UNMOUNTED
         return [VolumeStep(VolumeAction.MOUNT, why)]
     if is_new:  # this step removes the host's record
         return [VolumeStep(VolumeAction.REMOUNT, VolumeStepReason.UNRECORDED)]
-    if not seen.mount_point.options >= MOUNT_OPTIONS:
+    if not disk.mount_point.options >= MOUNT_OPTIONS:
         return [VolumeStep(VolumeAction.REMOUNT, VolumeStepReason.OPTIONS)]
     return []
 
@@ -715,67 +617,104 @@ def _plan_format_and_mount_steps(why: VolumeStepReason) -> list[VolumeStep]:
 
 
 def _plan_new_disk(
-    volume: DesiredVolume, seen: ObservedDisk, confirmed: str
+    volume: DesiredVolume, disk: ObservedDisk, confirmed: str
 ) -> list[VolumeStep] | VolumeRefusal:
-    """Return the actions that set up a volume on a disk that may hold other data, or the reason to
+    """Return the actions that set up a volume on a disk that does not have it, or the reason to
     leave the disk untouched.
     """
-    header_gone = (seen.mapping, VolumeRefusalReason.HEADER_GONE, "")
-    if refusal := _find_first_refusal(
-        volume, seen, (header_gone, *_list_disk_in_use_problems(seen))
-    ):
+    header_gone = (disk.mapping, VolumeRefusalReason.HEADER_GONE, "")
+    uses = (header_gone, *_list_disk_in_use_problems(disk))
+    if refusal := _find_first_refusal(volume, disk, uses):
+        return refusal  # no confirmation overrides these
+    pin = Pin.from_json(disk.header.pins.get(volume.uuid, ""))
+    if refusal := _find_first_refusal(volume, disk, _list_existing_data_problems(volume, disk)):
+        return _plan_disk_with_data(refusal, pin, confirmed)
+    return _plan_empty_disk(volume, disk, pin, confirmed)
+
+
+def _plan_empty_disk(
+    volume: DesiredVolume, disk: ObservedDisk, pin: Pin, confirmed: str
+) -> list[VolumeStep] | VolumeRefusal:
+    """Format an empty disk. If it takes the place of a volume that was in use, the operator must
+    confirm that.
+    """
+    was_in_use = volume.is_luks and pin.list_entries(Purpose.RECOVERY)
+    if was_in_use:
+        refusal = VolumeRefusal(
+            VolumeRefusalReason.ZEROED, volume, serial=disk.serial, replaces=_get_short_key_id(pin)
+        )
+        if not _is_wipe_confirmed(refusal, pin, confirmed):
+            return refusal
+    why = VolumeStepReason.INTERRUPTED if disk.mark else VolumeStepReason.EMPTY
+    return _plan_format_and_mount_steps(why)
+
+
+def _plan_disk_with_data(
+    refusal: VolumeRefusal, pin: Pin, confirmed: str
+) -> list[VolumeStep] | VolumeRefusal:
+    """Wipe and format a disk that *refusal* protects, if the operator has confirmed that."""
+    if refusal.reason is VolumeRefusalReason.SUBSTITUTED:
+        refusal = replace(refusal, replaces=_get_short_key_id(pin))
+    if not _is_wipe_confirmed(refusal, pin, confirmed):
         return refusal
-    refusal = _find_first_refusal(volume, seen, _list_existing_data_problems(volume, seen))
-    why = VolumeStepReason.WIPE_CONFIRMED
-    pin = Pin.from_json(seen.header.pins.get(volume.uuid, ""))
-    if refusal is None:
-        why = VolumeStepReason.INTERRUPTED if seen.mark else VolumeStepReason.EMPTY
-        if not (volume.is_luks and pin.list_entries(Purpose.RECOVERY)):
-            return _plan_format_and_mount_steps(why)
-        refusal = VolumeRefusal(VolumeRefusalReason.ZEROED, volume, serial=seen.serial)
-    if refusal.reason in (VolumeRefusalReason.ZEROED, VolumeRefusalReason.SUBSTITUTED):
-        refusal = replace(refusal, replaces=pin.volume_key[:8])
-    given = split_wipe_confirmations(confirmed)
-    # The same confirmation finishes a replacement that was interrupted after the wipe.
-    if refusal.reason is VolumeRefusalReason.DATA_WITHOUT_SIGNATURE:
-        parts = [item.rpartition("@") for item in given]
-        given += [disk for disk, _, key in parts if pin.volume_key[:8] in ("", key)]
-    is_confirmed = refusal.confirmation and refusal.confirmation in given
-    return _plan_format_and_mount_steps(why) if is_confirmed else refusal
+    return _plan_format_and_mount_steps(VolumeStepReason.WIPE_CONFIRMED)
 
 
-def _list_disk_in_use_problems(seen: ObservedDisk) -> Reasons:
+def _is_wipe_confirmed(refusal: VolumeRefusal, pin: Pin, confirmed: str) -> bool:
+    """Return whether *confirmed*, the value of ``volumes_wipe_confirm``, overrides the refusal."""
+    if not refusal.confirmation:
+        return False
+    confirmations = split_wipe_confirmations(confirmed)
+    if refusal.confirmation in confirmations:
+        return True
+    if refusal.reason is not VolumeRefusalReason.DATA_WITHOUT_SIGNATURE:
+        return False
+    # HOST:SERIAL@KEY also finishes a replacement that was interrupted after the wipe.
+    pinned_key_id = _get_short_key_id(pin)
+    for confirmation in confirmations:
+        host_and_serial, _, key_id = confirmation.rpartition("@")
+        if host_and_serial == refusal.confirmation and pinned_key_id in ("", key_id):
+            return True
+    return False
+
+
+def _get_short_key_id(pin: Pin) -> str:
+    """Return the ``KEY`` of a confirmation, which identifies the pinned volume key."""
+    return pin.volume_key[:8]
+
+
+def _list_disk_in_use_problems(disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each sign that a disk is in use, including a
     line in fstab, crypttab or mdstat.
     """
     return (
-        (seen.mounted, VolumeRefusalReason.MOUNTED, ", ".join(seen.mounted)),
-        (seen.swap, VolumeRefusalReason.SWAP_IN_USE, ""),
-        (seen.holders, VolumeRefusalReason.HELD, ", ".join(seen.holders)),
-        (seen.listed, VolumeRefusalReason.LISTED, ", ".join(dict.fromkeys(seen.listed))),
-        (not seen.exclusive, VolumeRefusalReason.BUSY, ""),
+        (disk.mounted, VolumeRefusalReason.MOUNTED, ", ".join(disk.mounted)),
+        (disk.swap, VolumeRefusalReason.SWAP_IN_USE, ""),
+        (disk.holders, VolumeRefusalReason.HELD, ", ".join(disk.holders)),
+        (disk.listed, VolumeRefusalReason.LISTED, ", ".join(dict.fromkeys(disk.listed))),
+        (not disk.exclusive, VolumeRefusalReason.BUSY, ""),
     )
 
 
-def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> Reasons:
+def _list_existing_data_problems(volume: DesiredVolume, disk: ObservedDisk) -> Reasons:
     """Return a (condition, reason, detail) entry for each sign of existing data on a disk. Only for
     a blank disk is no condition true.
     """
-    device, luks, type_ = volume.settings.device, seen.luks or LuksSummary(""), seen.type
-    is_unread = type_ == "crypto_LUKS" and not seen.luks
+    device, luks, type_ = volume.settings.device, disk.luks or LuksSummary(""), disk.type
+    is_unread = type_ == "crypto_LUKS" and not disk.luks
     is_strongbox = luks.label.startswith("strongbox-") or luks.keys.tokens or luks.keys.damaged
-    table = seen.partition_table or ", ".join(seen.children)
-    has_backup_gpt = any(item.endswith(" gpt") for item in seen.signatures)
-    is_known = seen.blkid == BLKID_NOTHING and None not in (seen.head_zero, seen.tail_zero)
-    is_blank = seen.is_blank() or (volume.is_luks and seen.is_blank(but_for=volume.uuid))
+    table = disk.partition_table or ", ".join(disk.children)
+    has_backup_gpt = any(item.endswith(" gpt") for item in disk.signatures)
+    is_known = disk.blkid == BLKID_NOTHING and None not in (disk.head_zero, disk.tail_zero)
+    is_blank = disk.is_blank() or (volume.is_luks and disk.is_blank(but_for=volume.uuid))
     return (
         (is_unread, VolumeRefusalReason.UNREADABLE, f"the header of {device} could not be read"),
         # It may be this very volume: its header's content is lost or unreliable.
         (luks.damaged, VolumeRefusalReason.DAMAGED_HEADER, luks.damaged),
-        (is_substituted(seen, volume.uuid), VolumeRefusalReason.SUBSTITUTED, ""),
+        (is_substituted(disk, volume.uuid), VolumeRefusalReason.SUBSTITUTED, ""),
         (is_strongbox, VolumeRefusalReason.OTHER_CLUSTER, luks.uuid),
-        (seen.luks, VolumeRefusalReason.FOREIGN_LUKS, luks.uuid),
-        (seen.blkid == BLKID_AMBIVALENT, VolumeRefusalReason.AMBIVALENT, ""),
+        (disk.luks, VolumeRefusalReason.FOREIGN_LUKS, luks.uuid),
+        (disk.blkid == BLKID_AMBIVALENT, VolumeRefusalReason.AMBIVALENT, ""),
         (table, VolumeRefusalReason.PARTITION_TABLE, table),
         (type_ == "swap", VolumeRefusalReason.SWAP, ""),
         (type_ == "LVM2_member", VolumeRefusalReason.LVM, ""),
@@ -783,43 +722,49 @@ def _list_existing_data_problems(volume: DesiredVolume, seen: ObservedDisk) -> R
         (type_.endswith("_member"), VolumeRefusalReason.SIGNATURE, type_),
         (type_, VolumeRefusalReason.FILESYSTEM, type_),
         (has_backup_gpt, VolumeRefusalReason.BACKUP_GPT, ""),
-        (seen.signatures, VolumeRefusalReason.SIGNATURE, ", ".join(seen.signatures)),
+        (disk.signatures, VolumeRefusalReason.SIGNATURE, ", ".join(disk.signatures)),
         (not is_known, VolumeRefusalReason.UNREADABLE, f"what is on {device} could not be read"),
         (not is_blank, VolumeRefusalReason.DATA_WITHOUT_SIGNATURE, ""),
     )
 
 
 def _plan_ebs_volume(
-    volume: DesiredVolume, seen: ObservedDisk, verified_ebs: frozenset[str]
+    volume: DesiredVolume, disk: ObservedDisk, verified_ebs: frozenset[str]
 ) -> list[VolumeStep] | VolumeRefusal:
-    disk, kind = volume.settings.ebs_volume, volume.settings.filesystem
-    is_other = seen.serial != disk.replace("-", "")
+    """Return the steps for a volume that EBS encrypts, and that has no LUKS, or a refusal."""
+    volume_id = volume.settings.ebs_volume
+    is_other_disk = disk.serial != volume_id.replace("-", "")
     reasons: Reasons = (
-        (is_other, VolumeRefusalReason.EBS_OTHER_DISK, seen.serial or "none"),
-        (disk not in verified_ebs, VolumeRefusalReason.EBS_UNVERIFIED, disk),
+        (is_other_disk, VolumeRefusalReason.EBS_OTHER_DISK, disk.serial or "none"),
+        (volume_id not in verified_ebs, VolumeRefusalReason.EBS_UNVERIFIED, volume_id),
     )
-    if seen.unfinished_filesystem == volume.uuid:
-        reasons = (*reasons, *_list_disk_in_use_problems(seen))
-        return _find_first_refusal(volume, seen, reasons) or [
-            VolumeStep(VolumeAction.MAKE_FILESYSTEM, VolumeStepReason.INTERRUPTED),
-            VolumeStep(VolumeAction.MOUNT, VolumeStepReason.NEW),
-        ]
-    if seen.uuid == volume.uuid and seen.blkid == 0 and not seen.partition_table:
+    if refusal := _find_first_refusal(volume, disk, reasons):
+        return refusal
+
+    if disk.unfinished_filesystem == volume.uuid:
+        refusal = _find_first_refusal(volume, disk, _list_disk_in_use_problems(disk))
+        return refusal or _plan_mkfs_and_mount_steps(VolumeStepReason.INTERRUPTED)
+
+    has_filesystem = disk.uuid == volume.uuid and disk.blkid == 0 and not disk.partition_table
+    if has_filesystem:
+        is_other_kind = disk.type != volume.settings.filesystem
         reasons = (
-            *reasons,
-            (seen.type != kind, VolumeRefusalReason.OTHER_FILESYSTEM, seen.type),
-            (seen.holders, VolumeRefusalReason.HELD, ", ".join(seen.holders)),
-            _detect_mounted_elsewhere(volume, seen.mounted),
+            (is_other_kind, VolumeRefusalReason.OTHER_FILESYSTEM, disk.type),
+            (disk.holders, VolumeRefusalReason.HELD, ", ".join(disk.holders)),
+            _detect_mounted_elsewhere(volume, disk.mounted),
         )
-        return _find_first_refusal(volume, seen, reasons) or _plan_mount_steps(volume, seen)
+        return _find_first_refusal(volume, disk, reasons) or _plan_mount_steps(volume, disk)
+
     # Never wipe an EBS volume: without a LUKS header, nothing would mark an interrupted wipe.
-    result = _find_first_refusal(volume, seen, reasons) or _plan_new_disk(
-        volume, seen, confirmed=""
-    )
+    result = _plan_new_disk(volume, disk, confirmed="")
     if isinstance(result, VolumeRefusal):
         return result
+    return _plan_mkfs_and_mount_steps(result[0].why)
+
+
+def _plan_mkfs_and_mount_steps(why: VolumeStepReason) -> list[VolumeStep]:
     return [
-        VolumeStep(VolumeAction.MAKE_FILESYSTEM, result[0].why),
+        VolumeStep(VolumeAction.MAKE_FILESYSTEM, why),
         VolumeStep(VolumeAction.MOUNT, VolumeStepReason.NEW),
     ]
 
@@ -841,15 +786,19 @@ def describe_volume_steps(
     """Return a line for each step. The first names the disk, as does one that formats it, and no
     reason is given twice.
     """
-    disk = volume.settings.device
-    if seen.kernel:
-        disk += f" ({seen.kernel}, {seen.size / GIB:.1f} GiB"
-        disk += f", serial {seen.serial})" if seen.serial else ")"
+    device = _describe_device(volume, seen)
     lines = []
-    for at, step in enumerate(steps):
-        where = f" on {disk}" if not at or step.action is VolumeAction.FORMAT else ""
-        is_explained = any(it.why is step.why for it in steps[:at]) and not step.destroys_data
-        lines.append(
-            f"volume {volume.name!r}{where}: {step.action.value if is_explained else step}"
-        )
+    for index, step in enumerate(steps):
+        names_device = index == 0 or step.action is VolumeAction.FORMAT
+        where = f" on {device}" if names_device else ""
+        is_explained = any(earlier.why is step.why for earlier in steps[:index])
+        text = step.action.value if is_explained and not step.destroys_data else str(step)
+        lines.append(f"volume {volume.name!r}{where}: {text}")
     return lines
+
+
+def _describe_device(volume: DesiredVolume, disk: ObservedDisk) -> str:
+    if not disk.kernel:
+        return volume.settings.device
+    serial = f", serial {disk.serial}" if disk.serial else ""
+    return f"{volume.settings.device} ({disk.kernel}, {disk.size / GIB:.1f} GiB{serial})"

@@ -214,6 +214,15 @@ class ObservedVolumes:
         return self.volumes.get(volume, ObservedDisk(unknown=("it was not inspected",)))
 
 
+def _list_swap_devices() -> list[str]:
+    return [str(Path(line.split()[0]).resolve()) for line in read_file_lines("/proc/swaps")]
+
+
+def _collect(groups: Iterable[Iterable[str]]) -> tuple[str, ...]:
+    """Return the names of all groups, in order."""
+    return tuple(name for group in groups for name in group)
+
+
 class Disk:
     """A block device on this host, with methods to inspect, read and change it.
 
@@ -254,37 +263,38 @@ class Disk:
         """
         if not self.exists:
             return ObservedDisk()
+        observed = self._inspect_users_and_signatures()
+        observed = self._add_setup_records(observed)
+        if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
+            return replace(observed, luks=self._read_luks_summary())
+        has_signature = observed.blkid != BLKID_NOTHING or observed.signatures
+        if not has_signature and observed.size >= 2 * LUKS_DATA_OFFSET:
+            return self._sample_for_zeros(observed, samples)
+        return observed
+
+    def _inspect_users_and_signatures(self) -> ObservedDisk:
+        """Return what the device is, what uses it or its partitions, and its signatures."""
         children = tuple(sorted(item.parent.name for item in self.at.glob("*/partition")))
-        with_partitions = [self, *(Disk(f"/dev/{name}") for name in children)]
-        swaps = [str(Path(line.split()[0]).resolve()) for line in read_file_lines("/proc/swaps")]
-        holders = tuple(
-            name for disk in with_partitions for name in disk.list_stacked_devices("holders")
-        )
+        devices = [self, *(Disk(f"/dev/{name}") for name in children)]
+        swaps = _list_swap_devices()
+        holders = _collect(disk.list_stacked_devices("holders") for disk in devices)
         read_only = bool(int((self.at / "ro").read_text()))
         status, tags = self.run_blkid()
         # Some of the kernel's parsers find partitions in the random bytes of a LUKS header.
         if tags.get("TYPE") == "crypto_LUKS" and "PTTYPE" not in tags:
             children = ()
-        observed = ObservedDisk(
+        return ObservedDisk(
             kernel=self.kernel,
             kind=self._detect_device_kind(),
             size=self.size,
             read_only=read_only,
-            rotational=(
-                self.read_sysfs_value("queue/rotational")
-                or self.read_sysfs_value("../queue/rotational")
-            )
-            != "0",
+            rotational=self._is_rotational(),
             serial=self.serial_number,
             children=children,
             holders=holders,
-            mounted=tuple(path for disk in with_partitions for path in disk.list_mount_points()),
-            swap=any(disk.path in swaps for disk in with_partitions),
-            listed=tuple(
-                table
-                for disk in with_partitions
-                for table in disk.find_fstab_crypttab_md_references()
-            ),
+            mounted=_collect(disk.list_mount_points() for disk in devices),
+            swap=any(disk.path in swaps for disk in devices),
+            listed=_collect(disk.find_fstab_crypttab_md_references() for disk in devices),
             exclusive=not read_only and not holders and self.can_open_exclusively(),
             blkid=status,
             type=tags.get("TYPE", ""),
@@ -294,33 +304,33 @@ class Disk:
             header=self.read_luks_header((status, tags)),
             rivals=list_rival_devices(self.name, self.kernel, read_udev_records()),
         )
-        observed = self._add_setup_records(observed)
-        if "crypto_LUKS" in " ".join((observed.type, *observed.signatures)):
-            luks = parse_luks_summary(self.read(0, 2 * AREA))
-            return replace(
-                observed,
-                luks=parse_luks_summary(self.read(0, 2 * AREAS[-1])) if luks.damaged else luks,
-            )
-        if (
-            status == BLKID_NOTHING
-            and not observed.signatures
-            and observed.size >= 2 * LUKS_DATA_OFFSET
-        ):
-            return self._sample_for_zeros(observed, samples)
-        return observed
 
-    def _add_setup_records(self, seen: ObservedDisk) -> ObservedDisk:
-        """Return the observed state *seen* with what the host has recorded of this disk's setup."""
-        stages = read_setup_records(seen.serial)
+    def _is_rotational(self) -> bool:
+        value = self.read_sysfs_value("queue/rotational")
+        if not value:  # a partition has no queue of its own
+            value = self.read_sysfs_value("../queue/rotational")
+        return value != "0"
+
+    def _read_luks_summary(self) -> LuksSummary:
+        summary = parse_luks_summary(self.read(0, 2 * AREA))
+        if summary.damaged:  # or the header is larger than strongbox's
+            return parse_luks_summary(self.read(0, 2 * AREAS[-1]))
+        return summary
+
+    def _add_setup_records(self, observed: ObservedDisk) -> ObservedDisk:
+        """Return *observed* with what the host has recorded of this disk's setup."""
+        stages = read_setup_records(observed.serial)
         begun = next((uuid for uuid, stage in stages.items() if stage == MKFS_BEGUN), "")
         # mkfs.ext4 writes its signature last, and mkfs.xfs first.
-        is_unfinished = seen.has_no_signature or (
-            (seen.uuid, seen.signatures) == (begun, ("0x0 xfs",))
+        is_unfinished = observed.has_no_signature or (
+            (observed.uuid, observed.signatures) == (begun, ("0x0 xfs",))
             and self.read_exactly(_XFS_IN_PROGRESS, 1) != b"\0"
         )
         never_mounted = tuple(uuid for uuid, stage in stages.items() if stage != FORMAT_BEGUN)
         return replace(
-            seen, never_mounted=never_mounted, unfinished_filesystem=begun if is_unfinished else ""
+            observed,
+            never_mounted=never_mounted,
+            unfinished_filesystem=begun if is_unfinished else "",
         )
 
     def read_luks_header(self, probed: tuple[int, dict[str, str]] | None = None) -> LuksHeader:
@@ -390,9 +400,8 @@ class Disk:
             yield piece
             end = at + len(piece)
 
-    def _sample_for_zeros(self, seen: ObservedDisk, samples: int) -> ObservedDisk:
-        """Test whether the disk is blank, and return its observed state *seen* with the results
-        added.
+    def _sample_for_zeros(self, observed: ObservedDisk, samples: int) -> ObservedDisk:
+        """Test whether the disk is blank, and return *observed* with the results added.
 
         Reads the LUKS header area, evenly spaced blocks and the last 4 MiB. Also reads the marker
         that strongbox writes after the header area when it begins to format a disk.
@@ -406,15 +415,16 @@ class Disk:
         )
         mark = text.removeprefix(FORMAT_MARKER) if text.startswith(FORMAT_MARKER) else ""
         head_zero = is_zero((at, MIB) for at in range(0, LUKS_DATA_OFFSET, MIB))
-        if not text and not head_zero and seen.serial:
+        if not text and not head_zero and observed.serial:
             # On a striped device, luksFormat moves the data to the next full stripe, and zeroes
             # the marker with all else before it.
-            stages = read_setup_records(seen.serial)
+            stages = read_setup_records(observed.serial)
             mark = next((uuid for uuid, stage in stages.items() if stage == FORMAT_BEGUN), "")
         return replace(
-            seen,
+            observed,
             head_zero=head_zero,
-            tail_zero=bool(mark or not text) and is_zero(list_sampled_blocks(seen.size, samples)),
+            tail_zero=bool(mark or not text)
+            and is_zero(list_sampled_blocks(observed.size, samples)),
             mark=mark,
         )
 
@@ -562,9 +572,13 @@ class Disk:
         # In a file, as a pipe would end the command with SIGPIPE once this process is gone.
         with os.fdopen(os.memfd_create("stderr"), "r+b") as errors:
             result = subprocess.run(
-                command, input=given, stdout=subprocess.DEVNULL, stderr=errors, close_fds=False,
+                command,
+                input=given,
+                stdout=subprocess.DEVNULL,
+                stderr=errors,
+                close_fds=False,
                 check=False,
-            )  # fmt: skip
+            )
             errors.seek(0)
             text = " ".join(errors.read().decode(errors="replace").split())[-_MAX_ERROR:]
         self._last_error = text or f"exit status {result.returncode}"
@@ -703,7 +717,7 @@ def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
         for table, number, name in lookups
         if name in read_unmanaged_fstab_column(table, number)
     )
-    mounts_here = [
+    mounts_at_path = [
         (number, options) for number, _, mounted, options in read_mountinfo() if mounted == path
     ]
     if str(directory.resolve()) != path:
@@ -712,9 +726,9 @@ def inspect_mount_point(path: str, mapping: str = "") -> MountPoint:
         state = "absent"
     elif not directory.is_dir():
         state = "file"
-    elif mounts_here:
-        source = Path("/sys/dev/block", mounts_here[-1][0]).resolve().name
-        return MountPoint("mounted", source, frozenset(mounts_here[-1][1].split(",")), conflict)
+    elif mounts_at_path:
+        source = Path("/sys/dev/block", mounts_at_path[-1][0]).resolve().name
+        return MountPoint("mounted", source, frozenset(mounts_at_path[-1][1].split(",")), conflict)
     else:
         state = "full" if any(directory.iterdir()) else "empty"
     return MountPoint(state, conflict=conflict)
