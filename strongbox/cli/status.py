@@ -22,10 +22,10 @@ from strongbox.cli.common import (
     replace_inventory_placeholder,
 )
 from strongbox.cli.status_findings import (
-    FILES_DIFFER,
     ClusterStatus,
     Finding,
     HostStatus,
+    QuorumStatus,
     list_findings,
 )
 from strongbox.operator_io.text import abbreviate, count_with_noun, escape_unprintable
@@ -37,8 +37,14 @@ _MAX_CLIENTS_SHOWN = 10
 @click.command(cls=InventoryFirstCommand)
 @inventory_argument
 @json_option
-@click.option("--timeout", default=5, show_default=True, type=click.IntRange(1), metavar="SECONDS",
-              help="How long a host may take to accept a connection.")  # fmt: skip
+@click.option(
+    "--timeout",
+    default=5,
+    show_default=True,
+    type=click.IntRange(1),
+    metavar="SECONDS",
+    help="How long a host may take to accept a connection.",
+)
 @click.option("--fail-on-notes", is_flag=True, help="Exit with 2 also if there is a note.")
 def status(inventory: str, as_json: bool, timeout: int, fail_on_notes: bool = False) -> None:
     """Show the cluster's health, with a fix for each problem.
@@ -73,12 +79,20 @@ def status(inventory: str, as_json: bool, timeout: int, fail_on_notes: bool = Fa
         click.echo(json.dumps(build_status_json(observed, findings), indent=2))
     else:
         click.echo("\n".join(map(escape_unprintable, format_status(observed, findings))))
+    sys.exit(_choose_exit_code(observed, findings, fail_on_notes=fail_on_notes))
+
+
+def _choose_exit_code(
+    observed: ClusterStatus, findings: Sequence[Finding], *, fail_on_notes: bool
+) -> int:
     severities = {item.severity for item in findings}
     if observed.notes:
         severities.add("note")
     if not fail_on_notes:
         severities.discard("note")
-    sys.exit(EXIT_FINDINGS if severities - {"unknown"} else EXIT_UNKNOWN if severities else EXIT_OK)
+    if severities - {"unknown"}:
+        return EXIT_FINDINGS
+    return EXIT_UNKNOWN if severities else EXIT_OK
 
 
 def _find_next_expiry(observed: ClusterStatus) -> tuple[datetime.datetime, str] | None:
@@ -98,7 +112,7 @@ def build_status_json(observed: ClusterStatus, findings: Sequence[Finding]) -> d
     return {
         "cluster": observed.name,
         "at": observed.at.isoformat(timespec="seconds"),
-        "findings": [*map(asdict, findings)],
+        "findings": [*map(_finding_to_json, findings)],
         "notes": [*observed.notes],
         "has_one_broker": observed.has_one_broker,
         "hosts": [*map(asdict, observed.hosts)],
@@ -110,64 +124,67 @@ def build_status_json(observed: ClusterStatus, findings: Sequence[Finding]) -> d
     }
 
 
+def _finding_to_json(finding: Finding) -> dict[str, Any]:
+    document = asdict(finding)
+    del document["client_state"]
+    return document
+
+
 def format_status(observed: ClusterStatus, findings: Sequence[Finding]) -> Iterator[str]:
     """Yield the lines of the findings, of a table of hosts, and of the cluster's totals."""
-    if all(item.severity == "note" for item in findings):
-        has_drift = any(FILES_DIFFER in line for line in observed.notes) or any(
-            item.id in ("service.outdated", "certificate.outdated") for item in findings
-        )
-        yield f"{observed.name}: healthy{', but not as declared' if has_drift else ''}"
-    for item in _summarize_clients(findings):
-        hosts = f"{abbreviate(item.hosts)}: " if item.hosts else ""
-        yield f"{item.severity}: {hosts}{item.problem}"
-        if item.fix:
-            # Any other line break may come from a host, and is escaped.
-            first, *rest = item.fix.split("\n") if item.id == "host.identity" else [item.fix]
-            yield f"    fix: {first}"
-            yield from (f"         {line}" for line in rest)
-    if observed.has_one_broker and any(it.id == "service.outdated" for it in findings):
+    if all(finding.severity == "note" for finding in findings):
+        yield _format_healthy_headline(observed, findings)
+    for finding in _summarize_clients(findings):
+        yield from _format_finding(finding)
+    if observed.has_one_broker and any(finding.id == "service.outdated" for finding in findings):
         yield f"note: {NO_REDUNDANCY}"
     yield from (f"note: {line}" for line in observed.notes)
     yield ""
-    rows = [("host", "service", "state", "fullest disk"), *map(_format_host, observed.hosts)]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        yield "  ".join(map(str.ljust, row, widths)).rstrip()
+    yield from _format_host_table(observed.hosts)
     yield ""
-    for quorum in observed.quorums:
-        in_sync = f"{len(quorum.in_sync)} of {len(quorum.members)} in sync"
-        without = "no quorum" if quorum.is_known else "unknown"
-        yield f"{quorum.kind}: {in_sync if quorum.leader else without}"
-    if observed.partitions is None:
-        yield "Partitions: unknown"
-    else:
-        counts = (f"{len(items)} {state}" for state, items in observed.list_partitions().items())
-        yield f"Partitions: {len(observed.partitions)}; {', '.join(counts)}"
-    if expiry := _find_next_expiry(observed):
-        days = (expiry[0] - observed.at).days
-        when = f"in {count_with_noun(days, 'day')}" if days >= 0 else "expired"
-        is_partial = any(it.unreachable or it.unknown or it.locked_volumes for it in observed.hosts)
-        scope = " among the certificates that could be read" if is_partial else ""
-        yield f"Next expiry{scope}: {expiry[0]:%Y-%m-%d} ({when}), {expiry[1]}"
+    yield from map(_format_quorum, observed.quorums)
+    yield _format_partitions(observed)
+    yield from _format_next_expiry(observed)
+
+
+def _format_healthy_headline(observed: ClusterStatus, findings: Sequence[Finding]) -> str:
+    is_outdated = any(item.id in ("service.outdated", "certificate.outdated") for item in findings)
+    if is_outdated or observed.has_outdated_files:
+        return f"{observed.name}: healthy, but not as declared"
+    return f"{observed.name}: healthy"
 
 
 def _summarize_clients(findings: Sequence[Finding]) -> Iterator[Finding]:
     """Yield the findings, but of those that hundreds of clients may share only the first."""
+    totals = Counter((finding.id, finding.client_state) for finding in findings)
+    counts = Counter[tuple[str, str]]()
+    for finding in findings:
+        group = finding.id, finding.client_state
+        counts[group] += 1
+        if not finding.client_state or counts[group] <= _MAX_CLIENTS_SHOWN:
+            yield finding
+        elif counts[group] == totals[group]:
+            hidden = totals[group] - _MAX_CLIENTS_SHOWN
+            count = count_with_noun(hidden, f"more {finding.client_state} client certificate")
+            yield replace(finding, problem=f"and {count}, which --json lists", fix="")
 
-    def get_kind(item: Finding) -> tuple[str, bool] | None:
-        is_of_client = item.id == "certificate.in_use" or "strongbox clients renew" in item.fix
-        return (item.id, "expired" in item.problem) if is_of_client else None
 
-    totals, seen = Counter(map(get_kind, findings)), Counter[object]()
-    for item in findings:
-        seen[kind := get_kind(item)] += 1
-        if not kind or seen[kind] <= _MAX_CLIENTS_SHOWN:
-            yield item
-        elif seen[kind] == totals[kind]:
-            more = totals[kind] - _MAX_CLIENTS_SHOWN
-            state = "expired" if kind[1] else "outdated"
-            count = count_with_noun(more, f"more {state} client certificate")
-            yield replace(item, problem=f"and {count}, which --json lists", fix="")
+def _format_finding(finding: Finding) -> Iterator[str]:
+    hosts = f"{abbreviate(finding.hosts)}: " if finding.hosts else ""
+    yield f"{finding.severity}: {hosts}{finding.problem}"
+    if not finding.fix:
+        return
+    # Any other line break may come from a host, and is escaped.
+    first, *rest = finding.fix.split("\n") if finding.id == "host.identity" else [finding.fix]
+    yield f"    fix: {first}"
+    yield from (f"         {line}" for line in rest)
+
+
+def _format_host_table(hosts: Sequence[HostStatus]) -> Iterator[str]:
+    rows = [("host", "service", "state", "fullest disk"), *map(_format_host, hosts)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        yield "  ".join(map(str.ljust, row, widths)).rstrip()
 
 
 def _format_host(host: HostStatus) -> tuple[str, str, str, str]:
@@ -176,3 +193,30 @@ def _format_host(host: HostStatus) -> tuple[str, str, str, str]:
         state = "unreachable" if host.unreachable else "volume locked"
     fullest = max(((used, mount) for mount, used in host.disk_percent.items()), default=None)
     return host.name, host.unit, state, f"{fullest[0]}% {fullest[1]}" if fullest else ""
+
+
+def _format_quorum(quorum: QuorumStatus) -> str:
+    if quorum.leader:
+        return f"{quorum.kind}: {len(quorum.in_sync)} of {len(quorum.members)} in sync"
+    return f"{quorum.kind}: {'no quorum' if quorum.is_known else 'unknown'}"
+
+
+def _format_partitions(observed: ClusterStatus) -> str:
+    if observed.partitions is None:
+        return "Partitions: unknown"
+    counts = (f"{len(items)} {state}" for state, items in observed.list_partitions().items())
+    return f"Partitions: {len(observed.partitions)}; {', '.join(counts)}"
+
+
+def _format_next_expiry(observed: ClusterStatus) -> Iterator[str]:
+    expiry = _find_next_expiry(observed)
+    if not expiry:
+        return
+    expires_at, certificate = expiry
+    days = (expires_at - observed.at).days
+    when = f"in {count_with_noun(days, 'day')}" if days >= 0 else "expired"
+    is_partial = any(
+        host.unreachable or host.unknown or host.locked_volumes for host in observed.hosts
+    )
+    scope = " among the certificates that could be read" if is_partial else ""
+    yield f"Next expiry{scope}: {expires_at:%Y-%m-%d} ({when}), {certificate}"

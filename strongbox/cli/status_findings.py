@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from strongbox.operator_io._problem import Problem
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.kafka.restart_safety import (
     PartitionStatus,
@@ -16,9 +17,14 @@ from strongbox.roles.kafka.restart_safety import (
 )
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
-from strongbox.roles.tls.expiry_report import RECOVER, RENEW, SITE, CertificateStatus
+from strongbox.roles.tls.expiry_report import (
+    RECOVER,
+    RENEW,
+    SITE,
+    CertificateLocation,
+    CertificateStatus,
+)
 from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW
-from strongbox.roles.volumes.plan import FOR_A_NEW_HOST, IF_DATA_IS_LOST
 from strongbox.services.host.service_state import NEARLY_FULL
 from strongbox.wiring._membership import (
     Membership,
@@ -65,7 +71,9 @@ _PARTITION_FINDINGS: Mapping[str, FindingId] = {
 class HostStatus:
     """The state of one service and its host.
 
-    ``unreachable`` and ``unknown`` give the reason if the host was not read.
+    ``unreachable`` and ``unknown`` give the reason if the host was not read. The lines in
+    ``volume_problems``, ``key_problems`` and ``unenforced_revocations`` may be `Problem` objects,
+    whose fields decide the severity and the fix.
 
     :param service: ``running``, ``stopped``, ``restarting``, ``not responding``, ``not installed``,
         or ``idle`` for a controller that waits for a migration.
@@ -156,6 +164,7 @@ class ClusterStatus:
     :param awaits_chain: a new CA cannot issue before it has a chain to the company's root.
     :param awaits_siem: the ID of a new CA that the SIEM is not known to trust, and its file.
     :param standings: whether each host is a member of the cluster.
+    :param has_outdated_files: one of the notes is on files that differ from the declaration.
     """
 
     name: str
@@ -177,10 +186,11 @@ class ClusterStatus:
     awaits_siem: tuple[str, str] | None = None
     is_folder_outdated: bool = False
     standings: Sequence[Standing] = ()
+    has_outdated_files: bool = False
 
     def list_names(self, *classes: Membership) -> list[str]:
         """Return the inventory's hosts of these classes."""
-        return [it.name for it in select(self.standings, *classes)]
+        return [standing.name for standing in select(self.standings, *classes)]
 
     @property
     def has_one_broker(self) -> bool:
@@ -188,9 +198,7 @@ class ClusterStatus:
 
     def list_partitions(self) -> dict[str, list[PartitionStatus]]:
         """Return the unhealthy partitions, each under the worst state that it is in."""
-        states: dict[str, list[PartitionStatus]] = {
-            "offline": [], "below min.insync.replicas": [], "under-replicated": [],
-        }  # fmt: skip
+        states: dict[str, list[PartitionStatus]] = {state: [] for state in _PARTITION_FINDINGS}
         for item in self.partitions or ():
             if item.leader is None:
                 states["offline"].append(item)
@@ -206,6 +214,7 @@ class Finding:
 
     :param severity: ``critical``, ``warning``, ``unknown`` for what could not be read, or ``note``
         for routine work, which does not change the exit code.
+    :param client_state: set for a client's certificate, as many of these are printed as a count.
     """
 
     id: FindingId
@@ -213,6 +222,7 @@ class Finding:
     hosts: Sequence[str]
     problem: str
     fix: str = ""
+    client_state: Literal["", "outdated", "expired"] = ""
 
 
 def list_findings(status: ClusterStatus) -> list[Finding]:
@@ -228,11 +238,21 @@ def list_findings(status: ClusterStatus) -> list[Finding]:
     causes = _merge_hosts([*_find_host_faults(status), *_find_expired_certificates(status)])
     restarts = _RestartAdvice(status, {name for item in causes for name in item.hosts})
     causes += _merge_hosts([*_find_stopped_services(status, causes, restarts)])
-    has_lost_broker = any(it.has_replicas and not it.is_live for it in status.standings)
+    has_lost_broker = any(
+        standing.has_replicas and not standing.is_live for standing in status.standings
+    )
     is_explained = bool(causes or has_lost_broker or status.list_names(*_REVOKED))
-    effects = [*_find_cluster_faults(status, is_explained)]
-    pending = [*_find_client_certificate_faults(status, restarts), *_find_pending_work(status)]
-    pending += _find_unapplied_changes(status)
+    effects = [
+        *_find_quorum_faults(status, is_explained=is_explained),
+        *_find_partition_faults(status, is_explained=is_explained),
+    ]
+    pending = [
+        *_find_revocation_faults(status, restarts),
+        *_find_outdated_certificates_in_use(status),
+        *_find_pending_work(status),
+        *_find_due_certificates(status),
+        *_find_unapplied_changes(status),
+    ]
     findings = [*membership, *clocks, *causes, *effects, *_merge_hosts(pending)]
     return sorted(findings, key=lambda item: item.severity == "note")
 
@@ -256,8 +276,8 @@ def _omit_leaving_hosts(status: ClusterStatus) -> ClusterStatus:
     names = status.list_names(Membership.DRAINED, *_REVOKED)
     return replace(
         status,
-        hosts=[it for it in status.hosts if it.name not in names],
-        certificates=[it for it in status.certificates if it.host not in names],
+        hosts=[host for host in status.hosts if host.name not in names],
+        certificates=[item for item in status.certificates if item.host not in names],
         missed_renewal=[name for name in status.missed_renewal if name not in names],
     )
 
@@ -300,18 +320,18 @@ class _RestartAdvice:
         if host.service == "restarting":  # it serves nobody; one that does not respond still may
             return ""
         down = [
-            it
-            for it in self.status.hosts
-            if (it.service not in ("running", "idle") or it.name in self.faulty)
-            and (it.unit != "kafka-connect" or it.unit == host.unit)
+            server
+            for server in self.status.hosts
+            if (server.service not in ("running", "idle") or server.name in self.faulty)
+            and (server.unit != "kafka-connect" or server.unit == host.unit)
         ]
         if host.service == "running" and (risk := self._describe_other_faults(host, down)):
             return risk
-        peers = [it for it in down if it.unit == host.unit and it is not host]
+        peers = [server for server in down if server.unit == host.unit and server is not host]
         if host.unit == "kafka":
             return self._describe_partition_risk(host, peers)
-        for quorum in (it for it in self.status.quorums if it.unit == host.unit):
-            left = {*quorum.in_sync} - {it.name for it in (host, *peers)}
+        for quorum in (item for item in self.status.quorums if item.unit == host.unit):
+            left = {*quorum.in_sync} - {server.name for server in (host, *peers)}
             has_vote = host.name in (*quorum.in_sync, quorum.leader) or not quorum.is_known
             if has_vote and 2 * len(left) <= len(quorum.members):
                 return f"{quorum.kind} may have no majority without it"
@@ -320,11 +340,13 @@ class _RestartAdvice:
     def _describe_other_faults(self, host: HostStatus, down: Sequence[HostStatus]) -> str:
         """Return what must be repaired before a working server is stopped."""
         if down:
-            return f"there is another fault on {abbreviate(sorted({it.name for it in down}))}"
+            return (
+                f"there is another fault on {abbreviate(sorted({server.name for server in down}))}"
+            )
         if not all(quorum.leader for quorum in self.status.quorums):
             return "there is no quorum"
         lacks_key = any(
-            it.host == host.name and not it.certificate for it in self.status.certificates
+            item.host == host.name and not item.certificate for item in self.status.certificates
         )
         if lacks_key or host.has_faulty_store or host.missed_revocations:
             return "its keystores or its list of revoked certificates may keep it from starting"
@@ -332,26 +354,26 @@ class _RestartAdvice:
 
     def _describe_partition_risk(self, host: HostStatus, down: Sequence[HostStatus]) -> str:
         if self.status.partitions is None or host.broker_id is None:
-            brokers = (it for it in self.status.hosts if it.unit == "kafka")
-            may_serve = any(it.service == "running" or it.unknown for it in brokers)
+            brokers = (server for server in self.status.hosts if server.unit == "kafka")
+            may_serve = any(broker.service == "running" or broker.unknown for broker in brokers)
             return "the state of the partitions is unknown" if may_serve else ""
         # An ISR lists a broker for some seconds after it has failed.
         partitions = count_brokers_as_down(
-            (it for it in self.status.partitions if it.leader is not None),
-            [it.broker_id for it in down if it.broker_id is not None],
+            (partition for partition in self.status.partitions if partition.leader is not None),
+            [server.broker_id for server in down if server.broker_id is not None],
         )
         if blocking := find_blocking_partitions(partitions, host.broker_id, 1):
-            names = abbreviate([it.partition for it in blocking], 3)
+            names = abbreviate([item.partition for item in blocking], 3)
             return f"{names} would be below min.insync.replicas without it"
         return ""
 
 
 def _merge_hosts(findings: Sequence[Finding]) -> list[Finding]:
     """Join findings that differ only in their host, in the order of their first."""
-    hosts: dict[tuple[FindingId, str, str, str], list[str]] = {}
-    for item in findings:
-        hosts.setdefault((item.id, item.severity, item.problem, item.fix), []).extend(item.hosts)
-    return [Finding(*key[:2], [*dict.fromkeys(names)], *key[2:]) for key, names in hosts.items()]
+    hosts: dict[Finding, list[str]] = {}
+    for finding in findings:
+        hosts.setdefault(replace(finding, hosts=()), []).extend(finding.hosts)
+    return [replace(finding, hosts=[*dict.fromkeys(names)]) for finding, names in hosts.items()]
 
 
 def _without_dead_hosts(status: ClusterStatus, command: str) -> str:
@@ -391,7 +413,9 @@ def _advise_restore(status: ClusterStatus) -> str:
 
 
 def _join_dead_hosts(status: ClusterStatus) -> str:
-    return ",".join({it.name: None for it in status.hosts if it.unreachable or it.identity_fix})
+    return ",".join(
+        {host.name: None for host in status.hosts if host.unreachable or host.identity_fix}
+    )
 
 
 def _advise_growing(status: ClusterStatus, host: HostStatus, mount: str) -> str:
@@ -434,7 +458,7 @@ def _format_offset(ahead_s: int) -> str:
 def _has_no_replicas(status: ClusterStatus, host: HostStatus) -> bool:
     if host.broker_id is None or not status.partitions:
         return False
-    return not any(host.broker_id in it.replicas for it in status.partitions)
+    return not any(host.broker_id in partition.replicas for partition in status.partitions)
 
 
 def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
@@ -456,11 +480,11 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
     unlock = _without_dead_hosts(status, UNLOCK)
     restore = _advise_restore(status) if _may_be_restored(status) else ""
     for host in status.hosts:
-        for refusal in host.volume_problems:
-            problem, is_only_copy, _wipe = refusal.partition(IF_DATA_IS_LOST)
-            fix = f"if that data is lost for good, this shows how to go on: {unlock}"
-            fix = restore or (fix if is_only_copy else "")
-            yield Finding("volume.unusable", "critical", [host.name], problem, fix)
+        for refusal in map(Problem.of, host.volume_problems):
+            fix = restore
+            if not fix and refusal.advises_data_loss:
+                fix = f"if that data is lost for good, this shows how to go on: {unlock}"
+            yield Finding("volume.unusable", "critical", [host.name], refusal.summary, fix)
         if host.locked_volumes:
             problem = f"locked: volume {', '.join(host.locked_volumes)}"
             fix = f"{restore}; otherwise: {unlock}" if restore else unlock
@@ -475,10 +499,12 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
             yield Finding("certificate.outdated", "critical", [host.name], problem, fix)
 
 
+def _is_expired_on_server_or_ca(certificate: CertificateStatus) -> bool:
+    return certificate.has_expired and certificate.kind != CertificateLocation.IDENTITY
+
+
 def _find_expired_certificates(status: ClusterStatus) -> Iterator[Finding]:
-    expired = [
-        it for it in status.certificates if it.problem == "expired" and it.kind != "identity"
-    ]
+    expired = [*filter(_is_expired_on_server_or_ca, status.certificates)]
     hosts = {item.host for item in expired}
     # Renewal needs the other hosts to work. Recovery restarts everything.
     fix = _without_dead_hosts(status, RECOVER if len(hosts) > 1 or "" in hosts else RENEW)
@@ -493,57 +519,76 @@ def _find_stopped_services(
     status: ClusterStatus, causes: Sequence[Finding], restarts: _RestartAdvice
 ) -> Iterator[Finding]:
     """Yield the services that do not work, unless an earlier finding explains that."""
-    explained = {name for item in causes for name in item.hosts}
-    unlock = _without_dead_hosts(status, UNLOCK)
-    has_quorum = all(quorum.leader or not quorum.is_known for quorum in status.quorums)
-    voters = {(name, quorum.unit) for quorum in status.quorums for name in quorum.members}
-    is_quorum_explained = not has_quorum and any(
-        host.name in explained or host.service != "running"
-        for host in status.hosts
-        if (host.name, host.unit) in voters
-    )
-    for host in sorted(status.hosts, key=lambda host: (host.name, host.unit) not in voters):
+    explained = {name for finding in causes for name in finding.hosts}
+    voters = [host for host in status.hosts if _is_voter(status, host)]
+    others = [host for host in status.hosts if not _is_voter(status, host)]
+    is_quorum_lost = any(quorum.is_known and not quorum.leader for quorum in status.quorums)
+    has_failed_voter = any(host.name in explained or host.service != "running" for host in voters)
+    for host in (*voters, *others):
         if host.name in explained:
             continue
         if host.unknown:
             yield Finding("host.unknown", "unknown", [host.name], host.unknown, host.login_fix)
         elif host.service == "not installed":
-            problem = f"{host.unit} is not installed"
-            fix = _advise_site(status, needs_all_hosts=True)
-            # Mounted volumes show that the restore's first step has run. Plain folders do not.
-            if _may_be_restored(status) and not host.volume_mounts:
-                fix = f"{_advise_restore(status)}; otherwise, or if that has run: {fix}"
-            yield Finding("service.absent", "critical", [host.name], problem, fix)
+            yield _describe_absent_service(status, host)
         elif host.service == "stopped":
-            problem = f"{host.unit} is stopped"
-            yield Finding("service.stopped", "critical", [host.name], problem, unlock)
-        # Without a quorum, brokers can neither start nor respond.
-        elif host.service in ("restarting", "not responding") and (
-            (host.name, host.unit) in voters or not is_quorum_explained
-        ):
-            problem = f"{host.unit} is {host.service}"
-            fix = (
-                f"see on the host when it started: sudo journalctl -u {host.unit} -n 50; a start "
-                "can take minutes, and errors are in the service's own log folder; if its log has "
-                f"stopped, it hangs: {restarts.advise(host)}"
+            fix = _without_dead_hosts(status, UNLOCK)
+            yield Finding(
+                "service.stopped", "critical", [host.name], f"{host.unit} is stopped", fix
             )
-            if host.pending_change:
-                fix += f"; or, if its pending change is the repair: {_advise_site(status)}"
-            yield Finding("service.failing", "critical", [host.name], problem, fix)
+        elif host.service in ("restarting", "not responding"):
+            # Without a quorum, brokers can neither start nor respond.
+            waits_for_quorum = is_quorum_lost and has_failed_voter and not _is_voter(status, host)
+            if not waits_for_quorum:
+                yield _describe_failing_service(status, host, restarts)
 
 
-def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[Finding]:
+def _is_voter(status: ClusterStatus, host: HostStatus) -> bool:
+    return any(host.unit == item.unit and host.name in item.members for item in status.quorums)
+
+
+def _describe_absent_service(status: ClusterStatus, host: HostStatus) -> Finding:
+    fix = _advise_site(status, needs_all_hosts=True)
+    # Mounted volumes show that the restore's first step has run. Plain folders do not.
+    if _may_be_restored(status) and not host.volume_mounts:
+        fix = f"{_advise_restore(status)}; otherwise, or if that has run: {fix}"
+    return Finding("service.absent", "critical", [host.name], f"{host.unit} is not installed", fix)
+
+
+def _describe_failing_service(
+    status: ClusterStatus, host: HostStatus, restarts: _RestartAdvice
+) -> Finding:
+    fix = (
+        f"see on the host when it started: sudo journalctl -u {host.unit} -n 50; a start can take "
+        "minutes, and errors are in the service's own log folder; if its log has stopped, it "
+        f"hangs: {restarts.advise(host)}"
+    )
+    if host.pending_change:
+        fix += f"; or, if its pending change is the repair: {_advise_site(status)}"
+    problem = f"{host.unit} is {host.service}"
+    return Finding("service.failing", "critical", [host.name], problem, fix)
+
+
+def _find_quorum_faults(status: ClusterStatus, *, is_explained: bool) -> Iterator[Finding]:
+    """:param is_explained: an earlier finding is the cause, and has the fix."""
     unread = {host.name for host in status.hosts if host.unknown}
-    for quorum in (item for item in status.quorums if item.is_known):
+    for quorum in status.quorums:
+        if not quorum.is_known:
+            continue
         fix = "" if is_explained else "check that these hosts reach each other, and their logs"
+        behind = [name for name in quorum.members if name not in {*quorum.in_sync, *unread}]
         if not quorum.leader:
             problem = f"{quorum.kind} has no quorum, so no partition can change its leader"
             yield Finding("quorum.lost", "critical", quorum.members, problem, fix)
-        elif behind := [name for name in quorum.members if name not in {*quorum.in_sync, *unread}]:
+        elif behind:
             problem = f"not in sync with the leader of {quorum.kind}"
-            if fix and quorum.leader in quorum.members:
+            if not is_explained and quorum.leader in quorum.members:
                 fix = f"check the network between there and {quorum.leader}, and the logs of both"
             yield Finding("quorum.degraded", "warning", behind, problem, fix)
+
+
+def _find_partition_faults(status: ClusterStatus, *, is_explained: bool) -> Iterator[Finding]:
+    """:param is_explained: an earlier finding is the cause, and has the fix."""
     if status.partitions is None:
         if not is_explained and all(quorum.leader for quorum in status.quorums):
             problem = f"no broker reported the partitions: {status.partitions_problem}"
@@ -551,39 +596,44 @@ def _find_cluster_faults(status: ClusterStatus, is_explained: bool) -> Iterator[
             yield Finding("partitions.unknown", "unknown", [], problem, fix)
         return
     for state, partitions in status.list_partitions().items():
-        if partitions:
-            count = count_with_noun(len(partitions), "partition")
-            brokers = abbreviate(_list_lagging_brokers(status, partitions))
-            problem = f"{count} {state}: {abbreviate(partitions, 3)}; replicas missing on {brokers}"
-            fix = (
-                f"wait if replicas are catching up; otherwise check the network between {brokers} "
-                "and the other servers, and read the brokers' logs"
-            )
-            fix = "" if is_explained else fix
-            severity = "warning" if state == "under-replicated" else "critical"
-            yield Finding(_PARTITION_FINDINGS[state], severity, [], problem, fix)
+        if not partitions:
+            continue
+        count = count_with_noun(len(partitions), "partition")
+        brokers = abbreviate(_list_lagging_brokers(status, partitions))
+        problem = f"{count} {state}: {abbreviate(partitions, 3)}; replicas missing on {brokers}"
+        fix = (
+            f"wait if replicas are catching up; otherwise check the network between {brokers} "
+            "and the other servers, and read the brokers' logs"
+        )
+        finding_id = _PARTITION_FINDINGS[state]
+        severity = "warning" if finding_id == "partitions.under-replicated" else "critical"
+        yield Finding(finding_id, severity, [], problem, "" if is_explained else fix)
 
 
 def _list_lagging_brokers(
     status: ClusterStatus, partitions: Sequence[PartitionStatus]
 ) -> list[str]:
     """Return the brokers whose replicas of these partitions are out of sync or offline."""
-    names = {it.broker_id: it.name for it in status.hosts if it.unit == "kafka"}
+    names = {host.broker_id: host.name for host in status.hosts if host.unit == "kafka"}
     # An offline partition's ISR may still list its last leader.
     ids = {
         replica
-        for it in partitions
-        for replica in it.replicas
-        if it.leader is None or replica not in it.isr
+        for partition in partitions
+        for replica in partition.replicas
+        if partition.leader is None or replica not in partition.isr
     }
-    return [names.get(it, f"broker {it}") for it in sorted(ids)]
+    return [names.get(broker_id, f"broker {broker_id}") for broker_id in sorted(ids)]
 
 
-def _find_client_certificate_faults(
-    status: ClusterStatus, restarts: _RestartAdvice
-) -> Iterator[Finding]:
-    unlock = _without_dead_hosts(status, UNLOCK)
-    serving = {it.name for it in status.hosts if it.service in ("running", "not responding")}
+def _find_revocation_faults(status: ClusterStatus, restarts: _RestartAdvice) -> Iterator[Finding]:
+    yield from _find_revoked_certificates_in_use(status)
+    yield from _find_missed_revocations(status)
+    yield from _find_unenforced_revocations(status, restarts)
+    for problem in status.revocation_problems:
+        yield Finding("revocation.source", "warning", [], problem)
+
+
+def _find_revoked_certificates_in_use(status: ClusterStatus) -> Iterator[Finding]:
     behind = {host.name for host in status.hosts if host.missed_revocations}
     for item in status.in_use:
         if item.is_revoked:
@@ -591,33 +641,52 @@ def _find_client_certificate_faults(
                 f"{item.name} still gets in with the revoked certificate {item.serial}: "
                 f"{item.activity}"
             )
-            fix = unlock if behind.intersection(item.hosts) else ""
+            fix = _without_dead_hosts(status, UNLOCK) if behind.intersection(item.hosts) else ""
             yield Finding("revocation.in_use", "critical", item.hosts, problem, fix)
+
+
+def _find_missed_revocations(status: ClusterStatus) -> Iterator[Finding]:
+    unlock = _without_dead_hosts(status, UNLOCK)
+    serving = {host.name for host in status.hosts if host.service in ("running", "not responding")}
     for host in status.hosts:
         # A host gets the list with its first installation, before any service starts.
-        for problem in host.missed_revocations if host.service != "not installed" else ():
-            severity = "critical" if host.name in serving else "warning"
-            problem = f"{problem}, so it may accept revoked certificates"
+        if host.service == "not installed":
+            continue
+        severity = "critical" if host.name in serving else "warning"
+        for line in host.missed_revocations:
+            problem = f"{line}, so it may accept revoked certificates"
             yield Finding("revocation.missed", severity, [host.name], problem, unlock)
-    for host in sorted(status.hosts, key=lambda it: it.role == "leader"):
-        for line in host.unenforced_revocations if host.service == "running" else ():
-            problem, fix = line, ""
-            if "deploys/" not in line:
-                problem = line.partition(": ")[0]
+
+
+def _find_unenforced_revocations(
+    status: ClusterStatus, restarts: _RestartAdvice
+) -> Iterator[Finding]:
+    for host in sorted(status.hosts, key=lambda host: host.role == "leader"):
+        if host.service != "running":
+            continue
+        for problem in map(Problem.of, host.unenforced_revocations):
+            fix = ""
+            if not problem.names_its_fix:
                 fix = (
                     "a busy host can need minutes; if this remains, see its log on the host; "
                     f"{restarts.advise(host)}"
                 )
-            yield Finding("revocation.unenforced", "critical", [host.name], problem, fix)
-    for problem in status.revocation_problems:
-        yield Finding("revocation.source", "warning", [], problem)
+            yield Finding("revocation.unenforced", "critical", [host.name], problem.summary, fix)
+
+
+def _find_outdated_certificates_in_use(status: ClusterStatus) -> Iterator[Finding]:
     for item in status.in_use:
         if item.problem and not item.is_revoked:
             problem = (
                 f"{item.name} still uses the {item.problem} certificate {item.serial}: "
                 f"{item.activity}"
             )
-            yield Finding("certificate.in_use", "warning", [], problem, item.remedy)
+            finding = Finding("certificate.in_use", "warning", [], problem, item.remedy)
+            yield _mark_as_client(finding, has_expired=item.not_after < status.at)
+
+
+def _mark_as_client(finding: Finding, *, has_expired: bool) -> Finding:
+    return replace(finding, client_state="expired" if has_expired else "outdated")
 
 
 def _find_unfinished_key_changes(status: ClusterStatus, host: HostStatus) -> Iterator[Finding]:
@@ -669,42 +738,64 @@ def _find_pending_work(status: ClusterStatus) -> Iterator[Finding]:
         if host.has_old_keystores and host.service == "running" and not host.has_faulty_store:
             problem = "has not loaded its new certificates"
             yield Finding("rotation.unloaded", "warning", [host.name], problem, renew)
-        for problem in host.key_problems:
-            fix = "" if "deploys/" in problem else _advise_site(status)
-            severity = "note" if problem.endswith(FOR_A_NEW_HOST) else "warning"
-            yield Finding("volume.keys", severity, [host.name], problem, fix)
+        for key_problem in map(Problem.of, host.key_problems):
+            fix = "" if key_problem.names_its_fix else _advise_site(status)
+            severity = "note" if key_problem.can_wait else "warning"
+            yield Finding("volume.keys", severity, [host.name], str(key_problem), fix)
         yield from _find_unfinished_key_changes(status, host)
-        for problem in () if host.has_closed_volume else host.size_problems:
+        yield from _find_size_problems(status, host)
+
+
+def _find_size_problems(status: ClusterStatus, host: HostStatus) -> Iterator[Finding]:
+    if not host.has_closed_volume:
+        for problem in host.size_problems:
             yield Finding("volume.size", "warning", [host.name], problem)
-        for mount, percent in host.disk_percent.items():
-            if NEARLY_FULL <= percent < FULL:
-                fix = f"{_advise_growing(status, host, mount)}see {_FULL_DISK_PAGE}"
-                problem = f"{mount} is {percent}% full"
-                yield Finding("disk.low", "warning", [host.name], problem, fix)
+    for mount, percent in host.disk_percent.items():
+        if NEARLY_FULL <= percent < FULL:
+            fix = f"{_advise_growing(status, host, mount)}see {_FULL_DISK_PAGE}"
+            yield Finding("disk.low", "warning", [host.name], f"{mount} is {percent}% full", fix)
+
+
+def _find_due_certificates(status: ClusterStatus) -> Iterator[Finding]:
+    commands = {RENEW: _without_dead_hosts(status, RENEW), SITE: _advise_site(status)}
     for item in status.certificates:
-        if item.problem and (item.problem != "expired" or item.kind == "identity"):
-            problem = f"certificate {item.name}: {item.problem}"
-            hosts = [item.host] if item.host else []
-            fix = {RENEW: renew, SITE: _advise_site(status)}.get(item.remedy, item.remedy)
-            yield Finding("certificate.due", "warning", hosts, problem, fix)
+        if not item.problem or _is_expired_on_server_or_ca(item):
+            continue
+        problem = f"certificate {item.name}: {item.problem}"
+        hosts = [item.host] if item.host else []
+        fix = commands.get(item.remedy, item.remedy)
+        finding = Finding("certificate.due", "warning", hosts, problem, fix)
+        if item.kind == CertificateLocation.IDENTITY and not item.is_prometheus:
+            finding = _mark_as_client(finding, has_expired=item.has_expired)
+        yield finding
+
+
+def _find_outdated_stores(status: ClusterStatus, deploy: str) -> Iterator[Finding]:
+    """:param deploy: the command that writes the stores."""
+    for host in status.hosts:
+        severity = "warning" if host.has_faulty_store else "note"
+        for problem, first_step in host.outdated_stores:
+            if status.is_folder_outdated:
+                fix = _PULL
+            elif first_step:
+                fix = f"{first_step}: {deploy}"
+            else:
+                fix = deploy
+            yield Finding("certificate.outdated", severity, [host.name], problem, fix)
 
 
 def _find_unapplied_changes(status: ClusterStatus) -> Iterator[Finding]:
     """Yield what the folder has, and the hosts or Git do not have yet."""
     # In a migration or takeover, the hosts of one run are in different phases.
-    restarts = [] if status.unfinished else [it for it in status.hosts if it.pending_change]
+    restarts = [] if status.unfinished else [host for host in status.hosts if host.pending_change]
     # A restart is rarely safe while a host is down.
     site = _advise_site(status, needs_all_hosts=True)
     for host in restarts:
         yield Finding("service.outdated", "note", [host.name], host.pending_change, site)
     # deploys/site.py writes the stores too, and a rotation may refuse to run before it.
     deploy = site if restarts else _without_dead_hosts(status, RENEW)
-    for host in () if status.rotating_cas else status.hosts:
-        for problem, first in host.outdated_stores:
-            fix = f"{first}: {deploy}" if first else deploy
-            fix = _PULL if status.is_folder_outdated else fix
-            severity = "warning" if host.has_faulty_store else "note"
-            yield Finding("certificate.outdated", severity, [host.name], problem, fix)
+    if not status.rotating_cas:
+        yield from _find_outdated_stores(status, deploy)
     if status.certificates_problem:
         problem = (
             f"the keystores could not be compared with the folder: {status.certificates_problem}"

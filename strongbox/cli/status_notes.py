@@ -9,6 +9,7 @@ import datetime
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pyinfra.context import ctx_inventory
@@ -40,56 +41,80 @@ _LIMIT_S = 30
 _SERVER_SUBJECT = re.compile(r"CN=([^,]+),OU=(?:brokers|controllers),O=(.+)")
 
 
+@dataclass(frozen=True)
+class _FileComparison:
+    """By host, the paths that differ from the folder, or why the files were not compared."""
+
+    outdated: Mapping[str, Sequence[str]]
+    unknown: Mapping[str, Exception]
+
+    def format_notes(self) -> list[str]:
+        notes = []
+        if self.outdated:
+            names = abbreviate([*self.outdated])
+            paths = {path for of_host in self.outdated.values() for path in of_host}
+            notes.append(f"{names}: {FILES_DIFFER} ({abbreviate(sorted(paths), 3)}): {SITE}")
+        if self.unknown:
+            names = abbreviate([*self.unknown])
+            reason = next(iter(self.unknown.values()))
+            notes.append(f"{names}: files were not compared with the folder: {reason}")
+        return notes
+
+
 def find_outdated_files(
     hosts: HostConnections, contexts: Mapping[str, HostContext], states: Sequence[HostStatus]
 ) -> list[str]:
-    """Return a note on hosts whose files differ from the folder, although no restart is due.
+    """Return a note on hosts whose files differ from the folder, although no restart is due."""
+    return _compare_files(hosts, contexts, states).format_notes()
+
+
+def _compare_files(
+    hosts: HostConnections, contexts: Mapping[str, HostContext], states: Sequence[HostStatus]
+) -> _FileComparison:
+    """Compare the files of the hosts that have no finding which comes first.
 
     This is a call of its own, so that a file which cannot be read does not hide the host's state.
     """
     expected: dict[str, dict[str, str]] = {}
     unknown: dict[str, Exception] = {}
     for name in sorted(contexts.keys() - _list_unsettled(states)):
+        context = contexts[name]
         try:
-            if all(it.service_role_input.is_software_known for it in contexts[name].services):
+            if all(service.service_role_input.is_software_known for service in context.services):
                 with ctx_inventory.use(hosts.state.inventory):
-                    files = list_expected_files(contexts[name])
-                expected[name] = {it.path: it.sha256 for it in files}
+                    files = list_expected_files(context)
+                expected[name] = {file.path: file.sha256 for file in files}
         except UNAVAILABLE as error:
             unknown[name] = error
 
-    def compare(host: Any) -> list[str]:
-        digests = expected[host.name]
-        found = make_paths_probe([*digests]).arguments["asked"].within(_LIMIT_S).run_on(host)
-        return [
-            path
-            for path, state in found.items()
-            if path in digests
-            and state.sha256 != digests[path]
-            # The host's distribution is not known here, and only some have this file.
-            and (path, state.kind) != (NEEDRESTART, PathKind.ABSENT)
-        ]
+    replies = hosts.query_all(expected, lambda host: _list_changed_paths(host, expected[host.name]))
+    outdated = {}
+    for name, reply in replies.items():
+        if not isinstance(reply, list):
+            unknown[name] = reply
+        elif reply:
+            outdated[name] = reply
+    return _FileComparison(outdated, unknown)
 
-    replies = hosts.query_all(expected, compare)
-    outdated = {name: it for name, it in replies.items() if isinstance(it, list) and it}
-    unknown |= {name: it for name, it in replies.items() if not isinstance(it, list)}
-    notes = []
-    if outdated:
-        paths = abbreviate(sorted({path for it in outdated.values() for path in it}), 3)
-        names = abbreviate([*outdated])
-        notes.append(f"{names}: {FILES_DIFFER} ({paths}): {SITE}")
-    if unknown:
-        reason = next(iter(unknown.values()))
-        notes.append(f"{abbreviate([*unknown])}: files were not compared with the folder: {reason}")
-    return notes
+
+def _list_changed_paths(host: Any, digests: Mapping[str, str]) -> list[str]:
+    found = make_paths_probe([*digests]).arguments["asked"].within(_LIMIT_S).run_on(host)
+    return [
+        path
+        for path, state in found.items()
+        if path in digests
+        and state.sha256 != digests[path]
+        # The host's distribution is not known here, and only some have this file.
+        and (path, state.kind) != (NEEDRESTART, PathKind.ABSENT)
+    ]
 
 
 def _list_unsettled(states: Sequence[HostStatus]) -> set[str]:
     """Return the hosts that have a finding which comes first."""
     return {
-        it.name
-        for it in states
-        if it.service != "running" or it.has_closed_volume or it.pending_change
+        state.name
+        for state in states
+        if state.service != "running" or state.has_closed_volume or state.pending_change
     }
 
 
@@ -97,7 +122,7 @@ def find_unfinalised_upgrade(
     states: Sequence[HostStatus], services: Iterable[ServiceState]
 ) -> list[str]:
     """Return a note if ``metadata.version`` is behind, and all hosts run the declared release."""
-    views = (it.quorum for it in services if isinstance(it, ObservedController))
+    views = (state.quorum for state in services if isinstance(state, ObservedController))
     view = next(filter(None, views), None)
     if not view or _list_unsettled(states) or not (command := finalise_upgrade_command(view)):
         return []
@@ -132,7 +157,7 @@ def _find_unrevoked_hosts(
     cluster: Cluster, uses: Mapping[str, Collection[CertificateUse]], standings: Sequence[Standing]
 ) -> Iterator[str]:
     """Unlike ``verify``, also name what only may be a host that an earlier release has removed."""
-    suspects = {it.volumes_host for it in cluster.nodes.values()}
+    suspects = {node.volumes_host for node in cluster.nodes.values()}
     for use in (use for items in uses.values() for use in items):
         if (match := _SERVER_SUBJECT.fullmatch(use.subject)) and match[2] == cluster.name:
             suspects.add(match[1])
@@ -143,7 +168,7 @@ def _find_unrevoked_hosts(
         cluster,
         suspects,
         deploy=SITE if is_site_safe else "",
-        spared=[it.hostname for it in serving],
+        spared=[standing.hostname for standing in serving],
     )
 
 
@@ -171,8 +196,10 @@ def _find_untested_volumes(cluster: Cluster) -> Iterator[str]:
     volumes: dict[str, list[str]] = defaultdict(list)
     for name in cluster.nodes:
         keys = get_host_context(cluster, name).volumes
-        for holder in keys.custody().holders() if keys.luks_volumes else ():
-            volumes[holder] += [it.name for it in keys.luks_volumes]
+        if not keys.luks_volumes:
+            continue
+        for holder in keys.custody().holders():
+            volumes[holder] += [volume.name for volume in keys.luks_volumes]
     for holder, names in volumes.items():
         recorded = recovery_drill_log.read_drill_dates(anchor, holder)
         dates = {name: recorded.get(name, datetime.date.min) for name in names}

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from inspect import isgeneratorfunction
 
 from strongbox.cli.status_findings import ClusterStatus, HostStatus, QuorumStatus
+from strongbox.operator_io._problem import Problem
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.expiry_report import SITE, CertificateLocation, CertificateStatus
@@ -272,7 +273,7 @@ FAULTS = {
     ),
     "header backup of an earlier release": Fault(
         "volume.keys", "note", "list a in b", _SITE,
-        observe({"kafka1": {"key_problems": ["list a in b, so that a new host can restore it"]}}),
+        observe({"kafka1": {"key_problems": [Problem("list a in b", can_wait=True)]}}),
     ),
     "interrupted rotation of volume keys": Fault(
         "volume.rotation", "warning", "machine keys", ("strongbox run rotate-volume-keys",),
