@@ -49,12 +49,16 @@ _ID_PLACEHOLDER = "ID"
 @click.command()
 @inventory_option
 @click.argument("ids", metavar="[ID]...", nargs=-1)
-@click.option("--all", "is_all", is_flag=True,
-              help="Print every item and question in full.")  # fmt: skip
+@click.option("--all", "is_all", is_flag=True, help="Print every item and question in full.")
 @json_option
-@click.option("--markdown", is_flag=True, is_eager=True, expose_value=False,
-              callback=lambda context, _, asked: _print_table(context, asked),
-              help="Print the table of settings in docs/production.md.")  # fmt: skip
+@click.option(
+    "--markdown",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=lambda context, _, asked: _print_table(context, asked),
+    help="Print the table of settings in docs/production.md.",
+)
 def readiness(inventory: str, as_json: bool, ids: Sequence[str] = (), is_all: bool = False) -> None:
     """List what the cluster lacks for production.
 
@@ -144,16 +148,20 @@ def _to_json(item: Item) -> dict[str, object]:
         return asdict(step) if isinstance(step, Paste) else {"text": rewrite_commands(step)}
 
     document = asdict(item) | {"steps": [*map(convert, item.steps)]}
-    del document["rank"], document["condition"]
+    del document["rank"], document["condition"], document["is_nested"]
     return document
 
 
 def _wrap(text: str, first: str = "    ", indent: int = 4) -> list[str]:
     width = max(min(shutil.get_terminal_size((100, 24)).columns, 100), 40)
     return textwrap.wrap(
-        rewrite_commands(text), width, initial_indent=first,
-        subsequent_indent=first and " " * indent, break_long_words=False, break_on_hyphens=False,
-    )  # fmt: skip
+        rewrite_commands(text),
+        width,
+        initial_indent=first,
+        subsequent_indent=first and " " * indent,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
 
 
 def _format_step(step: Step) -> list[str]:
@@ -184,7 +192,9 @@ def _is_to_do(item: Item) -> bool:
 
 
 def _choose_mark(item: Item) -> str:
-    return "!" if item.is_required else "?" if item.state is State.QUESTION else " "
+    if item.is_required:
+        return "!"
+    return "?" if item.state is State.QUESTION else " "
 
 
 def _format_rows(heading: str, items: Sequence[Item]) -> Iterator[str]:
@@ -201,14 +211,14 @@ def _format_overview(items: Sequence[Item]) -> Iterator[str]:
     if _select(items, State.OPEN):
         heading = "Apply these in order (! is required, ? is a question for you):"
         yield from _format_rows(heading, [*filter(_is_to_do, items)])
-        if later := sum(not _is_to_do(it) for it in _select(items, State.QUESTION)):
+        if later := sum(not _is_to_do(item) for item in _select(items, State.QUESTION)):
             yield f"Not listed: {count_with_noun(later, 'question')} for when no item is open."
     else:
         questions = _select(items, State.QUESTION)
         heading = "No item is open. Questions that only you can answer:"
-        yield from _format_rows(heading, [it for it in questions if not it.condition])
+        yield from _format_rows(heading, [item for item in questions if not item.condition])
         heading = "A known gap applies if its statement is true:"
-        yield from _format_rows(heading, [it for it in questions if it.condition])
+        yield from _format_rows(heading, [item for item in questions if item.condition])
     yield ""
     yield rewrite_commands(
         "`strongbox readiness -i INVENTORY ID` prints an item's steps; --all prints everything."
@@ -243,8 +253,9 @@ def _format_details(
     yield from _wrap(
         f"To accept an item or record an answer, replace {_ID_PLACEHOLDER} and "
         f"{REASON_PLACEHOLDER}. Keep all entries in one dictionary: a second assignment replaces "
-        "the first.", "",
-    )  # fmt: skip
+        "the first.",
+        "",
+    )
     declared = cluster.any_host.evidence.accepted.items()
     value = {name: risk.model_dump(exclude_defaults=True) for name, risk in declared}
     value[_ID_PLACEHOLDER] = {"reason": REASON_PLACEHOLDER}
@@ -256,7 +267,7 @@ def _format_details(
 def _format_everything(
     cluster: Cluster, places: SettingPlaces, items: Sequence[Item]
 ) -> Iterator[str]:
-    later = [it for it in _select(items, State.QUESTION) if not _is_to_do(it)]
+    later = [item for item in _select(items, State.QUESTION) if not _is_to_do(item)]
     yield from _format_details(cluster, places, [*filter(_is_to_do, items), *later])
     if accepted := _select(items, State.ACCEPTED):
         yield "Accepted:"

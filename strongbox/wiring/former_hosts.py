@@ -6,13 +6,14 @@ newer host in both, and so does not take it for a removed one.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.custody import header_backup_list
+from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.certified_hosts import ZOOKEEPER
@@ -44,6 +45,23 @@ class Departure:
         if self.is_replaced:
             return f"the certificates of the host or disk that {self.hostname} has replaced"
         return f"{self.hostname}'s former certificates of {abbreviate(sorted(self.subjects), 3)}"
+
+
+@dataclass(frozen=True)
+class _Exposure:
+    """Former certificates that still work, and the command that ends that.
+
+    :param condition: what the operator must confirm first; it completes "If ...".
+    """
+
+    problem: str
+    command: str
+    condition: str = ""
+
+    def __str__(self) -> str:
+        if self.condition:
+            return f"{self.problem}. If {self.condition}: {self.command}"
+        return f"{self.problem}: {self.command}"
 
 
 def locate_cluster_anchor(cluster: Cluster) -> Path:
@@ -98,21 +116,27 @@ def _list_trusted_zookeeper_cas(cluster: Cluster) -> set[str]:
         return set()
     cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
     generations = cas.generations.get(CaName.ZOOKEEPER, ())
-    return {it.id for it in generations if it.stage is not RotationStage.RETIRED}
+    return {ca.id for ca in generations if ca.stage is not RotationStage.RETIRED}
 
 
 def describe_zookeeper_exposure(cluster: Cluster) -> list[str]:
     """Return a line, with its fix, if ZooKeeper still trusts the CA of a former host."""
+    return [*map(str, _find_zookeeper_exposure(cluster))]
+
+
+def _find_zookeeper_exposure(cluster: Cluster) -> list[_Exposure]:
     listed = certified_hosts.load_certified_hosts(locate_cluster_anchor(cluster))
-    exposed = {name: it.exposed for name, it in listed.items() if it.exposed}
+    exposed = {name: host.exposed for name, host in listed.items() if host.exposed}
     trusted = _list_trusted_zookeeper_cas(cluster) if exposed else set()
-    if not (names := [name for name in exposed if exposed[name] & trusted]):
+    names = [name for name in exposed if exposed[name] & trusted]
+    if not names:
         return []
-    return [
+    problem = (
         "ZooKeeper checks no revocations, and accepts the former certificates of "
-        f"{abbreviate(names)} until its CA is rotated: pyinfra INVENTORY deploys/rotate_certs.py "
-        "--data rotate=ca --data rotate_ca=zookeeper"
-    ]
+        f"{abbreviate(names)} until its CA is rotated"
+    )
+    rotate = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca --data rotate_ca=zookeeper"
+    return [_Exposure(problem, rotate)]
 
 
 def describe_unrevoked_hosts(
@@ -131,21 +155,50 @@ def describe_unrevoked_hosts(
         each one's command.
     :param spared: hosts that may still serve, so that no revocation is advised.
     """
-    anchor, departures = locate_cluster_anchor(cluster), find_departures(cluster)
-    due = [it for it in departures if it.hostname not in spared]
-    lines = [f"{it} are not revoked: {deploy or it.command}" for it in due]
-    names = {it.name for it in (anchor / header_backup_list.FOLDER).glob("[!.]*") if it.is_dir()}
-    names -= {it.volumes_host for it in cluster.nodes.values()}  # it need not be a host's name
-    names = names.union(suspects) - {it.common.hostname for it in cluster.nodes.values()}
-    names -= {*spared, *(it.hostname for it in departures)}
-    revoked = revoked_hosts.load_revoked_hosts(anchor) if names else {}
-    for name in () if cluster.joins else sorted(names):  # a takeover has undeclared servers
-        # An entry from --superseded has kept a certificate.
-        entries = filter(None, revoked.get(name, ()))
-        ended = {it.subject for it in entries if it.kept == (revoked_hosts.NO_SERIAL,)}
-        if not ended.issuperset(revoked_hosts.list_own_subjects(cluster.name, name)):
-            lines.append(
-                f"{name} is not in the inventory, and its certificates are not revoked. If it has "
-                f"left the cluster: strongbox revoke -i INVENTORY --host {name}"
+    return [*map(str, _find_exposures(cluster, suspects, deploy=deploy, spared=spared))]
+
+
+def _find_exposures(
+    cluster: Cluster,
+    suspects: Collection[str] = (),
+    *,
+    deploy: str = "",
+    spared: Collection[str] = (),
+) -> list[_Exposure]:
+    """Return the lines of `describe_unrevoked_hosts` in their parts."""
+    departures = find_departures(cluster)
+    exposures = [
+        _Exposure(f"{departure} are not revoked", deploy or departure.command)
+        for departure in departures
+        if departure.hostname not in spared
+    ]
+    names = _list_undeclared_names(cluster, suspects)
+    names -= {*spared, *(departure.hostname for departure in departures)}
+    revoked = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster)) if names else {}
+    if not cluster.joins:  # a takeover has undeclared servers
+        exposures += [
+            _Exposure(
+                f"{name} is not in the inventory, and its certificates are not revoked",
+                f"strongbox revoke -i INVENTORY --host {name}",
+                condition="it has left the cluster",
             )
-    return lines + describe_zookeeper_exposure(cluster)
+            for name in sorted(names)
+            if not _is_wholly_revoked(cluster, name, revoked.get(name, ()))
+        ]
+    return exposures + _find_zookeeper_exposure(cluster)
+
+
+def _list_undeclared_names(cluster: Cluster, suspects: Collection[str]) -> set[str]:
+    """Return the suspects and the owners of header backups that the inventory does not have."""
+    folder = locate_cluster_anchor(cluster) / header_backup_list.FOLDER
+    names = {path.name for path in folder.glob("[!.]*") if path.is_dir()}
+    names -= {node.volumes_host for node in cluster.nodes.values()}  # it need not be a host's name
+    return names.union(suspects) - {node.common.hostname for node in cluster.nodes.values()}
+
+
+def _is_wholly_revoked(
+    cluster: Cluster, hostname: str, entries: Iterable[RevocationEntry | None]
+) -> bool:
+    # An entry from --superseded has kept a certificate.
+    ended = {item.subject for item in entries if item and item.kept == (revoked_hosts.NO_SERIAL,)}
+    return ended.issuperset(revoked_hosts.list_own_subjects(cluster.name, hostname))

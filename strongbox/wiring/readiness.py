@@ -30,17 +30,16 @@ from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.custody import recovery_drill_log
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError, KeyContext
-from strongbox.roles.evidence.model import parse_setting_name
 from strongbox.roles.messages.evidence import topics_allowing_plaintext
-from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas, load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.wiring import _signers
 from strongbox.wiring._cluster_origin import FIRST_RELEASE, NO_TAKEOVER
-from strongbox.wiring.former_hosts import describe_unrevoked_hosts
+from strongbox.wiring._weaker_settings import WeakerSetting, find_weaker_settings
+from strongbox.wiring.former_hosts import _find_exposures
 from strongbox.wiring.gap_conditions import list_cas_outside_key_service, list_own_receivers
 from strongbox.wiring.known_gaps import find_risks, list_known_gaps
 from strongbox.wiring.setting_places import Paste, SettingPlaces
-from strongbox.wiring.verification_inputs import list_weaker_settings
 
 _REPLICAS = 3
 _RANKS = {Severity.HIGH: 10, Severity.MEDIUM: 50, Severity.LOW: 80}
@@ -94,6 +93,7 @@ class Item:
     :param problems: what the folder lacks.
     :param gaps: the IDs of the known gaps that it closes. Accepting all of them accepts it too.
     :param condition: for a question about a known gap, the statement under which it applies.
+    :param is_nested: it is about a weaker setting inside the setting that ``id`` names.
     """
 
     id: str
@@ -108,6 +108,7 @@ class Item:
     reason: str = ""
     until: str = ""
     condition: str = ""
+    is_nested: bool = False
 
     @property
     def is_required(self) -> bool:
@@ -132,7 +133,7 @@ def list_recommended_settings() -> list[RecommendedSetting]:
         for item in info.metadata
         if isinstance(item, Recommended)
     ]
-    return sorted(found, key=lambda it: it.advice.rank)
+    return sorted(found, key=lambda setting: setting.advice.rank)
 
 
 def assess_readiness(
@@ -164,7 +165,7 @@ def assess_readiness(
     for risk in risks:
         if EARLIER_RELEASES not in risk.gap.accepted_as:
             _add_risk(items, risk)
-    return sorted((_apply_acceptance(cluster, it) for it in items), key=lambda it: it.rank)
+    return sorted((_apply_acceptance(cluster, item) for item in items), key=lambda item: item.rank)
 
 
 def sort_for_applying(items: Sequence[Item]) -> list[Item]:
@@ -262,7 +263,7 @@ def _assess_setting(
         return
     problems = []
     for fault in dict.fromkeys(found.faults.values()):
-        names = [name for name, it in found.faults.items() if it == fault]
+        names = [name for name, text in found.faults.items() if text == fault]
         where = "" if len(names) == len(by_host) else f" on {abbreviate(names)}"
         problems.append(f"{setting.key} {fault}{where}")
     steps = [*found.before]
@@ -293,28 +294,34 @@ def _refine_host_identity(found: _Assessment) -> None:
 
 
 def _refine_cryptoperiods(found: _Assessment) -> None:
-    cluster, usual = found.cluster, found.value
-    volumes = [it for node in cluster.nodes.values() for it in node.volumes.layout.values()]
-    kinds = {KeyKind.CERTIFICATE, KeyKind.CA}
-    if _list_luks_volumes(cluster):
-        kinds |= {KeyKind.MACHINE, KeyKind.RECOVERY, KeyKind.VOLUME, KeyKind.WRAPPING}
-    if any(it.ebs_volume for it in volumes) or cluster.any_host.ebs.instance:
-        kinds.add(KeyKind.EBS)
-    if cluster.any_host.messages.topics:
-        kinds |= {KeyKind.MESSAGE, KeyKind.SIGNING}
+    cluster, usual_days = found.cluster, found.value
+    kinds = _list_key_kinds(cluster)
     has_key_service = KeyKind.WRAPPING in kinds and cluster.any_host.custody.kind != "local"
     if not (has_key_service or kinds & {KeyKind.EBS, KeyKind.MESSAGE}):
         found.note = ""
     days = cluster.any_host.evidence.cryptoperiod_days
-    needed = [kind for kind in usual if kind in kinds]
+    needed = [kind for kind in usual_days if kind in kinds]
     missing = [kind for kind in needed if kind not in days]
     # Policies differ, but a period of many times the usual one is none.
-    too_long = [kind for kind in needed if days.get(kind, 0) > max(2 * usual[kind], 1825)]
+    too_long = [kind for kind in needed if days.get(kind, 0) > max(2 * usual_days[kind], 1825)]
     faults = [f"has no {', '.join(missing)}"] if missing else []
     faults += [f"allows {days[kind]} days for {kind}" for kind in too_long]
     if days and faults:
         found.faults = dict.fromkeys(found.hosts, " and ".join(faults))
-    found.value = days | {kind: usual[kind] for kind in missing + too_long}
+    found.value = days | {kind: usual_days[kind] for kind in missing + too_long}
+
+
+def _list_key_kinds(cluster: Cluster) -> set[KeyKind]:
+    """Return the kinds of key that the cluster has."""
+    kinds = {KeyKind.CERTIFICATE, KeyKind.CA}
+    if _list_luks_volumes(cluster):
+        kinds |= {KeyKind.MACHINE, KeyKind.RECOVERY, KeyKind.VOLUME, KeyKind.WRAPPING}
+    volumes = [volume for node in cluster.nodes.values() for volume in node.volumes.layout.values()]
+    if any(volume.ebs_volume for volume in volumes) or cluster.any_host.ebs.instance:
+        kinds.add(KeyKind.EBS)
+    if cluster.any_host.messages.topics:
+        kinds |= {KeyKind.MESSAGE, KeyKind.SIGNING}
+    return kinds
 
 
 def _refine_siem(found: _Assessment) -> None:
@@ -405,7 +412,7 @@ def _have_keys_changed(
         return newest > str(day)
     # The folder does not record the machine key's epoch. It is at most that of the header backup.
     header_epoch = max(listed.list_epochs(), default=0)
-    recovery_epoch = max((it.epoch for it in backups.list_recovery_keys(volume)), default=0)
+    recovery_epoch = max((backup.epoch for backup in backups.list_recovery_keys(volume)), default=0)
     digests = [key for key in created if not key.startswith("recovery-")]
     for volume_key, epoch in itertools.product(digests, range(1, min(header_epoch, 10_000) + 1)):
         if recovery_drill_log.compute_keys_digest(volume_key, epoch, recovery_epoch) == tested:
@@ -415,35 +422,35 @@ def _have_keys_changed(
 
 
 def _refine_ca_keys(found: _Assessment) -> None:
-    cluster, tls = found.cluster, found.cluster.any_host.tls
+    cluster = found.cluster
     if not _has_cas(cluster):
         if not found.faults:
             found.problems.append("the cluster has no CAs yet")
-        found.after += [_with_inventory(f"strongbox ca {it}") for it in ("policy", "init")]
+        found.after += map(_with_inventory, ("strongbox ca policy", "strongbox ca init"))
         return
-    cas = load_cluster_cas(tls.authority_dir, cluster.name)
-    files = [ca for ca in cas.all_generations() if not ca.reference]
-    in_use = list_cas_outside_key_service(cluster)
-    if unlisted := [ca.key_path.name for ca in in_use if ca.reference]:
+    cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
+    outside = list_cas_outside_key_service(cluster)
+    unlisted = [ca.key_path.name for ca in outside if ca.reference]
+    if unlisted:
         found.problems.append(f"the trust anchor does not list {abbreviate(unlisted)}")
         found.after.append(
             f"Find out who changed {cas.folder}, and restore it and the anchor from one commit."
         )
-        return
-    if not in_use:
-        if left := [ca for ca in files if ca.key_path.exists()]:
-            names = abbreviate([ca.id for ca in left])
-            found.problems.append(f"the key files of the retired CAs {names} still exist")
-            found.after.append(Command(shlex.join(["rm", *(str(ca.key_path) for ca in left)])))
-        if tls.ca_old_key_files:
-            place = found.places.describe("tls_ca_old_key_files", found.hosts)
-            found.problems.append("tls_ca_old_key_files is still set")
-            found.after.append(f"Remove tls_ca_old_key_files from {place}.")
-        return
-    found.problems.append(f"the keys of {abbreviate([ca.id for ca in in_use])} are files")
-    if not tls.ca_old_key_files:
+    elif outside:
+        found.problems.append(f"the keys of {abbreviate([ca.id for ca in outside])} are files")
+        _add_steps_to_move_ca_keys(found, cas)
+    else:
+        _add_cleanup_of_ca_key_files(found, cas)
+
+
+def _add_steps_to_move_ca_keys(found: _Assessment, cas: ClusterCas) -> None:
+    if not found.cluster.any_host.tls.ca_old_key_files:
         found.after += found.places.plan("tls_ca_old_key_files", True, found.hosts)
-    if any(cas.is_rotating(name) and it[-1].reference for name, it in cas.generations.items()):
+    has_begun = any(
+        cas.is_rotating(name) and generations[-1].reference
+        for name, generations in cas.generations.items()
+    )
+    if has_begun:
         found.after += ["A rotation to the key service has begun:", _run("rotate-certs")]
     else:
         found.after += [
@@ -456,8 +463,21 @@ def _refine_ca_keys(found: _Assessment) -> None:
     )
 
 
+def _add_cleanup_of_ca_key_files(found: _Assessment, cas: ClusterCas) -> None:
+    """Add what is left to do once the keys of all CAs in use are in the key service."""
+    retired = [ca for ca in cas.all_generations() if not ca.reference and ca.key_path.exists()]
+    if retired:
+        names = abbreviate([ca.id for ca in retired])
+        found.problems.append(f"the key files of the retired CAs {names} still exist")
+        found.after.append(Command(shlex.join(["rm", *(str(ca.key_path) for ca in retired)])))
+    if found.cluster.any_host.tls.ca_old_key_files:
+        place = found.places.describe("tls_ca_old_key_files", found.hosts)
+        found.problems.append("tls_ca_old_key_files is still set")
+        found.after.append(f"Remove tls_ca_old_key_files from {place}.")
+
+
 def _refine_declared_acls(found: _Assessment) -> None:
-    parts = [it for it in found.cluster.any_host.access.complete if it != "rights"]
+    parts = [part for part in found.cluster.any_host.access.complete if part != "rights"]
     found.value = [*found.value, *parts]
 
 
@@ -476,58 +496,82 @@ _REFINEMENTS: Mapping[str, Callable[[_Assessment], None]] = {
 # What no single setting decides
 
 
+#: A problem, and the steps that solve it.
+_Shortfall = tuple[str, list[Step]]
+
+
 def _assess_redundancy(cluster: Cluster, places: SettingPlaces) -> Item:
-    # Reports list a single replica under this name, so one acceptance serves both.
     item = Item(
-        "kafka_default_replication_factor", 8, "Survive the loss of a host",
-        "With fewer than three replicas and voters, one failure stops writes or loses records.",
-        "scaling",
-    )  # fmt: skip
+        # Reports list a single replica under this name, so one acceptance serves both.
+        id="kafka_default_replication_factor",
+        rank=8,
+        title="Survive the loss of a host",
+        why="With fewer than three replicas and voters, one failure stops writes or loses records.",
+        page="shared-hosts" if len(cluster.nodes) == 1 else "scaling",
+    )
     problems: list[str] = []
     steps: list[Step] = []
+    for problem, remedy in (
+        *_find_too_few_servers(cluster),
+        *_find_low_replication_defaults(cluster, places),
+        *_find_unsafe_topics(cluster),
+    ):
+        problems.append(problem)
+        steps += remedy
+    return _conclude(item, problems, steps)
+
+
+def _find_too_few_servers(cluster: Cluster) -> Iterator[_Shortfall]:
     sizes = {"broker": len(cluster.brokers)}
     if cluster.zookeepers:
         sizes["ZooKeeper server"] = len(cluster.zookeepers)
     if cluster.controllers:
         sizes["controller"] = len(cluster.controllers)
-    if few := [count_with_noun(size, noun) for noun, size in sizes.items() if size < _REPLICAS]:
-        problems.append(f"the inventory has only {' and '.join(few)}")
-        steps.append("Add hosts until there are three of each. They can share three hosts.")
-        if len(cluster.nodes) == 1:
-            item = replace(item, page="shared-hosts")
+    too_few = [count_with_noun(size, noun) for noun, size in sizes.items() if size < _REPLICAS]
+    if too_few:
+        step = "Add hosts until there are three of each. They can share three hosts."
+        yield f"the inventory has only {' and '.join(too_few)}", [step]
+
+
+def _find_low_replication_defaults(cluster: Cluster, places: SettingPlaces) -> Iterator[_Shortfall]:
     brokers = {name: node.kafka for name, node in cluster.brokers.items() if node.kafka}
     for attribute, least in (("default_replication_factor", _REPLICAS), ("min_insync_replicas", 2)):
         values = {name: getattr(settings, attribute) for name, settings in brokers.items()}
-        if not (low := [name for name, value in values.items() if value < least]):
+        too_low = [name for name, value in values.items() if value < least]
+        if not too_low:
             continue
-        problems.append(f"kafka_{attribute} is {values[low[0]]}")
+        steps: list[Step] = []
         if len(brokers) >= _REPLICAS:  # otherwise, the lines would be refused
-            steps += [*places.plan(f"kafka_{attribute}", least, low), _run("site")]
+            steps += [*places.plan(f"kafka_{attribute}", least, too_low), _run("site")]
             if least == _REPLICAS:
                 steps.append(_run("move-partitions", f"--move-min-replicas {_REPLICAS}"))
+        yield f"kafka_{attribute} is {values[too_low[0]]}", steps
+
+
+def _find_unsafe_topics(cluster: Cluster) -> Iterator[_Shortfall]:
+    topics = cluster.any_host.access.topics
     weak = [
         name
-        for name, topic in cluster.any_host.access.topics.items()
+        for name, topic in topics.items()
         if (topic.replicas or _REPLICAS) < _REPLICAS
         or topic.settings.get("min.insync.replicas") == "1"
     ]
     if weak:
-        problems.append(f"access_topics asks for fewer replicas of {abbreviate(weak)}")
-        steps += [
+        steps: list[Step] = [
             "Remove `replicas` and `min.insync.replicas` from those topics.",
             _run("move-partitions", f"--move-min-replicas {_REPLICAS}"),
             _run("access"),
         ]
+        yield f"access_topics asks for fewer replicas of {abbreviate(weak)}", steps
     unclean = [
         name
-        for name, topic in cluster.any_host.access.topics.items()
+        for name, topic in topics.items()
         if topic.settings.get("unclean.leader.election.enable") == "true"
     ]
     if unclean:
-        problems.append(f"access_topics allows unclean leader elections for {abbreviate(unclean)}")
         # Removing the property would leave it on the topic.
-        steps += ["Set `unclean.leader.election.enable` to False for those topics.", _run("access")]
-    return _conclude(item, problems, steps)
+        steps = ["Set `unclean.leader.election.enable` to False for those topics.", _run("access")]
+        yield f"access_topics allows unclean leader elections for {abbreviate(unclean)}", steps
 
 
 def _assess_key_holders(cluster: Cluster, places: SettingPlaces) -> Iterator[Item]:
@@ -535,10 +579,12 @@ def _assess_key_holders(cluster: Cluster, places: SettingPlaces) -> Iterator[Ite
     if not volumes:
         return
     item = Item(
-        "custody_recipients", 12, "Have a second key holder",
-        "If the only key that unlocks the volumes is lost, so is their data after a reboot.",
-        "custody",
-    )  # fmt: skip
+        id="custody_recipients",
+        rank=12,
+        title="Have a second key holder",
+        why="If the only key that unlocks the volumes is lost, so is their data after a reboot.",
+        page="custody",
+    )
     wrapper = custody.create_key_wrapper()
     problems: list[str] = []
     steps: list[Step] = []
@@ -566,7 +612,9 @@ def _assess_key_holders(cluster: Cluster, places: SettingPlaces) -> Iterator[Ite
         except CustodyError as error:  # a recipient has a typo
             problems.append(str(error))
     backups = KeyBackupStore(custody.records_dir, wrapper)
-    if stale := [f"{it.host}/{it.volume}" for it in volumes if not backups.is_current(it)]:
+    if stale := [
+        f"{volume.host}/{volume.volume}" for volume in volumes if not backups.is_current(volume)
+    ]:
         problems.append(f"the keys of {abbreviate(stale)} are still wrapped for former holders")
     steps += [Command("strongbox custody rewrap -i INVENTORY"), _run("rotate-volume-keys")]
     yield _conclude(item, problems, steps)
@@ -589,39 +637,47 @@ def _assess_key_dates(cluster: Cluster, places: SettingPlaces) -> Iterator[Item]
     undated = sorted({*recipients} - dated)
     value = node.evidence.key_dates | dict.fromkeys(undated, str(today))
     item = Item(
-        DATES_SETTING, 33, "Date the age identities",
-        "An age identity has no recorded date, so verification cannot tell when it is overdue.",
-        "key-inventory",
-    )  # fmt: skip
+        id=DATES_SETTING,
+        rank=33,
+        title="Date the age identities",
+        why="An age identity has no recorded date, so verification cannot tell when it is overdue.",
+        page="key-inventory",
+    )
     steps: list[Step] = [
         *places.plan(DATES_SETTING, value, [*cluster.nodes]),
         "Replace today's date with the day on which each identity was created.",
     ]
-    yield _conclude(item, [f"{it} has no date" for it in undated], steps)
+    yield _conclude(item, [f"{recipient} has no date" for recipient in undated], steps)
 
 
 def _assess_former_hosts(cluster: Cluster) -> Iterator[Item]:
     problems: list[str] = []
     steps: list[Step] = []
-    for line in describe_unrevoked_hosts(cluster):
-        text, _, command = line.rpartition(": ")
-        problem, _, condition = text.partition(". If ")
-        problems.append(problem)
-        steps += [f"If {condition}:", Command(command)] if condition else [Command(command)]
+    for exposure in _find_exposures(cluster):
+        problems.append(exposure.problem)
+        if exposure.condition:
+            steps.append(f"If {exposure.condition}:")
+        steps.append(Command(exposure.command))
     if problems:
         yield Item(
-            _FORMER_HOSTS, 4, "Revoke the hosts that have left",
-            "A broker's or controller's certificate makes its holder a super user.", "revocation",
-            problems=problems, steps=steps,
-        )  # fmt: skip
+            id=_FORMER_HOSTS,
+            rank=4,
+            title="Revoke the hosts that have left",
+            why="A broker's or controller's certificate makes its holder a super user.",
+            page="revocation",
+            problems=problems,
+            steps=steps,
+        )
 
 
 def _assess_renewal(pipeline_problems: Sequence[str] | None) -> Item:
     item = Item(
-        _RENEWAL, 20, "Add a pipeline that renews and verifies daily",
-        "Certificates are renewed only by a run, and the cluster stops when they expire.",
-        "ci",
-    )  # fmt: skip
+        id=_RENEWAL,
+        rank=20,
+        title="Add a pipeline that renews and verifies daily",
+        why="Certificates are renewed only by a run, and the cluster stops when they expire.",
+        page="ci",
+    )
     if pipeline_problems is not None:
         return _conclude(item, pipeline_problems, [])
     steps: list[Step] = [
@@ -662,23 +718,27 @@ _LUKS_QUESTIONS = (
 
 def list_all_questions() -> list[Item]:
     """Return the questions that do not come from the known gaps."""
-    return sorted((*_QUESTIONS, *_LUKS_QUESTIONS), key=lambda it: it.rank)
+    return sorted((*_QUESTIONS, *_LUKS_QUESTIONS), key=lambda item: item.rank)
 
 
 def _list_questions(cluster: Cluster) -> list[Item]:
     questions = list_all_questions() if _list_luks_volumes(cluster) else _QUESTIONS
-    return [replace(it, state=State.QUESTION) for it in questions]
+    return [replace(item, state=State.QUESTION) for item in questions]
 
 
 def _ask_about_version_control() -> Iterator[Item]:
     # Not an open item: a job may run on an exported copy, and a team may use another system.
     if not git.find_work_tree(Path()):
         yield Item(
-            FOLDER_IN_GIT, 1, "This folder is not in Git. Is it versioned?",
-            "Without a history, nobody can review or undo a change to the settings, the trust "
-            "anchor or the key backups.", "production", State.QUESTION,
+            id=FOLDER_IN_GIT,
+            rank=1,
+            title="This folder is not in Git. Is it versioned?",
+            why="Without a history, nobody can review or undo a change to the settings, the trust "
+            "anchor or the key backups.",
+            page="production",
+            state=State.QUESTION,
             steps=["If not:", Command("git init && git add . && git commit -m 'Add the cluster'")],
-        )  # fmt: skip
+        )
 
 
 def _ask_about_earlier_releases(risks: Sequence[Risk]) -> Iterator[Item]:
@@ -686,46 +746,55 @@ def _ask_about_earlier_releases(risks: Sequence[Risk]) -> Iterator[Item]:
     if not gaps:
         return
     yield Item(
-        EARLIER_RELEASES, _RANKS[Severity.HIGH],
-        "Did strongbox 2027.1.1.70124 or earlier deploy this cluster?",
-        "An upgrade alone does not repair all defects, such as keys in sudo's recordings.",
-        "upgrade-strongbox", State.QUESTION, gaps=gaps,
+        id=EARLIER_RELEASES,
+        rank=_RANKS[Severity.HIGH],
+        title="Did strongbox 2027.1.1.70124 or earlier deploy this cluster?",
+        why="An upgrade alone does not repair all defects, such as keys in sudo's recordings.",
+        page="upgrade-strongbox",
+        state=State.QUESTION,
+        gaps=gaps,
         steps=[
             "If so, follow the security fixes and the steps for that version.",
             "Then, or if not, accept this item with your answer. Reports open with it until then.",
         ],
-    )  # fmt: skip
+    )
 
 
 # Weaker settings, known gaps and acceptance
 
 
 def _list_weaker_items(cluster: Cluster, places: SettingPlaces) -> Iterator[Item]:
-    hosts_by_line: dict[str, list[str]] = {}
+    hosts_by_setting: dict[WeakerSetting, list[str]] = {}
     for node in cluster.nodes.values():
-        lines = list_weaker_settings(node)
-        lines += [
-            f"messages_topics: {topic}: clear_until = {day!r}: readers accept unencrypted records."
-            for topic, day in topics_allowing_plaintext(node.messages).items()
-        ]
-        for line in lines:
-            hosts_by_line.setdefault(line, []).append(node.name)
-    for line, hosts in hosts_by_line.items():
-        key = parse_setting_name(line)
-        name, _, rest = line.partition(" = ")
-        value, _, meaning = rest.partition(": ")
+        settings = find_weaker_settings(node)
+        for topic, day in topics_allowing_plaintext(node.messages).items():
+            path = ("messages_topics", topic, "clear_until")
+            settings.append(WeakerSetting(path, repr(day), "readers accept unencrypted records."))
+        for setting in settings:
+            hosts_by_setting.setdefault(setting, []).append(node.name)
+    for setting, hosts in hosts_by_setting.items():
         where = "" if len(hosts) == len(cluster.nodes) else f" on {abbreviate(hosts)}"
+        place = places.describe(setting.key, hosts)
         yield Item(
-            key, _WEAKER_RANK, f"Do without the weaker setting {name}",
-            meaning[:1].upper() + meaning[1:], "settings", problems=[f"it is {value}{where}"],
-            steps=[f"Remove it from {places.describe(key, hosts)}, once the hosts allow that."],
-        )  # fmt: skip
+            id=setting.key,
+            rank=_WEAKER_RANK,
+            title=f"Do without the weaker setting {setting.name}",
+            why=setting.meaning[:1].upper() + setting.meaning[1:],
+            page="settings",
+            problems=[f"it is {setting.value}{where}"],
+            steps=[f"Remove it from {place}, once the hosts allow that."],
+            is_nested=setting.is_nested,
+        )
     if cluster.joins:
         yield Item(
-            "kafka_joins", _WEAKER_RANK, "Finish the takeover",
-            "Until then, plaintext ports can be open and ACLs are not enforced.", "adopt",
-            problems=["kafka_joins is set"], steps=[_run("adopt", "--dry")],
-        )  # fmt: skip
+            id="kafka_joins",
+            rank=_WEAKER_RANK,
+            title="Finish the takeover",
+            why="Until then, plaintext ports can be open and ACLs are not enforced.",
+            page="adopt",
+            problems=["kafka_joins is set"],
+            steps=[_run("adopt", "--dry")],
+        )
 
 
 def _add_risk(items: list[Item], risk: Risk) -> None:
@@ -734,7 +803,7 @@ def _add_risk(items: list[Item], risk: Risk) -> None:
     page = gap.page.partition(".md")[0]
     for index, item in enumerate(items):
         # A nested weaker setting has its parent's name, but is another matter.
-        if item.id not in gap.settings or ": " in item.title:
+        if item.id not in gap.settings or item.is_nested:
             continue
         item = replace(item, gaps=[*item.gaps, gap.id])
         if item.page == "settings" or (item.state is State.DONE and risk.is_certain):
@@ -750,7 +819,7 @@ def _add_risk(items: list[Item], risk: Risk) -> None:
 
 
 def _validate_accepted_ids(cluster: Cluster) -> None:
-    known = {_RENEWAL, _FORMER_HOSTS, FOLDER_IN_GIT, *(it.id for it in list_all_questions())}
+    known = {_RENEWAL, _FORMER_HOSTS, FOLDER_IN_GIT, *(item.id for item in list_all_questions())}
     known |= {gap.id for gap in list_known_gaps()}
     errors = []
     for name in cluster.any_host.evidence.accepted:
