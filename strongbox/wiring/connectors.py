@@ -82,9 +82,12 @@ def resolve_plugin_archives(
         except ArchiveError as error:
             raise SettingsError(f"connect_plugins: {name}: {error}") from None
         archives[name] = PluginArchive(
-            resolved.source, resolved.sha512, holds=".", plugin=name,
+            resolved.source,
+            resolved.sha512,
+            holds=".",
+            plugin=name,
             allow_missing_classes=plugin.allow_missing_classes,
-        )  # fmt: skip
+        )
     return archives
 
 
@@ -210,46 +213,33 @@ def load_declared_connectors(
     :raises SettingsError, SecretError, CertificateError: if a setting, a secret or the CA cannot be
         used.
     """
-    settings, environment = cluster.connector_settings, build_worker_context(cluster)
-    connectors = cluster.all_connectors
-    secrets = {
-        name: {key: secret.reveal() for key, secret in item.read_secrets(name).items()}
-        for name, item in connectors.items()
-    }
-    files = {name: dict(item) for name, item in secrets.items() if item}
-    keys, new_keys = _fetch_or_create_signing_keys(cluster, environment.secrets)
-    for name, key in keys.items():
-        files.setdefault(name, {})[SIGNING_KEY] = key.decode()
-    first = next(iter(_build_present_workers(cluster)))
-    proven = cache(lambda: authenticate_ca_directory(stores(first), CaName.CLIENTS))
+    settings = cluster.connector_settings
+    secrets_dir = build_worker_context(cluster).secrets
+    secrets = _read_connector_secrets(cluster)
+    keys, new_keys = _fetch_or_create_signing_keys(cluster, secrets_dir)
+    files = _build_secret_files(secrets, keys)
+
+    first_worker = next(iter(_build_present_workers(cluster)))
+    prove_cas = cache(lambda: authenticate_ca_directory(stores(first_worker), CaName.CLIENTS))
     if new_keys:
-        proven()
-        prepare_anchor_update(stores(first))
-    stored_secrets = [
-        query_secret_versions(name, environment.secrets, files)
-        for name in _build_present_workers(cluster)
-    ]
-    numbers = {name: plan_secret_version([item[name] for item in stored_secrets]) for name in files}
-    missing = {
-        name for name in files for item in stored_secrets if numbers[name] not in item[name].same
-    }
-    in_files = {
-        name: [key for key, source in item.secrets.items() if source.as_file]
-        for name, item in connectors.items()
-    }
+        prove_cas()
+        prepare_anchor_update(stores(first_worker))
+
+    numbers, missing = _plan_secret_versions(cluster, secrets_dir, files)
+    as_files = _list_file_secrets(cluster)
     return DeclaredConnectors(
-        connectors=build_connector_configs(cluster, numbers, keys, proven),
+        connectors=build_connector_configs(cluster, numbers, keys, prove_cas),
         numbers=numbers,
         files=files,
         secrets={
-            name: {key: text for key, text in item.items() if key not in in_files[name]}
-            for name, item in secrets.items()
+            name: {key: text for key, text in values.items() if key not in as_files[name]}
+            for name, values in secrets.items()
         },
         complete=settings.complete,
-        unjudged=sorted(name for name in missing if in_files[name]),
+        unjudged=sorted(name for name in missing if as_files[name]),
         places=load_connector_offsets(
             settings.places,
-            connectors,
+            cluster.all_connectors,
             settings.restore_former_keys_in_message("connectors_offsets"),
         ),
         unrecorded={
@@ -262,6 +252,48 @@ def load_declared_connectors(
             if name in new_keys or _read_unused_keys(cluster, name)
         },
     )
+
+
+def _read_connector_secrets(cluster: Cluster) -> dict[str, dict[str, str]]:
+    """Return the declared secrets in plain text, by connector and name."""
+    return {
+        name: {key: secret.reveal() for key, secret in connector.read_secrets(name).items()}
+        for name, connector in cluster.all_connectors.items()
+    }
+
+
+def _list_file_secrets(cluster: Cluster) -> dict[str, list[str]]:
+    """Return, by connector, the names of the secrets that it reads as files."""
+    return {
+        name: [key for key, source in connector.secrets.items() if source.as_file]
+        for name, connector in cluster.all_connectors.items()
+    }
+
+
+def _build_secret_files(
+    secrets: Mapping[str, Mapping[str, str]], keys: Mapping[str, bytes]
+) -> dict[str, dict[str, str]]:
+    """Return what workers store for each connector that has secrets or a signing key."""
+    files = {name: dict(values) for name, values in secrets.items() if values}
+    for name, key in keys.items():
+        files.setdefault(name, {})[SIGNING_KEY] = key.decode()
+    return files
+
+
+def _plan_secret_versions(
+    cluster: Cluster, secrets_dir: str, files: Mapping[str, Mapping[str, str]]
+) -> tuple[dict[str, int], set[str]]:
+    """Return each connector's version number, and the connectors whose version a worker lacks."""
+    workers = _build_present_workers(cluster)
+    replies = [query_secret_versions(worker, secrets_dir, files) for worker in workers]
+    numbers = {}
+    missing = set()
+    for name in files:
+        stored = [reply[name] for reply in replies]
+        numbers[name] = plan_secret_version(stored)
+        if any(numbers[name] not in versions.same for versions in stored):
+            missing.add(name)
+    return numbers, missing
 
 
 def _make_issuer(cluster: Cluster) -> ClientCertIssuer:
@@ -309,8 +341,10 @@ def load_connector_offsets(
     :param key: the setting that names the folder, for errors.
     :raises SettingsError: if a file cannot be used, or the folder has none.
     """
+    if not folder:
+        return {}
     offsets = {}
-    for path in sorted(Path(folder).glob("[!.]*")) if folder else ():
+    for path in sorted(Path(folder).glob("[!.]*")):
         if path.suffix != ".json":
             raise SettingsError(
                 f"{key}: {path} is not named CONNECTOR.json, so its offsets would not be used: "
@@ -331,7 +365,7 @@ def load_connector_offsets(
                 f"{key}: {path} contains no valid offsets: stop the connector on the old workers, "
                 f"and save their response to GET /connectors/{path.stem}/offsets in this file"
             )
-    if folder and not offsets:
+    if not offsets:
         raise SettingsError(
             f"{key}: {folder} contains no file named CONNECTOR.json: check the path, and save each "
             "connector's response to GET /connectors/CONNECTOR/offsets there, with the connector's "
@@ -418,9 +452,11 @@ def _fetch_or_create_signing_keys(
     """
     encrypted = [name for name, item in cluster.all_connectors.items() if item.encrypted]
     writers = [name for name in encrypted if ApplicationEncryption(cluster, name).writes]
+    if not writers:
+        return {}, set()
     existing: dict[str, tuple[str, str]] = {}
     holders: dict[str, list[str]] = {}
-    for worker in _build_present_workers(cluster) if writers else ():
+    for worker in _build_present_workers(cluster):
         for name, key in fetch_newest_secret(worker, folder, USER, writers, SIGNING_KEY).items():
             holders.setdefault(name, []).append(worker)
             first, first_key = existing.setdefault(name, (worker, key))

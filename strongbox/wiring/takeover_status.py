@@ -49,6 +49,7 @@ from strongbox.roles.adoption.plan import (
 )
 from strongbox.roles.controller.operations import require_quorum_status
 from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
+from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.moves.admin_client import (
     BrokerRelay,
     ObservedAssignment,
@@ -81,6 +82,7 @@ from strongbox.wiring.migration_status import (
 
 # Phases whose next step depends on which clients use the brokers.
 _CLIENT_CHECK_PHASES = (Phase.MOVED, Phase.SHARED, Phase.KEPT, Phase.ALONE)
+_PropertiesByHost = Mapping[str, Mapping[str, str]]
 
 
 def require_adopted_cluster(cluster: Cluster) -> AdoptedCluster:
@@ -123,9 +125,8 @@ def infer_adoption_phase(
         configured_servers = {
             server for item in brokers for server in item.get(SERVERS, "").split(",")
         }
-        if not controllers and (
-            others := configured_servers - {"", *re.sub(r"\d+@", "", old).split(",")}
-        ):
+        others = configured_servers - {"", *re.sub(r"\d+@", "", old).split(",")}
+        if others and not controllers:
             raise OperationError(
                 f"the brokers are configured with controllers ({', '.join(sorted(others))}) that "
                 "are neither in the inventory nor in kafka_joins: add them to the inventory "
@@ -152,30 +153,14 @@ def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Clus
     :raises OperationError: if only some brokers have closed the plaintext ports, and the operator
         has not confirmed it, or if a few hosts are in a later phase that no run has begun.
     """
-    seen, of_controllers = (
+    of_brokers, of_controllers = (
         fetch_server_properties(cluster, sorted(group.keys() - without), PROPERTIES, service.unit)
         for group, service in ((cluster.brokers, KAFKA), (cluster.controllers, CONTROLLER))
     )
-    phase = infer_adoption_phase(cluster, seen, of_controllers)
-    brokers = {
-        name: broker_adoption_phase(seen[name]) for name in cluster.brokers if seen.get(name)
-    }
-    require_agreement_or_confirmation(
-        "the takeover has closed the plaintext ports",
-        ahead=[name for name, item in brokers.items() if item >= Phase.CLOSED],
-        behind=[name for name, item in brokers.items() if item < Phase.CLOSED],
-        are_brokers_ready=[item >= Phase.ALONE for item in brokers.values()],
-        confirmation=f"adopt_finalise={cluster.name}",
-        is_confirmed=cluster.any_host.adopt.finalise == cluster.name,
-    )
-    configured = {name for name, properties in of_controllers.items() if properties}
-    do_controllers_agree = 2 * len(configured) > len(of_controllers)
-    if phase is Phase.ALONE or (phase is Phase.SHARED and not do_controllers_agree):
-        ours = [node.common.hostname for node in cluster.controllers.values()]
-        ahead = {name for name in brokers if broker_adoption_phase(seen[name], ours) is phase}
-        if phase is Phase.SHARED:
-            ahead |= configured
-        require_majority_or_record("takeover", phase, ahead=ahead, behind=brokers, brokers=brokers)
+    phase = infer_adoption_phase(cluster, of_brokers, of_controllers)
+    brokers = {name: of_brokers[name] for name in cluster.brokers if of_brokers.get(name)}
+    _require_agreement_on_closed_ports(cluster, brokers)
+    _require_majority_in_phase(cluster, phase, brokers, of_controllers)
     phased = with_takeover_phase(cluster, phase)
     if phase is not Phase.OWN:
         return phased
@@ -187,6 +172,39 @@ def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Clus
         if node.controller
     }
     return replace(phased, nodes={**phased.nodes, **updated})
+
+
+def _require_agreement_on_closed_ports(cluster: Cluster, brokers: _PropertiesByHost) -> None:
+    phases = {name: broker_adoption_phase(properties) for name, properties in brokers.items()}
+    require_agreement_or_confirmation(
+        "the takeover has closed the plaintext ports",
+        ahead=[name for name, phase in phases.items() if phase >= Phase.CLOSED],
+        behind=[name for name, phase in phases.items() if phase < Phase.CLOSED],
+        are_brokers_ready=[phase >= Phase.ALONE for phase in phases.values()],
+        confirmation=f"adopt_finalise={cluster.name}",
+        is_confirmed=cluster.any_host.adopt.finalise == cluster.name,
+    )
+
+
+def _require_majority_in_phase(
+    cluster: Cluster, phase: Phase, brokers: _PropertiesByHost, controllers: _PropertiesByHost
+) -> None:
+    """Refuse a phase that changes the quorum if only a few hosts show it, and no run began it."""
+    configured = {name for name, properties in controllers.items() if properties}
+    do_controllers_agree = 2 * len(configured) > len(controllers)
+    needs_majority = phase is Phase.ALONE or (phase is Phase.SHARED and not do_controllers_agree)
+    if not needs_majority:
+        return
+    new_controllers = [node.common.hostname for node in cluster.controllers.values()]
+    ahead = {
+        name
+        for name, properties in brokers.items()
+        if broker_adoption_phase(properties, new_controllers) is phase
+    }
+    if phase is Phase.SHARED:
+        ahead |= configured
+    names = [*brokers]
+    require_majority_or_record("takeover", phase, ahead=ahead, behind=names, brokers=names)
 
 
 def choose_adoption_phase(
@@ -216,57 +234,80 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
         serving.
     """
     brokers = get_host_context(cluster, next(iter(cluster.brokers))).brokers
-    phase, lifecycle = require_adopted_cluster(cluster).takeover_phase, KAFKA.life
-    serves = all(
-        item.running
-        and not item.silent
-        and not (phase >= Phase.SHARED and lifecycle.needs_restart(item, brokers[name]))
-        for name, item in lifecycle.observe_all(brokers).items()
-    )
-    new_broker_ids = [node.settings.broker_id for node in brokers.values()]
-    quorum = bool(require_adopted_cluster(cluster).controllers), bool(cluster.controllers)
-    # Until the quorum can be queried, assume that every old node is a voter.
-    assumed_voters = require_adopted_cluster(cluster).used_node_ids if phase is Phase.SHARED else ()
+    old_cluster = require_adopted_cluster(cluster)
+    phase = old_cluster.takeover_phase
     status = AdoptionStatus(
-        serves, new_broker_ids, configured=phase, quorum=quorum, old_votes=assumed_voters
+        serves=_are_all_serving(brokers, phase),
+        ours=[node.settings.broker_id for node in brokers.values()],
+        configured=phase,
+        quorum=(bool(old_cluster.controllers), bool(cluster.controllers)),
+        # Until the quorum can be queried, assume that every old node is a voter.
+        old_votes=old_cluster.used_node_ids if phase is Phase.SHARED else (),
     )
-    if serves or back:
-        name, question = next(iter(build_broker_connections(cluster).items()))
-        try:
-            ask = make_kafka_request_relay(name, question)
-            if phase is Phase.SHARED:  # old brokers lose the quorum when the old voters leave it
-                ask = replace(ask, forwarders=new_broker_ids)
-            observed = retry_broker_request(
-                partial(_observe_partitions, ask, back), FAILURE_DETECTION_S
-            )
-            left = find_leftover_throttles(ask, observed)
-            reporters = select_reporting_brokers(cluster, serves and not back)
-            addresses = dict(observed.addresses)
-            for other in reporters[1:]:
-                addresses |= retry_broker_request(
-                    partial(_fetch_live_brokers, cluster, other), FAILURE_DETECTION_S
-                )
-        except ProtocolError as error:
-            raise OperationError(
-                f"the partition assignment could not be read from the brokers: {error}"
-            ) from None
-        replica_holders = {id_ for item in observed.partitions.values() for id_ in item.replicas}
-        status = AdoptionStatus(
-            serves, new_broker_ids, {*observed.leaders.values()}, replica_holders,
-            tried=any(observed.tries.values()), unfinished=bool(left.brokers or left.topics),
-            configured=phase, quorum=quorum,
-            old_votes={id_ for it in reporters for id_ in _find_old_voters(cluster, it)},
-            old=_find_brokers_outside_inventory(cluster, addresses, reporters),
-        )  # fmt: skip
-        if current_adoption_phase(status) in _CLIENT_CHECK_PHASES and not back:
-            status = replace(status, **_find_clients_blocking_takeover(cluster, name))
-            with suppress(ProtocolError):  # the next run prints the warnings
-                for line in find_durability_warnings(
-                    _fetch_topic_configs(ask.transport_to(observed.controller), observed.partitions)
-                ):
-                    logger.warning(f"{cluster.name}: {line}")
+    if status.serves or back:
+        status = _add_observed_progress(cluster, status, is_rollback=back)
     logger.info(f"{cluster.name}: {current_adoption_phase(status).meaning}")
     return status
+
+
+def _are_all_serving(brokers: Mapping[str, BrokerHost], phase: Phase) -> bool:
+    """Return whether all new brokers respond; from `Phase.SHARED` on, with current settings."""
+    lifecycle = KAFKA.life
+    for name, state in lifecycle.observe_all(brokers).items():
+        if not state.running or state.silent:
+            return False
+        if phase >= Phase.SHARED and lifecycle.needs_restart(state, brokers[name]):
+            return False
+    return True
+
+
+def _add_observed_progress(
+    cluster: Cluster, status: AdoptionStatus, *, is_rollback: bool
+) -> AdoptionStatus:
+    """Return the status with the replicas, voters, old brokers and clients that Kafka reports."""
+    name, connection = next(iter(build_broker_connections(cluster).items()))
+    try:
+        relay = make_kafka_request_relay(name, connection)
+        # Old brokers lose the quorum when the old voters leave it.
+        if status.configured is Phase.SHARED:
+            relay = replace(relay, forwarders=[*status.ours])
+        assignment = retry_broker_request(
+            partial(_observe_partitions, relay, is_rollback), FAILURE_DETECTION_S
+        )
+        throttles = find_leftover_throttles(relay, assignment)
+        reporters = select_reporting_brokers(cluster, status.serves and not is_rollback)
+        addresses = dict(assignment.addresses)
+        for reporter in reporters[1:]:
+            addresses |= retry_broker_request(
+                partial(_fetch_live_brokers, cluster, reporter), FAILURE_DETECTION_S
+            )
+    except ProtocolError as error:
+        raise OperationError(
+            f"the partition assignment could not be read from the brokers: {error}"
+        ) from None
+    status = replace(
+        status,
+        lead={*assignment.leaders.values()},
+        have={id_ for partition in assignment.partitions.values() for id_ in partition.replicas},
+        tried=any(assignment.tries.values()),
+        unfinished=bool(throttles.brokers or throttles.topics),
+        old_votes={id_ for reporter in reporters for id_ in _find_old_voters(cluster, reporter)},
+        old=_find_brokers_outside_inventory(cluster, addresses, reporters),
+    )
+    if current_adoption_phase(status) in _CLIENT_CHECK_PHASES and not is_rollback:
+        status = replace(status, **_find_clients_blocking_takeover(cluster, name))
+        _warn_of_weak_durability(cluster, relay, assignment)
+    return status
+
+
+def _warn_of_weak_durability(
+    cluster: Cluster, relay: BrokerRelay, assignment: ObservedAssignment
+) -> None:
+    with suppress(ProtocolError):  # the next run prints the warnings
+        transport = relay.transport_to(assignment.controller)
+        configs = _fetch_topic_configs(transport, assignment.partitions)
+        for line in find_durability_warnings(configs):
+            logger.warning(f"{cluster.name}: {line}")
 
 
 def _fetch_live_brokers(cluster: Cluster, name: str) -> Mapping[int, str]:
@@ -414,9 +455,9 @@ def _find_clients_blocking_takeover(cluster: Cluster, name: str) -> dict[str, An
     }
 
 
-def _format_per_principal(said: Mapping[str, Sequence[str]]) -> list[str]:
+def _format_per_principal(messages: Mapping[str, Sequence[str]]) -> list[str]:
     """Flatten messages grouped by Kafka principal into ``principal: message`` lines."""
-    return [f"{who}: {text}" for who, texts in said.items() for text in texts]
+    return [f"{principal}: {text}" for principal, texts in messages.items() for text in texts]
 
 
 def replica_placement_for_phase(cluster: Cluster, phase: Phase) -> DesiredPlacement:
@@ -463,10 +504,10 @@ def placement_after_takeover(cluster: Cluster) -> DesiredPlacement:
 
     :raises OperationError: if the registered brokers cannot be read from the controllers.
     """
-    name, question = next(iter(build_broker_connections(cluster).items()))
+    name, connection = next(iter(build_broker_connections(cluster).items()))
     try:
         registered_ids = retry_broker_request(
-            partial(fetch_registered_brokers, make_kafka_request_relay(name, question)),
+            partial(fetch_registered_brokers, make_kafka_request_relay(name, connection)),
             FAILURE_DETECTION_S,
         )
     except ProtocolError as error:
