@@ -95,8 +95,10 @@ class Standing:
 
 def classify_hosts(evidence: Evidence) -> list[Standing]:
     """Return the class of each host that the inventory, Kafka or the trust anchor has."""
-    declared = {it.hostname for it in evidence.inventory}
-    absent = {name: it for name, it in evidence.certified.items() if name not in declared}
+    declared = {declared_host.hostname for declared_host in evidence.inventory}
+    absent = {
+        name: is_broker for name, is_broker in evidence.certified.items() if name not in declared
+    }
     undeclared = _classify_undeclared_brokers(evidence, absent)
     standings = []
     for host in evidence.inventory:
@@ -105,10 +107,10 @@ def classify_hosts(evidence: Evidence) -> list[Standing]:
         standings.append(
             Standing(membership, host.hostname, host.name, may_have_replicas=is_unsure)
         )
-    known = declared | {it.former_hostname for it in evidence.inventory}
+    known = declared | {declared_host.former_hostname for declared_host in evidence.inventory}
     is_foreign = known.isdisjoint(evidence.certified)
-    has_down_broker = any(not it.is_live for it in undeclared)
-    for hostname in sorted(absent.keys() - {it.hostname for it in undeclared}):
+    has_down_broker = any(not standing.is_live for standing in undeclared)
+    for hostname in sorted(absent.keys() - {standing.hostname for standing in undeclared}):
         membership = Membership.REMOVED
         if is_foreign:
             membership = Membership.FOREIGN
@@ -135,7 +137,7 @@ def _classify_undeclared_brokers(evidence: Evidence, absent: Mapping[str, bool])
     """:param absent: as `Evidence.certified`, for the hosts that the inventory lacks."""
     if not (brokers := evidence.brokers):
         return []
-    declared_ids = {it.broker_id for it in evidence.inventory}
+    declared_ids = {host.broker_id for host in evidence.inventory}
     standings = []
     for broker_id in sorted({*brokers.addresses, *brokers.with_replicas}):
         hostname = brokers.addresses.get(broker_id, "").rpartition(":")[0]
@@ -155,12 +157,12 @@ def _classify_undeclared_brokers(evidence: Evidence, absent: Mapping[str, bool])
 
 
 def select(standings: Iterable[Standing], *classes: Membership) -> list[Standing]:
-    return [it for it in standings if it.membership in classes]
+    return [standing for standing in standings if standing.membership in classes]
 
 
 def select_undeclared_brokers(standings: Iterable[Standing]) -> list[Standing]:
     """Return one entry for each broker that Kafka has, and the inventory lacks."""
-    return [it for it in standings if it.broker_id is not None]
+    return [standing for standing in standings if standing.broker_id is not None]
 
 
 def explain_undeclared_broker(broker: Standing, declared_brokers: int) -> tuple[str, str]:
@@ -183,7 +185,7 @@ def explain_undeclared_broker(broker: Standing, declared_brokers: int) -> tuple[
 
 def explain_foreign_hosts(hosts: Sequence[Standing]) -> tuple[str, str]:
     """Return the problem and its fix."""
-    names = abbreviate([it.hostname for it in hosts])
+    names = abbreviate([host.hostname for host in hosts])
     return (
         f"the trust anchor lists {names} and no host of this inventory, so another cluster may "
         "have the same name",

@@ -10,7 +10,7 @@ from typing import TypeVar
 from pyinfra import host
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
 from strongbox.engine.file_plan import PathKind
 from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import get_path_states, once_per_run
@@ -18,9 +18,9 @@ from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.kafka.facts import make_broker_probe
-from strongbox.roles.kafka.host.partition_state import BrokerMembers, read_broker_members
+from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.roles.kafka.shell_commands import build_broker_access
+from strongbox.roles.kafka.shell_commands import make_members_probe
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
@@ -89,14 +89,14 @@ def _list_certified_hosts(cluster: Cluster) -> dict[str, bool]:
         except OperatorError:  # it must not stop an unlock; site and verify report it
             certified[hostname] = False
             continue
-        if any(",OU=clients," not in it for it in subjects):
-            certified[hostname] = any(",OU=brokers," in it for it in subjects)
+        if any(",OU=clients," not in subject for subject in subjects):
+            certified[hostname] = any(",OU=brokers," in subject for subject in subjects)
     return certified
 
 
 def select_disabled_brokers(cluster: Cluster, units: Mapping[str, BrokerUnit]) -> list[str]:
     """Return the hosts whose broker is as ``move_off`` leaves it, while another one is enabled."""
-    if cluster.joins or not any(it.state.enabled for it in units.values()):
+    if cluster.joins or not any(unit.state.enabled for unit in units.values()):
         return []
     return [
         name
@@ -161,8 +161,10 @@ def classify_in_run(cluster: Cluster, *, finds_undeclared_brokers: bool = True) 
         _query(make_broker_probe(brokers[host.name]), host.name)
 
     def classify() -> list[Standing]:
-        replies = {name: _query(make_broker_probe(it), name) for name, it in brokers.items()}
-        states = {name: it for name, it in replies.items() if it}
+        replies = {
+            name: _query(make_broker_probe(broker), name) for name, broker in brokers.items()
+        }
+        states = {name: reply for name, reply in replies.items() if reply}
         units = {name: _inspect_unit(cluster, name, states) for name in states}
         disabled = select_disabled_brokers(cluster, units)
         members = None
@@ -177,27 +179,26 @@ def classify_in_run(cluster: Cluster, *, finds_undeclared_brokers: bool = True) 
 
 def _inspect_unit(cluster: Cluster, name: str, states: Mapping[str, ServiceState]) -> BrokerUnit:
     """Query the host again only if its broker may have been drained."""
-    state, here = states[name], get_host_context(cluster, name)
-    if _is_switched_off(state) and any(it.enabled for it in states.values()):
+    state, context = states[name], get_host_context(cluster, name)
+    if _is_switched_off(state) and any(other.enabled for other in states.values()):
         with suppress(HostCallError, OperatorError, PyinfraError):
             unit_file = get_path_states([_UNIT_FILE], name=name).get(_UNIT_FILE)
             if unit_file and unit_file.kind is not PathKind.ABSENT:
-                is_erased = has_volume_to_set_up(name, here.volumes_of_all_hosts)
-                return BrokerUnit(state, True, is_erased or here.had_locked_volume(name))
+                is_erased = has_volume_to_set_up(name, context.volumes_of_all_hosts)
+                return BrokerUnit(state, True, is_erased or context.had_locked_volume(name))
     return BrokerUnit(state, is_installed=False, has_unmounted_volume=False)
 
 
 def _read_members(
     brokers: Mapping[str, BrokerHost], states: Mapping[str, ServiceState]
 ) -> BrokerMembers | None:
-    serving = [name for name, it in states.items() if it.running and it.askable and not it.silent]
+    serving = [
+        name
+        for name, state in states.items()
+        if state.running and state.askable and not state.silent
+    ]
     for name in serving[:2]:
-        probe: HostQuery[BrokerMembers | None] = make_probe_query(
-            read_broker_members,
-            build_broker_access(brokers[name]),
-            blank=None,
-            limit_s=_METADATA_LIMIT_S,
-        )
+        probe = make_members_probe(brokers[name], limit_s=_METADATA_LIMIT_S)
         if members := _query(probe, name):
             return members
     return None

@@ -66,8 +66,10 @@ def list_kafka_servers(cluster: Cluster) -> dict[str, HostContext]:
         if name not in cluster.excluded_down_hosts and (item.broker or item.controller)
     )
     return {
-        f"{it.name} ({it.node.unit})" if it.controller and it.node.other_services else it.name: it
-        for it in servers
+        f"{server.name} ({server.node.unit})"
+        if server.controller and server.node.other_services
+        else server.name: server
+        for server in servers
     }
 
 
@@ -114,13 +116,16 @@ def desired_access_state(cluster: Cluster) -> DesiredAccess:
 def load_cluster_revocations(cluster: Cluster) -> RevocationContext:
     assert cluster.kafka is not None
     declared = _build_declared_access(cluster)
-    has_plaintext_port = bool(cluster.kafka.plaintext_listener_ports)
+    block = (lambda names: _block_operators(cluster, names)) if cluster.connect_workers else None
     return RevocationContext(
-        cluster.ca_folder, declared.acls, declared.untouched, has_plaintext_port,
-        (lambda names: _block_operators(cluster, names)) if cluster.connect_workers else None,
-        lambda names: _confirm_operators_blocked(cluster, names),
-        locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir),
-    )  # fmt: skip
+        folder=cluster.ca_folder,
+        declared=declared.acls,
+        super_users=declared.untouched,
+        suspended=bool(cluster.kafka.plaintext_listener_ports),
+        block_on_workers=block,
+        confirm_on_workers=lambda names: _confirm_operators_blocked(cluster, names),
+        anchor=locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir),
+    )
 
 
 def _block_operators(cluster: Cluster, operators: Sequence[str]) -> None:

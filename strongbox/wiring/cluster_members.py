@@ -39,28 +39,28 @@ _FIX = (
 )
 
 
-def _compare_brokers(seen: BrokerMembers, declared: Mapping[int, str]) -> CheckResult:
+def _compare_brokers(members: BrokerMembers, declared: Mapping[int, str]) -> CheckResult:
     """:param declared: each broker's host name, by ID."""
     findings = [
         f"broker {node} at {address} {_FIX}"
-        for node, address in sorted(seen.addresses.items())
+        for node, address in sorted(members.addresses.items())
         if address.rpartition(":")[0] != declared.get(node)
     ]
     findings += [
         f"broker {node} is down or fenced, holds replicas, and {_FIX}"
-        for node in seen.with_replicas
-        if node not in declared and node not in seen.addresses
+        for node in members.with_replicas
+        if node not in declared and node not in members.addresses
     ]
-    count = len({*seen.addresses, *seen.with_replicas})
+    count = len({*members.addresses, *members.with_replicas})
     return CheckResult(findings, PassEvidence(count, count_with_noun(count, "broker")))
 
 
 def _compare_quorum(
-    seen: ObservedQuorum, controllers: Collection[int], brokers: Collection[int]
+    quorum: ObservedQuorum, controllers: Collection[int], brokers: Collection[int]
 ) -> CheckResult:
-    voters = {item.id for item in seen.voters}
+    voters = {item.id for item in quorum.voters}
     # A node that has stopped stays listed as an observer for minutes.
-    observers = {item.id for item in seen.observers if seen.is_caught_up(item)}
+    observers = {item.id for item in quorum.observers if quorum.is_caught_up(item)}
     findings = [f"the KRaft voter {node} {_FIX}" for node in sorted(voters - {*controllers})]
     findings += [
         f"node {node} replicates the metadata log, and {_FIX}"
@@ -98,54 +98,58 @@ def _read_patiently(read: Callable[[], _T | None], what: str) -> _T:
     return results[0]
 
 
-def _check_brokers(here: HostContext) -> CheckResult:
-    probe = make_members_probe(here.brokers[here.name])
-    seen = _read_patiently(
-        lambda: require_fact(get_cached_or_query(probe, here.name), "the cluster's brokers"),
+def _check_brokers(context: HostContext) -> CheckResult:
+    probe = make_members_probe(context.brokers[context.name])
+    members = _read_patiently(
+        lambda: require_fact(get_cached_or_query(probe, context.name), "the cluster's brokers"),
         "the brokers",
     )
-    nodes, names = here.cluster.nodes, here.cluster.broker_hosts_by_id
-    return _compare_brokers(seen, {it: nodes[name].common.hostname for it, name in names.items()})
-
-
-def _check_quorum(here: HostContext) -> CheckResult:
-    node = here.controllers[here.name]
-    seen = CONTROLLER.observe_host_state(here.name, here.controllers).quorum or _read_patiently(
-        lambda: fetch_quorum_status(here.name, node.quorum), "the controllers"
+    nodes, names = context.cluster.nodes, context.cluster.broker_hosts_by_id
+    return _compare_brokers(
+        members, {node_id: nodes[name].common.hostname for node_id, name in names.items()}
     )
-    return _compare_quorum(seen, node.declared, here.cluster.broker_hosts_by_id)
 
 
-def _check_ensemble(here: HostContext) -> CheckResult:
+def _check_quorum(context: HostContext) -> CheckResult:
+    node = context.controllers[context.name]
+    quorum = CONTROLLER.observe_host_state(
+        context.name, context.controllers
+    ).quorum or _read_patiently(
+        lambda: fetch_quorum_status(context.name, node.quorum), "the controllers"
+    )
+    return _compare_quorum(quorum, node.declared, context.cluster.broker_hosts_by_id)
+
+
+def _check_ensemble(context: HostContext) -> CheckResult:
     # Only the leader knows the servers without a vote, so all are asked.
-    available = here.ensemble.keys() - {*here.cluster_context.unavailable}
-    names = sorted(name for name in available if name == here.name or is_host_in_limit(name))
+    available = context.ensemble.keys() - {*context.cluster_context.unavailable}
+    names = sorted(name for name in available if name == context.name or is_host_in_limit(name))
 
     def count_members(now: bool) -> int:
-        states = (ZOOKEEPER.observe_host_state(name, here.ensemble, now) for name in names)
-        return max((count_reported_members(it.answer) for it in states), default=0)
+        states = (ZOOKEEPER.observe_host_state(name, context.ensemble, now) for name in names)
+        return max((count_reported_members(state.answer) for state in states), default=0)
 
     members = count_members(now=False)
-    if not members and ZOOKEEPER.observe_host_state(here.name, here.ensemble).running:
+    if not members and ZOOKEEPER.observe_host_state(context.name, context.ensemble).running:
         members = _read_patiently(lambda: count_members(now=True), "the ZooKeeper servers")
-    return _compare_ensemble(members, len(here.cluster.zookeepers))
+    return _compare_ensemble(members, len(context.cluster.zookeepers))
 
 
-def _list_parts(here: HostContext) -> list[Callable[[HostContext], CheckResult]]:
+def _list_parts(context: HostContext) -> list[Callable[[HostContext], CheckResult]]:
     """Return the parts of the check that run on a host. One host of each service runs its part."""
     parts = (
-        (_check_brokers, here.brokers),
-        (_check_quorum, here.controllers),
-        (_check_ensemble, here.ensemble),
+        (_check_brokers, context.brokers),
+        (_check_quorum, context.controllers),
+        (_check_ensemble, context.ensemble),
     )
-    return [part for part, hosts in parts if here.name == here.choose_available_host(hosts)]
+    return [part for part, hosts in parts if context.name == context.choose_available_host(hosts)]
 
 
-def _is_takeover(here: HostContext) -> bool:
-    joins = here.cluster.joins
+def _is_takeover(context: HostContext) -> bool:
+    joins = context.cluster.joins
     if joins is None:
         return False
-    uses_old_zookeeper = joins.zookeeper and here.cluster.migration_phase < MigrationPhase.FINAL
+    uses_old_zookeeper = joins.zookeeper and context.cluster.migration_phase < MigrationPhase.FINAL
     return bool(uses_old_zookeeper) or joins.takeover_phase < Phase.OWN
 
 
@@ -160,13 +164,14 @@ def list_member_probes(here: HostContext) -> list[HostQuery[BrokerMembers | None
     MEMBERS_CHECK,
     "Every broker that runs or holds replicas, every controller and every ZooKeeper server is in "
     "the inventory",
-    "CM-6", where=_list_parts,
-)  # fmt: skip
+    "CM-6",
+    where=_list_parts,
+)
 def check_members(here: HostContext) -> CheckResult:
     if _is_takeover(here):
         return CheckResult((), "", off=("kafka_joins",))
     findings: list[str] = []
-    unclear, seen = [], []
+    unclear, summaries = [], []
     for part in _list_parts(here):
         try:
             result = part(here)
@@ -174,7 +179,7 @@ def check_members(here: HostContext) -> CheckResult:
             unclear.append(str(error))
             continue
         findings += result.wrong
-        seen.append(str(result.seen))
+        summaries.append(str(result.seen))
         if not result.seen:
             unclear.append(f"the cluster reports {result.seen}: check that they are running")
-    return CheckResult(findings, f"{', '.join(seen)}, as reported by the cluster", unclear)
+    return CheckResult(findings, f"{', '.join(summaries)}, as reported by the cluster", unclear)

@@ -107,15 +107,15 @@ def require_declared_services(here: HostContext) -> None:
         raise OperationError("\n    ".join([*problems, "Nothing was changed."]))
 
 
-def _explain_other_services(here: HostContext) -> str:
+def _explain_other_services(context: HostContext) -> str:
     fix = "correct the inventory, or first run deploys/site.py"
-    if units := " and ".join(item.unit for item in _find_departed(here.node) if item.is_active):
-        return f"{here.name}: runs {units}, which the inventory does not declare there: {fix}"
-    for item in here.further_services:
+    if units := " and ".join(item.unit for item in _find_departed(context.node) if item.is_active):
+        return f"{context.name}: runs {units}, which the inventory does not declare there: {fix}"
+    for item in context.further_services:
         file = f"/etc/systemd/system/{item.node.unit}.service"
-        is_absent = get_path_states([file], name=here.name)[file].kind is PathKind.ABSENT
+        is_absent = get_path_states([file], name=context.name)[file].kind is PathKind.ABSENT
         if is_absent and not item.is_idle:
-            return f"{here.name}: {item.node.unit} is declared, but not installed: {fix}"
+            return f"{context.name}: {item.node.unit} is declared, but not installed: {fix}"
     return ""
 
 
@@ -155,49 +155,57 @@ def _find_departed(node: DeclaredHost) -> list[DepartedService]:
 
     def find() -> list[DepartedService]:
         gone = _list_installed(node, beside_broker=True) - {*node.units} if node.kafka else ()
-        return [observe(it(node.common.base_dir)) for it in _BESIDE_BROKER if it.service in gone]
+        return [
+            observe(service(node.common.base_dir))
+            for service in _BESIDE_BROKER
+            if service.service in gone
+        ]
 
     return once_per_run(f"services that left {node.name}", find)
 
 
-def _list_nodes_in_run(here: HostContext) -> list[DeclaredHost]:
-    nodes, skipped = here.cluster.nodes, here.cluster.excluded_down_hosts
+def _list_nodes_in_run(context: HostContext) -> list[DeclaredHost]:
+    nodes, skipped = context.cluster.nodes, context.cluster.excluded_down_hosts
     return [nodes[name] for name in sorted(nodes.keys() - skipped) if is_host_in_limit(name)]
 
 
-def _list_departed(here: HostContext) -> list[DepartedService]:
+def _list_departed(context: HostContext) -> list[DepartedService]:
     return once_per_run(
         "services that left",
-        lambda: [item for node in _list_nodes_in_run(here) for item in _find_departed(node)],
+        lambda: [item for node in _list_nodes_in_run(context) for item in _find_departed(node)],
     )
 
 
-def _find_problems(here: HostContext) -> Iterator[str]:
-    yield from filter(None, map(_explain_new_main_service, _list_nodes_in_run(here)))
-    for item in _list_affected(here, ZOOKEEPER, here.ensemble):
-        if item.unit == ZookeeperLayout.service and (refusal := _explain_needed_server(here, item)):
+def _find_problems(context: HostContext) -> Iterator[str]:
+    yield from filter(None, map(_explain_new_main_service, _list_nodes_in_run(context)))
+    for item in _list_affected(context, ZOOKEEPER, context.ensemble):
+        if item.unit == ZookeeperLayout.service and (
+            refusal := _explain_needed_server(context, item)
+        ):
             yield refusal
-    affected = _list_affected(here, CONTROLLER, here.controllers)
+    affected = _list_affected(context, CONTROLLER, context.controllers)
     yield from _find_unsafe_controller_moves(
-        here, (item for item in affected if item.controller_id is not None)
+        context, (item for item in affected if item.controller_id is not None)
     )
 
 
 def _list_affected(
-    here: HostContext, service: ServiceLifecycle[Any, Any], hosts: Mapping[str, Any]
+    context: HostContext, service: ServiceLifecycle[Any, Any], hosts: Mapping[str, Any]
 ) -> list[DepartedService]:
     """Return the departed services of this run's hosts or, if the run may start a successor to a
     member of this quorum, of all hosts.
     """
-    states = (service.observe_host_state(it, hosts) for it in hosts if is_host_in_limit(it))
-    if all(map(is_host_in_limit, here.brokers)) or all(item.has_data for item in states):
-        return _list_departed(here)
-    return [item for name in here.brokers for item in _find_departed(here.cluster.nodes[name])]
+    states = (service.observe_host_state(name, hosts) for name in hosts if is_host_in_limit(name))
+    if all(map(is_host_in_limit, context.brokers)) or all(item.has_data for item in states):
+        return _list_departed(context)
+    return [
+        item for name in context.brokers for item in _find_departed(context.cluster.nodes[name])
+    ]
 
 
-def _explain_needed_server(here: HostContext, server: DepartedService) -> str:
+def _explain_needed_server(context: HostContext, server: DepartedService) -> str:
     """Return why a ZooKeeper server must not be stopped and deleted; empty if it can be."""
-    if here.cluster.zookeepers:
+    if context.cluster.zookeepers:
         return (
             f"{server.host}: runs ZooKeeper, but is not in the group zookeepers: put it back "
             "or, to move the server, check that all others serve, then stop it (sudo "
@@ -206,7 +214,7 @@ def _explain_needed_server(here: HostContext, server: DepartedService) -> str:
             else ""
         )
     key = "zookeeper.connect"
-    if key in fetch_server_properties(here.cluster, [server.host], [key]).get(server.host, ()):
+    if key in fetch_server_properties(context.cluster, [server.host], [key]).get(server.host, ()):
         return (
             f"{server.host}: its broker still uses ZooKeeper, which this run would delete: put the "
             "group zookeepers back, and see `strongbox help kraft-migration`"
@@ -232,30 +240,32 @@ def _explain_new_main_service(node: DeclaredHost) -> str:
 
 
 def _find_unsafe_controller_moves(
-    here: HostContext, departed: Iterable[DepartedService]
+    context: HostContext, departed: Iterable[DepartedService]
 ) -> Iterator[str]:
     successors: dict[int | None, str] = {
-        it.controller.id: name for name, it in here.cluster.controllers.items() if it.controller
+        node.controller.id: name
+        for name, node in context.cluster.controllers.items()
+        if node.controller
     }
-    in_run = {node.name for node in _list_nodes_in_run(here)}
+    in_run = {node.name for node in _list_nodes_in_run(context)}
     moving = []
     for item in departed:
         label = f"{item.host}: controller {item.controller_id}"
         successor = successors.get(item.controller_id)
-        if not here.controllers:
+        if not context.controllers:
             yield (
                 f"{label} has data, but no controller is in use: put the host back into the group "
                 "controllers, and finish the migration or its rollback first"
             )
         elif not item.is_active:
             continue
-        elif len(here.cluster.controllers) == 1:
+        elif len(context.cluster.controllers) == 1:
             yield f"{label} is the only one, and cannot move: first grow to three; {_HELP}"
         elif successor and not {item.host, successor} <= in_run:
             yield f"{label} moves to {successor}: include both hosts in the run"
         elif successor:
             moving.append(item.host)
-        elif refusal := _explain_unsafe_stop(here, item):
+        elif refusal := _explain_unsafe_stop(context, item):
             yield refusal
     if len(moving) > 1:
         yield (
@@ -264,22 +274,28 @@ def _find_unsafe_controller_moves(
         )
 
 
-def _fetch_quorum(here: HostContext) -> ObservedQuorum | None:
+def _fetch_quorum(context: HostContext) -> ObservedQuorum | None:
     """Query the quorum from the controllers that stay, as a new one has no keystore yet."""
-    statuses = (fetch_quorum_status(name, node.quorum) for name, node in here.controllers.items())
+    statuses = (
+        fetch_quorum_status(name, node.quorum) for name, node in context.controllers.items()
+    )
     return next(filter(None, statuses), None)
 
 
-def _explain_unsafe_stop(here: HostContext, service: DepartedService) -> str:
+def _explain_unsafe_stop(context: HostContext, service: DepartedService) -> str:
     if service.controller_id is None:
         return ""
-    node, status = next(iter(here.controllers.values())), _fetch_quorum(here)
+    node, status = next(iter(context.controllers.values())), _fetch_quorum(context)
     # During a takeover, the old cluster's controllers vote too.
     others = [item.id for item in status.voters] if status and node.quorum.with_others else []
     refusal = find_quorum_loss_refusal(
-        status, service.host, service.controller_id, [*node.declared, *others],
-        node.quorum.can_remove_controllers, node.skipped,
-    )  # fmt: skip
+        status,
+        target=service.host,
+        node=service.controller_id,
+        declared=[*node.declared, *others],
+        forgets=node.quorum.can_remove_controllers,
+        skipped=node.skipped,
+    )
     if status and [item.id for item in status.voters] == [service.controller_id]:
         return f"{service.host}: its controller is the only voter: first grow to three; {_HELP}"
     return str(replace(refusal, verb="stopped")) if refusal else ""

@@ -25,14 +25,14 @@ from strongbox.wiring.gap_conditions import is_known_by_ssh_key_only
 from strongbox.wiring.host_context import HostContext, get_host_context
 
 
-def _is_enrolled(here: HostContext) -> bool:
-    return not is_known_by_ssh_key_only(here.node)
+def _is_enrolled(context: HostContext) -> bool:
+    return not is_known_by_ssh_key_only(context.node)
 
 
-def _list_sealed_pcrs(here: HostContext) -> Collection[int]:
+def _list_sealed_pcrs(context: HostContext) -> Collection[int]:
     """Return the PCRs to which a host's keys are bound; none if it does not use its TPM."""
-    pcrs = [16] if _is_enrolled(here) else []
-    boot = here.boot_unlock_config
+    pcrs = [16] if _is_enrolled(context) else []
+    boot = context.boot_unlock_config
     if boot and boot.custody.by_identity and boot.sealed_by == "tpm2":
         pcrs += boot.pcrs
     return pcrs
@@ -43,10 +43,10 @@ def _read_storage_key(name: str) -> str:
     return once_per_run(f"storage key of {name}", lambda: call.run_on(inventory.get_host(name)))
 
 
-def _read_storage_keys(here: HostContext) -> dict[str, str]:
+def _read_storage_keys(context: HostContext) -> dict[str, str]:
     keys = {}
-    for name in here.cluster.nodes.keys() - here.cluster_context.unavailable:
-        if is_host_in_limit(name) and _list_sealed_pcrs(get_host_context(here.cluster, name)):
+    for name in context.cluster.nodes.keys() - context.cluster_context.unavailable:
+        if is_host_in_limit(name) and _list_sealed_pcrs(get_host_context(context.cluster, name)):
             with suppress(HostCallError):  # that host's own check reports it
                 keys[name] = _read_storage_key(name)
     return keys
@@ -57,18 +57,18 @@ def _read_storage_keys(here: HostContext) -> dict[str, str]:
     "The TPM is no copy of another host's, and no lockout, owner password or PCR 16 blocks it",
     "SC-12",
     where=_list_sealed_pcrs,
-)  # fmt: skip
-def _check_tpm(here: HostContext) -> CheckResult:
-    call = host_call(read_tpm_fault, 16 in _list_sealed_pcrs(here))
+)
+def _check_tpm(context: HostContext) -> CheckResult:
+    call = host_call(read_tpm_fault, 16 in _list_sealed_pcrs(context))
     findings = []
     try:
-        if (fault := call.run_on(inventory.get_host(here.name))) in TPM_FIXES:
+        if (fault := call.run_on(inventory.get_host(context.name))) in TPM_FIXES:
             findings.append(describe_tpm_fault(fault))
-        own = {here.name: _read_storage_key(here.name)}
+        own = {context.name: _read_storage_key(context.name)}
     except HostCallError as error:
         return CheckResult(findings, "", unclear=[f"its TPM could not be read: {error.reason}"])
-    keys = once_per_run("storage keys", lambda: _read_storage_keys(here)) | own
-    findings += filter(None, [describe_copied_tpm(here.name, keys)])
+    keys = once_per_run("storage keys", lambda: _read_storage_keys(context)) | own
+    findings += filter(None, [describe_copied_tpm(context.name, keys)])
     return CheckResult(
         findings, f"its state, and the storage keys of {count_with_noun(len(keys), 'TPM')}"
     )
@@ -77,10 +77,12 @@ def _check_tpm(here: HostContext) -> CheckResult:
 @define_check(
     "host.sshd",
     "sshd on an enrolled host does not accept the sudo password, which an impostor receives",
-    "PCI 2.2.6", "CM-6", where=_is_enrolled,
-)  # fmt: skip
-def _check_sshd(here: HostContext) -> CheckResult:
-    host: Any = inventory.get_host(here.name)
+    "PCI 2.2.6",
+    "CM-6",
+    where=_is_enrolled,
+)
+def _check_sshd(context: HostContext) -> CheckResult:
+    host: Any = inventory.get_host(context.name)
     if not sudo.uses_password(host):
         return CheckResult([], "this verification has sent sudo no password")
     user = host.connector.client.get_transport().get_username()

@@ -83,19 +83,19 @@ def list_self_tests(here: HostContext) -> Iterator[SelfTest]:
         )
 
 
-def _list_needed_names(here: HostContext) -> dict[str, Sequence[str]]:
+def _list_needed_names(context: HostContext) -> dict[str, Sequence[str]]:
     """Return the names that the host's services connect to, each with its declared addresses.
 
     A skipped host may have lost its DNS record, and is left out.
     """
-    cluster = here.cluster
+    cluster = context.cluster
     connections = (
         (cluster.zookeepers, [*cluster.zookeepers]),
         (cluster.controllers, [*cluster.controllers]),
         (cluster.brokers, [*cluster.brokers, *cluster.controllers, *cluster.zookeepers]),
         (cluster.connect_workers, [*cluster.connect_workers, *cluster.brokers]),
     )
-    peers = {name for group, names in connections if here.node.name in group for name in names}
+    peers = {name for group, names in connections if context.node.name in group for name in names}
     nodes = (cluster.nodes[name] for name in sorted(peers - get_run_options().absent))
     return {node.common.hostname: node.common.addresses for node in nodes}
 
@@ -168,9 +168,9 @@ def start_guard_self_test() -> SelfTest:
     )
     script = (
         'mount=$(stat -c %m .); echo "luks $mount trial" >declared\n'
-        f'said=$(sh -c {shlex.quote(text)} guard "$PWD" 2>&1) || :\n'
-        'case $said in *"no block device was found"* | *"is not dm-crypt"*) ;;\n'
-        '*) echo "${said:-it accepted an unencrypted folder}" >&2; exit 1 ;; esac'
+        f'output=$(sh -c {shlex.quote(text)} guard "$PWD" 2>&1) || :\n'
+        'case $output in *"no block device was found"* | *"is not dm-crypt"*) ;;\n'
+        '*) echo "${output:-it accepted an unencrypted folder}" >&2; exit 1 ;; esac'
     )
     return SelfTest("the start guard", DEFAULT_FIX, script)
 

@@ -157,47 +157,49 @@ def _client_key_exchange_probe(node: DeclaredHost) -> HostQuery[ClientHybridSupp
     )
 
 
-def _get_cached_host_key_exchanges(here: HostContext) -> Mapping[str, KeyExchangePeer]:
+def _get_cached_host_key_exchanges(context: HostContext) -> Mapping[str, KeyExchangePeer]:
     """Return each host's key exchange state at planning time; empty if no listener is hybrid."""
-    return once_per_run("hybrid key exchange", lambda: _observe_all_key_exchanges(here))
+    return once_per_run("hybrid key exchange", lambda: _observe_all_key_exchanges(context))
 
 
-def _observe_all_key_exchanges(here: HostContext) -> dict[str, KeyExchangePeer]:
+def _observe_all_key_exchanges(context: HostContext) -> dict[str, KeyExchangePeer]:
     """Probe the key exchange of all hosts; empty if no hybrid-only listener is declared
     or running.
     """
-    cluster = here.cluster
-    nodes = [it for it in cluster.service_nodes if it.name not in cluster.excluded_down_hosts]
+    cluster = context.cluster
+    nodes = [node for node in cluster.service_nodes if node.name not in cluster.excluded_down_hosts]
 
     def process(node: DeclaredHost) -> ProcessKeyExchange:
         found = get_cached_or_query(_service_key_exchange_probe(node), node.name)
         return require_fact(found, f"the key exchange of the service on {node.name}")
 
     declared = _has_hybrid_listener(cluster)
-    if not declared and not any(process(it).offers for it in nodes if is_host_in_limit(it.name)):
+    if not declared and not any(
+        process(node).offers for node in nodes if is_host_in_limit(node.name)
+    ):
         return {}
     processes = [*map(process, nodes)]
     if not declared and not any(item.requires for item in processes):
         return {}
     return {
         _name_peer(node): _observe_host_key_exchange(
-            here.cluster_context.hosts[node.name], node, it
+            context.cluster_context.hosts[node.name], node, key_exchange
         )
-        for node, it in zip(nodes, processes, strict=True)
+        for node, key_exchange in zip(nodes, processes, strict=True)
     }
 
 
 def _observe_host_key_exchange(
-    here: HostContext, node: DeclaredHost, process: ProcessKeyExchange
+    context: HostContext, node: DeclaredHost, process: ProcessKeyExchange
 ) -> KeyExchangePeer:
     """Return a host's declared key exchange with what its service and TLS clients support now."""
-    with ctx_host.use(inventory.get_host(here.name)):
+    with ctx_host.use(inventory.get_host(context.name)):
         base = make_prerequisites_query(
-            here.host_prerequisites.packages, here.host_prerequisites.accounts
+            context.host_prerequisites.packages, context.host_prerequisites.accounts
         )
         missing, _ = require_fact(get_cached_or_query(base), "installed packages")
         clients = require_fact(
-            get_cached_or_query(_client_key_exchange_probe(here.node)),
+            get_cached_or_query(_client_key_exchange_probe(context.node)),
             "the key exchange of its TLS clients",
         )
     return replace(
@@ -205,5 +207,5 @@ def _observe_host_key_exchange(
         process=process,
         clients=clients,
         installs=bool(missing),
-        in_run=is_host_in_limit(here.name),
+        in_run=is_host_in_limit(context.name),
     )

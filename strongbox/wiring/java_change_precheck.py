@@ -75,18 +75,18 @@ def make_java_state_probe(here: HostContext) -> HostQuery[JavaState]:
     )
 
 
-def _read_lasting_java_state(here: HostContext) -> JavaState | None:
+def _read_lasting_java_state(context: HostContext) -> JavaState | None:
     """Return the state of the host's Java; None if it is known only after the run's packages."""
-    seen = require_fact(get_cached_or_query(make_java_state_probe(here)), _MODULES_WHAT)
-    packages = _list_missing_packages(here.host_prerequisites)
-    may_change = here.java in _ALTERNATIVES and any(map(_JAVA_PACKAGE.search, packages))
-    return seen if seen.runs and not may_change else None
+    state = require_fact(get_cached_or_query(make_java_state_probe(context)), _MODULES_WHAT)
+    packages = _list_missing_packages(context.host_prerequisites)
+    may_change = context.java in _ALTERNATIVES and any(map(_JAVA_PACKAGE.search, packages))
+    return state if state.runs and not may_change else None
 
 
 def refuse_unsuitable_java(here: HostContext) -> None:
     """Raise OperationError if the host's Java is too old, or lacks a module or keytool."""
-    if seen := _read_lasting_java_state(here):
-        _raise_java_defects(here.java, seen)
+    if state := _read_lasting_java_state(here):
+        _raise_java_defects(here.java, state)
 
 
 def inspect_java_after_packages(here: HostContext) -> None:
@@ -104,19 +104,19 @@ def require_suitable_java(java: str, asked: HostQuery[JavaState]) -> Commands:
     """
     report_change(f"check the version, modules and tools of {java}")
     if state.is_executing:
-        seen = require_fact(query_uncached(asked, host.name), _MODULES_WHAT)
-        if not seen.runs:
+        java_state = require_fact(query_uncached(asked, host.name), _MODULES_WHAT)
+        if not java_state.runs:
             raise host_error(
                 f"{java} (common_java) does not exist or does not run: correct the path, or add "
                 "its package to common_packages"
             )
-        _raise_java_defects(java, seen)
+        _raise_java_defects(java, java_state)
     yield StringCommand(":")
 
 
-def _raise_java_defects(java: str, seen: JavaState) -> None:
-    if seen.defects:
-        raise host_error(f"{java} (common_java) {'. It also '.join(seen.defects)}")
+def _raise_java_defects(java: str, state: JavaState) -> None:
+    if state.defects:
+        raise host_error(f"{java} (common_java) {'. It also '.join(state.defects)}")
 
 
 def try_new_java(unit: str, java: str) -> None:

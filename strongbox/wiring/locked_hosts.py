@@ -42,14 +42,14 @@ def find_locked_hosts(here: HostContext, unreachable: Collection[str]) -> dict[s
     )
 
 
-def _find_locked(here: HostContext) -> list[str]:
-    if here.volumes.settings.unencrypted:
+def _find_locked(context: HostContext) -> list[str]:
+    if context.volumes.settings.unencrypted:
         return []
     try:
-        observed = get_cached_or_query(make_volume_state_probe(here.volumes), here.name)
-        if not (locked := list_locked_volumes(here, observed) if observed else []):
+        observed = get_cached_or_query(make_volume_state_probe(context.volumes), context.name)
+        if not (locked := list_locked_volumes(context, observed) if observed else []):
             return []
-        is_running = any(item.observe_service().running for item in here.services)
+        is_running = any(item.observe_service().running for item in context.services)
     except PyinfraError:  # the host's checks report that
         return []
     return [] if is_running else locked

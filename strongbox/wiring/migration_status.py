@@ -196,11 +196,11 @@ def fetch_zookeeper_state(cluster: Cluster, names: Sequence[str]) -> plan.Zookee
         states.append(unwrap_migration_state_or_raise(reply))
     return replace(
         states[0],
-        left=any(it.left for it in states),
-        copied=all(it.copied for it in states),
-        decides=all(it.decides for it in states),
-        brokers=sorted({broker for it in states for broker in it.brokers}),
-        passwords=sorted({broker for it in states for broker in it.passwords}),
+        left=any(state.left for state in states),
+        copied=all(state.copied for state in states),
+        decides=all(state.decides for state in states),
+        brokers=sorted({broker for state in states for broker in state.brokers}),
+        passwords=sorted({broker for state in states for broker in state.passwords}),
     )
 
 
@@ -228,11 +228,13 @@ def observe_migration_status(
     )
 
 
-def _find_unready_hosts(life: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node]) -> list[str]:
+def _find_unready_hosts(
+    lifecycle: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node]
+) -> list[str]:
     """Return the hosts whose service is down, does not respond or has an outdated configuration."""
-    observed = {name: life.observe_host_state(name, hosts, now=True) for name in hosts}
+    observed = {name: lifecycle.observe_host_state(name, hosts, now=True) for name in hosts}
     return [
         name
         for name, service in observed.items()
-        if not service.running or service.silent or life.needs_restart(service, hosts[name])
+        if not service.running or service.silent or lifecycle.needs_restart(service, hosts[name])
     ]

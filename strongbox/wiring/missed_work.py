@@ -29,7 +29,10 @@ def prefetch_missed_work(here: HostContext) -> None:
         register_prefetch_queries(
             make_paths_probe([item.path for item in list_expected_files(here)]),
             make_keystores_probe(here.certificates),
-            *(it.service.life.make_probe(it.service_role_input) for it in here.active_services),
+            *(
+                service.service.life.make_probe(service.service_role_input)
+                for service in here.active_services
+            ),
         )
 
 
@@ -46,25 +49,25 @@ def advise_on_missed_work(here: HostContext) -> Commands:
     yield from ()
 
 
-def _describe_missed_work(here: HostContext) -> str:
+def _describe_missed_work(context: HostContext) -> str:
     """Return the same words for all hosts, as one run of site.py is enough for them."""
     unknown = "bring up to date the hosts that could not be compared with the declaration"
-    if not all(item.service_role_input.is_software_known for item in here.services):
+    if not all(item.service_role_input.is_software_known for item in context.services):
         return unknown
     try:
-        if _has_outdated_keystores(here):
+        if _has_outdated_keystores(context):
             return "replace the keystores that are out of date"
-        if here.cluster.omits_settings:  # the expected files are not the declared ones
+        if context.cluster.omits_settings:  # the expected files are not the declared ones
             return ""
-        if _has_outdated_files(here) or any(map(_needs_restart, here.active_services)):
+        if _has_outdated_files(context) or any(map(_needs_restart, context.active_services)):
             return "apply the declared changes that hosts do not have yet"
     except UNAVAILABLE:
         return unknown
     return ""
 
 
-def _has_outdated_keystores(here: HostContext) -> bool:
-    certificates = here.certificates
+def _has_outdated_keystores(context: HostContext) -> bool:
+    certificates = context.certificates
     report = require_fact(get_cached_or_query(make_keystores_probe(certificates)), "the keystores")
     plan = plan_host_keystore_actions(certificates, parse_host_keystore_report(report))
     return any(item.writes_truststore for item in plan.decisions.values())
@@ -72,17 +75,22 @@ def _has_outdated_keystores(here: HostContext) -> bool:
 
 def list_expected_files(here: HostContext) -> list[ManagedFile]:
     """Return the host's files, without those of a controller that waits for a migration."""
-    unwritten = {file.path for it in here.services if it.is_idle for file in it.service_role.files}
+    unwritten = {
+        file.path
+        for service in here.services
+        if service.is_idle
+        for file in service.service_role.files
+    }
     files = (item for item in here.managed_files_and_dirs if isinstance(item, ManagedFile))
     return [item for item in files if item.path not in unwritten]
 
 
-def _has_outdated_files(here: HostContext) -> bool:
-    files = list_expected_files(here)
+def _has_outdated_files(context: HostContext) -> bool:
+    files = list_expected_files(context)
     found = get_path_states([item.path for item in files])
     return any(item.path not in found or found[item.path].sha256 != item.sha256 for item in files)
 
 
 def _needs_restart(service: HostContext) -> bool:
-    life = service.service.life
-    return life.needs_restart(service.observe_service(), service.service_role_input)
+    lifecycle = service.service.life
+    return lifecycle.needs_restart(service.observe_service(), service.service_role_input)

@@ -72,7 +72,9 @@ def _list_message_key_services(cluster: Cluster) -> Iterator[Connection]:
 
 
 def _list_identity_providers(cluster: Cluster) -> Iterator[Connection]:
-    for listener in cluster.kafka.client_listeners if cluster.kafka else ():
+    if not cluster.kafka:
+        return
+    for listener in cluster.kafka.client_listeners:
         if provider := listener.provider:
             yield f"brokers fetch the OIDC signing keys of {listener.name}", provider.keys
             yield f"clients fetch OIDC tokens for {listener.name}", provider.tokens

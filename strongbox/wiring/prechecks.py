@@ -44,11 +44,11 @@ def _collect_all_failures(cluster: Cluster) -> list[str]:
     names = sorted(filter(is_host_in_limit, cluster.nodes))
     failures = [line for name in names for line in _precheck_host_once(cluster, name)]
     failures += find_damaged_archives(cluster)
-    here = get_host_context(cluster, host.name)
+    context = get_host_context(cluster, host.name)
     for check in (
-        partial(check_scram_passwords, here.brokers),
-        partial(hybrid_key_exchange_precheck.refuse_key_exchange_lockouts, here),
-        partial(refuse_archives_below_metadata_version, here),
+        partial(check_scram_passwords, context.brokers),
+        partial(hybrid_key_exchange_precheck.refuse_key_exchange_lockouts, context),
+        partial(refuse_archives_below_metadata_version, context),
     ):
         failures += _capture_error_lines(check)
     return failures + _find_unusable_volumes(cluster)

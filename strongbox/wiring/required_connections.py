@@ -67,9 +67,9 @@ def list_required_connections(cluster: Cluster, ssh_ports: Mapping[str, int]) ->
     """Return the connections to each host, and those from it to the services that are declared."""
     connections = []
     for name, node in cluster.nodes.items():
-        here = _Party.of(name, [node])
+        this_host = _Party.of(name, [node])
         connections.append(
-            _connect(_Party("operators"), here, ssh_ports[name], "SSH", "SSH login", "deploys")
+            _connect(_Party("operators"), this_host, ssh_ports[name], "SSH", "SSH login", "deploys")
         )
         context = get_host_context(cluster, name)
         owners = {
@@ -82,7 +82,7 @@ def list_required_connections(cluster: Cluster, ssh_ports: Mapping[str, int]) ->
             connections += _list_inbound(cluster, owners.get(listener.port, node), listener)
         for item in node.per_service:
             connections += _list_takeover(cluster, item)
-            connections += (_connect(here, *rest) for rest in _list_outbound(item))
+            connections += (_connect(this_host, *rest) for rest in _list_outbound(item))
     return [*dict.fromkeys(connections)]
 
 
@@ -117,14 +117,17 @@ def _describe_users(node: DeclaredHost, listener: Listener) -> tuple[list[str], 
 
 def _describe_authentication(node: DeclaredHost, listener: Listener) -> str:
     ways = [_MTLS] if listener.certificate else []
-    for item in node.kafka.client_listeners if node.kafka else ():
-        if item.port == listener.port:
-            ways += (["SCRAM"] if item.login else []) + (["OIDC"] if item.provider else [])
+    if node.kafka:
+        for item in node.kafka.client_listeners:
+            if item.port == listener.port and item.login:
+                ways.append("SCRAM")
+            if item.port == listener.port and item.provider:
+                ways.append("OIDC")
     return " and ".join(ways) or _ONLY_FIREWALL
 
 
 def _list_inbound(cluster: Cluster, node: DeclaredHost, listener: Listener) -> Iterator[Connection]:
-    groups, here = _group_hosts(cluster), _Party.of(node.name, [node])
+    groups, this_host = _group_hosts(cluster), _Party.of(node.name, [node])
     users, purpose = _describe_users(node, listener)
     protection = (listener.port, "TLS", _describe_authentication(node, listener))
     others = {
@@ -133,11 +136,11 @@ def _list_inbound(cluster: Cluster, node: DeclaredHost, listener: Listener) -> I
     }
     sources = [others.get(user, _Party(user)) for user in users]
     sources = [item for item in sources if item.addresses or item.name not in groups]
-    yield from (_connect(source, here, *protection, purpose) for source in sources)
+    yield from (_connect(source, this_host, *protection, purpose) for source in sources)
     # A verification needs one other host that reaches each port.
     prober = next((item for item in others.values() if item.addresses), None)
     if prober and not any(item.addresses for item in sources):
-        yield _connect(prober, here, *protection, f"verification of: {purpose}")
+        yield _connect(prober, this_host, *protection, f"verification of: {purpose}")
 
 
 def _split_servers(servers: str) -> Iterator[tuple[str, int]]:
@@ -151,7 +154,7 @@ def _list_takeover(cluster: Cluster, node: DeclaredHost) -> Iterator[Connection]
     """Yield the plaintext connections of all phases of a takeover, as no host is asked for it."""
     if not (joins := cluster.joins) or node.connect:
         return
-    here = _Party.of(node.name, [node])
+    this_host = _Party.of(node.name, [node])
     brokers = [server for item in joins.brokers.values() for server in _split_servers(item)]
     controllers = [*_split_servers(joins.controllers)]
     old = _Party(_OLD_NODES, tuple(dict.fromkeys(host for host, _ in (*brokers, *controllers))))
@@ -165,20 +168,23 @@ def _list_takeover(cluster: Cluster, node: DeclaredHost) -> Iterator[Connection]
         applications = [_Party("applications")] if node.kafka else []
         for source in [*(nodes if at == 0 else ()), *applications]:
             purpose = f"takeover: plaintext listener {listener}"
-            yield _connect(source, here, port, PLAINTEXT, _ONLY_FIREWALL, purpose)
+            yield _connect(source, this_host, port, PLAINTEXT, _ONLY_FIREWALL, purpose)
     for host, port in (*brokers, *controllers, *_split_servers(joins.zookeeper)):
         purpose = "takeover: plaintext port of the existing cluster"
-        yield _connect(here, _Party(_OLD_NODES, (host,)), port, PLAINTEXT, _ONLY_FIREWALL, purpose)
+        yield _connect(
+            this_host, _Party(_OLD_NODES, (host,)), port, PLAINTEXT, _ONLY_FIREWALL, purpose
+        )
 
 
 def _list_outbound(node: DeclaredHost) -> Iterator[tuple[_Party, int, str, str, str]]:
     urls = [("SIEM", node.audit.siem, _MTLS, "audit log")]
     if "://" in node.service.archive:
         urls.append(("download server", node.service.archive, "not needed", "Kafka's archive"))
-    for item in node.kafka.client_listeners if node.kafka else ():
-        if item.provider:
-            purpose = f"token keys for the {item.name} listener"
-            urls.append(("identity provider", item.provider.keys, "not needed", purpose))
+    if node.kafka:
+        for item in node.kafka.client_listeners:
+            if item.provider:
+                purpose = f"token keys for the {item.name} listener"
+                urls.append(("identity provider", item.provider.keys, "not needed", purpose))
     if node.volumes.unlock == "boot":
         for server in dict.fromkeys(node.custody.list_boot_endpoints()):
             if server.url:

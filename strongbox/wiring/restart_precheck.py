@@ -105,8 +105,8 @@ class RestartPrecheck:
         """Warn if a broker's next start shortens the retention of the records that it has."""
         if (node := self.here.broker) is None:
             return
-        seen = self.here.observe_service()
-        if not seen.with_partitions or (seen.running and not self._is_restart_due()):
+        state = self.here.observe_service()
+        if not state.with_partitions or (state.running and not self._is_restart_due()):
             return
         names, nothing = [*record_retention.BROKER_RETENTION], dict[str, str]()
         probe = make_probe_query(probe_properties_file, node.properties, names, blank=nothing)

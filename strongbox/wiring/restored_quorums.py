@@ -20,7 +20,9 @@ def list_restored_quorums(here: HostContext) -> list[RestoredQuorum]:
         skipped = {*list_skipped_servers(here.ensemble).values()}
         quorums.append(RestoredQuorum("ZooKeeper", size, skipped, servers))
     # In a takeover, the newest copy may be that of a voter which is not in the inventory.
-    if here.controllers and not any(it.quorum.with_others for it in here.controllers.values()):
+    if here.controllers and not any(
+        controller.quorum.with_others for controller in here.controllers.values()
+    ):
         controllers = {
             name: MetadataCopy(node.layout.service, node.layout.data)
             for name, node in here.controllers.items()

@@ -29,52 +29,56 @@ from strongbox.wiring.host_context import HostContext
 from strongbox.wiring.outbound_assets import list_outbound_connections
 
 
-def _list_volume_keys(here: HostContext) -> Iterable[Asset]:
-    return list_volume_keys(here.name, here.volumes, here.node.custody, here.cryptoperiods.days)
-
-
-def _list_boot_credential(here: HostContext) -> Iterator[Asset]:
-    if (boot := here.boot_unlock_config) and boot.custody.by_identity:
-        yield make_credential_inventory_entry(boot)
-
-
-def _list_message_keys(here: HostContext) -> Iterator[Asset]:
-    settings, folder = here.cluster.message_encryption_settings, here.cluster.ca_folder
-    if not (here.lists_cluster_assets and settings.topics):
-        return
-    is_dated = KeyKind.MESSAGE in here.cryptoperiods.days
-    yield from list_message_keys(settings, here.node.custody, is_dated)
-    clients = issued_client_certs.load_issued_cert_records(folder)
-    yield from list_writer_signing_keys(
-        settings, folder / issued_client_certs.FOLDER,
-        {item.principal: item.command for item in clients}, here.connector_secret_dirs,
-    )  # fmt: skip
-
-
-def _list_certificates(here: HostContext) -> Iterable[Asset]:
-    return list_certificate_assets(
-        here.certificates, here.key_file_protection_text, here.lists_cluster_assets
+def _list_volume_keys(context: HostContext) -> Iterable[Asset]:
+    return list_volume_keys(
+        context.name, context.volumes, context.node.custody, context.cryptoperiods.days
     )
 
 
-def _list_logins(here: HostContext) -> Iterable[Asset]:
-    settings = here.cluster.kafka
-    return list_login_assets(settings) if settings and here.lists_cluster_assets else ()
+def _list_boot_credential(context: HostContext) -> Iterator[Asset]:
+    if (boot := context.boot_unlock_config) and boot.custody.by_identity:
+        yield make_credential_inventory_entry(boot)
 
 
-def _list_connectors(here: HostContext) -> Iterable[Asset]:
-    cluster = here.cluster
-    is_listed = here.lists_cluster_assets and cluster.connect_workers
+def _list_message_keys(context: HostContext) -> Iterator[Asset]:
+    settings, folder = context.cluster.message_encryption_settings, context.cluster.ca_folder
+    if not (context.lists_cluster_assets and settings.topics):
+        return
+    is_dated = KeyKind.MESSAGE in context.cryptoperiods.days
+    yield from list_message_keys(settings, context.node.custody, is_dated)
+    clients = issued_client_certs.load_issued_cert_records(folder)
+    yield from list_writer_signing_keys(
+        settings,
+        folder=folder / issued_client_certs.FOLDER,
+        commands={item.principal: item.command for item in clients},
+        connectors=context.connector_secret_dirs,
+    )
+
+
+def _list_certificates(context: HostContext) -> Iterable[Asset]:
+    return list_certificate_assets(
+        context.certificates, context.key_file_protection_text, context.lists_cluster_assets
+    )
+
+
+def _list_logins(context: HostContext) -> Iterable[Asset]:
+    settings = context.cluster.kafka
+    return list_login_assets(settings) if settings and context.lists_cluster_assets else ()
+
+
+def _list_connectors(context: HostContext) -> Iterable[Asset]:
+    cluster = context.cluster
+    is_listed = context.lists_cluster_assets and cluster.connect_workers
     return list_connector_assets(cluster.connector_settings) if is_listed else ()
 
 
-def _list_outbound(here: HostContext) -> Iterable[Asset]:
-    return list_outbound_connections(here.cluster) if here.lists_cluster_assets else ()
+def _list_outbound(context: HostContext) -> Iterable[Asset]:
+    return list_outbound_connections(context.cluster) if context.lists_cluster_assets else ()
 
 
-def _list_ca_passphrase(here: HostContext) -> Iterator[Asset]:
-    tls = here.cluster.any_host.tls
-    if here.lists_cluster_assets and (tls.ca_old_key_files or not tls.ca_key_service):
+def _list_ca_passphrase(context: HostContext) -> Iterator[Asset]:
+    tls = context.cluster.any_host.tls
+    if context.lists_cluster_assets and (tls.ca_old_key_files or not tls.ca_key_service):
         yield KeyAsset(
             id="ca-passphrase",
             name="CA passphrase",
@@ -92,9 +96,9 @@ def _list_ca_passphrase(here: HostContext) -> Iterator[Asset]:
         )
 
 
-def _list_siem(here: HostContext) -> Iterable[Asset]:
-    host = here.get_role(AuditHostRole).host
-    return list_siem_assets(here.name, host, here.key_file_protection_text)
+def _list_siem(context: HostContext) -> Iterable[Asset]:
+    host = context.get_role(AuditHostRole).host
+    return list_siem_assets(context.name, host, context.key_file_protection_text)
 
 
 #: Each is collected by itself, so that one that fails hides no other.
@@ -108,12 +112,12 @@ ASSET_SOURCES: dict[str, Callable[[HostContext], Iterable[Asset]]] = {
     "connectors": _list_connectors,
     "outbound": _list_outbound,
     "siem": _list_siem,
-    "ssh": lambda here: list_ssh_assets(here.name),
+    "ssh": lambda context: list_ssh_assets(context.name),
 }
 
 
 def list_role_assets(here: HostContext) -> AssetListing:
     """Return a host's entries in the cryptographic inventory."""
     sources = [partial(source, here) for source in ASSET_SOURCES.values()]
-    sources += [partial(getattr, it, "crypto_assets") for it in select_former_roles(here.roles)]
+    sources += [partial(getattr, role, "crypto_assets") for role in select_former_roles(here.roles)]
     return sum(map(collect_assets, sources), AssetListing())

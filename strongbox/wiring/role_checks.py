@@ -49,11 +49,15 @@ from strongbox.wiring.former_hosts import describe_unrevoked_hosts
 from strongbox.wiring.host_context import HostContext, check_ebs_volumes_in_aws
 
 
-def _for_common(here: HostContext) -> common.CheckInput:
+def _for_common(context: HostContext) -> common.CheckInput:
     return common.CheckInput(
-        here.name, here.node.unit, here.service.life, here.hosts_of_same_service,
-        lambda: here.host_prerequisites.accounts, partial(list_forbidden_keys, here.whole_host),
-    )  # fmt: skip
+        name=context.name,
+        unit=context.node.unit,
+        lifecycle=context.service.life,
+        hosts=context.hosts_of_same_service,
+        list_accounts=lambda: context.host_prerequisites.accounts,
+        list_forbidden_keys=partial(list_forbidden_keys, context.whole_host),
+    )
 
 
 def list_forbidden_keys(here: HostContext) -> dict[str, list[str]]:
@@ -68,8 +72,8 @@ def list_forbidden_keys(here: HostContext) -> dict[str, list[str]]:
     }
     for item in here.services:
         for folder, account in (("exporter", "host-metrics"), ("host-audit-tls", "host-audit")):
-            paths = [it.keystore for it in stores]
-            owners |= {it: account for it in paths if it.startswith(f"{item.root}/{folder}/")}
+            paths = [store.keystore for store in stores]
+            owners |= {file: account for file in paths if file.startswith(f"{item.root}/{folder}/")}
     return {
         account: paths
         for account in here.host_prerequisites.accounts
@@ -77,38 +81,43 @@ def list_forbidden_keys(here: HostContext) -> dict[str, list[str]]:
     }
 
 
-def _for_controller(here: HostContext) -> controller.CheckInput | None:
-    server = here.controller or here.broker
+def _for_controller(context: HostContext) -> controller.CheckInput | None:
+    server = context.controller or context.broker
     if server is None or server.quorum is None:
         return None
-    return controller.CheckInput(here.name, here.node.unit, server.quorum)
+    return controller.CheckInput(context.name, context.node.unit, server.quorum)
 
 
-def _for_connect(here: HostContext) -> connect.CheckInput | None:
-    if here.worker is None:
+def _for_connect(context: HostContext) -> connect.CheckInput | None:
+    if context.worker is None:
         return None
-    broker = here.choose_available_host(here.brokers)
-    store = here.brokers[broker].stores.internal
+    broker = context.choose_available_host(context.brokers)
+    store = context.brokers[broker].stores.internal
     return connect.CheckInput(
-        here.worker, broker, (store.keystore, store.truststore, store.password)
+        context.worker, broker, (store.keystore, store.truststore, store.password)
     )
 
 
-def _for_volumes(here: HostContext) -> volumes.CheckInput:
+def _for_volumes(context: HostContext) -> volumes.CheckInput:
     return volumes.CheckInput(
-        here.name, here.volumes_of_all_hosts, here.node.ebs.kms_key,
-        partial(check_ebs_volumes_in_aws, here.cluster, here.node),
-        here.node.custody.try_days,
-    )  # fmt: skip
+        name=context.name,
+        hosts=context.volumes_of_all_hosts,
+        ebs_kms_key=context.node.ebs.kms_key,
+        ask_aws=partial(check_ebs_volumes_in_aws, context.cluster, context.node),
+        key_test_days=context.node.custody.try_days,
+    )
 
 
-def _for_audit(here: HostContext) -> audit.CheckInput:
-    role = here.get_role(AuditHostRole)
+def _for_audit(context: HostContext) -> audit.CheckInput:
+    role = context.get_role(AuditHostRole)
     find_risk = role.find_impersonation_risk if role.may_share_ca_with_brokers else None
     return audit.CheckInput(
-        here.name, role.host, here.find_previous_check_evidence, find_risk,
-        lambda: get_run_options().inventory,
-    )  # fmt: skip
+        name=context.name,
+        host=role.host,
+        find_previous_evidence=context.find_previous_check_evidence,
+        find_impersonation_risk=find_risk,
+        get_inventory=lambda: get_run_options().inventory,
+    )
 
 
 def make_audit_logs_probe(here: HostContext) -> HostQuery[AuditLogStatus]:
@@ -117,33 +126,36 @@ def make_audit_logs_probe(here: HostContext) -> HostQuery[AuditLogStatus]:
     return make_logs_probe(declared.checkpoints, declared.written_baseline)
 
 
-def _for_revocation(here: HostContext) -> revocation_check.CheckInput:
+def _for_revocation(context: HostContext) -> revocation_check.CheckInput:
     def describe() -> list[str]:
-        return once_per_run("unrevoked hosts", lambda: describe_unrevoked_hosts(here.cluster))
+        return once_per_run("unrevoked hosts", lambda: describe_unrevoked_hosts(context.cluster))
 
     return revocation_check.CheckInput(
-        build_revocation_scope(here.cluster), here.certificates, describe
+        build_revocation_scope(context.cluster), context.certificates, describe
     )
 
 
-def _for_messages(here: HostContext) -> messages.CheckInput | None:
-    if not here.is_first_broker:
+def _for_messages(context: HostContext) -> messages.CheckInput | None:
+    if not context.is_first_broker:
         return None
     return messages.CheckInput(
-        here.name, here.cluster.message_encryption_settings, here.service_role_input.layout.tmp,
-        here.cluster.access_settings.topics, ServerConnection.of(here.broker_admin_connection),
-    )  # fmt: skip
+        name=context.name,
+        settings=context.cluster.message_encryption_settings,
+        tmp=context.service_role_input.layout.tmp,
+        declared_topics=context.cluster.access_settings.topics,
+        connection=ServerConnection.of(context.broker_admin_connection),
+    )
 
 
-def _for_access(here: HostContext) -> access.CheckInput | None:
-    cluster, broker, settings = here.cluster, here.broker, here.node.access
+def _for_access(context: HostContext) -> access.CheckInput | None:
+    cluster, broker, settings = context.cluster, context.broker, context.node.access
     if broker is None:
         return None
     is_declared = settings != AccessSettings() or cluster.all_connectors
     return access.CheckInput(
-        name=here.name,
-        checks_cluster=here.is_first_broker,
-        connection=here.broker_admin_connection,
+        name=context.name,
+        checks_cluster=context.is_first_broker,
+        connection=context.broker_admin_connection,
         complete=settings.complete if is_declared else None,
         get_desired=partial(desired_access_state, cluster),
         get_revocations=partial(load_cluster_revocations, cluster),
@@ -158,52 +170,58 @@ def _for_access(here: HostContext) -> access.CheckInput | None:
     )
 
 
-def _for_connectors(here: HostContext) -> connectors.CheckInput | None:
-    worker = here.connectors
+def _for_connectors(context: HostContext) -> connectors.CheckInput | None:
+    worker = context.connectors
     if worker is None or worker.question is None:
         return None
-    return connectors.CheckInput(here.name, worker.question, worker.configs)
+    return connectors.CheckInput(context.name, worker.question, worker.configs)
 
 
-def _for_patches(here: HostContext) -> OverdueUpdatesCheck:
-    previous = partial(here.find_previous_check_evidence, patches.UPDATES_ID)
-    days = here.node.patch.within_days
-    further = [item.node.unit for item in here.further_services]
-    return OverdueUpdatesCheck(here.name, here.java, here.node.unit, days, previous, further)
+def _for_patches(context: HostContext) -> OverdueUpdatesCheck:
+    previous = partial(context.find_previous_check_evidence, patches.UPDATES_ID)
+    days = context.node.patch.within_days
+    other_units = [item.node.unit for item in context.further_services]
+    return OverdueUpdatesCheck(
+        context.name, context.java, context.node.unit, days, previous, other_units
+    )
 
 
-def _for_redaction(here: HostContext) -> redaction.CheckInput:
-    logs, previous = here.service_role_input.layout.logs, here.find_previous_check_evidence
-    return redaction.CheckInput(here.name, logs, here.node.redaction, previous)
+def _for_redaction(context: HostContext) -> redaction.CheckInput:
+    logs, previous = context.service_role_input.layout.logs, context.find_previous_check_evidence
+    return redaction.CheckInput(context.name, logs, context.node.redaction, previous)
 
 
-def _for_evidence(here: HostContext) -> evidence.CheckInput:
-    reports = Path(here.cluster.evidence_dir) / here.cluster.name
-    inherit = partial(get_inheritance, signing=here.cluster.any_host.evidence.signing)
-    return evidence.CheckInput(here.cryptoperiods, reports, lambda: here.crypto_assets, inherit)
+def _for_evidence(context: HostContext) -> evidence.CheckInput:
+    reports = Path(context.cluster.evidence_dir) / context.cluster.name
+    inherit = partial(get_inheritance, signing=context.cluster.any_host.evidence.signing)
+    return evidence.CheckInput(
+        context.cryptoperiods, reports, lambda: context.crypto_assets, inherit
+    )
 
 
 #: Each role's ``checks.py``, with the function that returns its input for a host, or None if its
 #: checks are not made there.
 CHECK_INPUTS: Mapping[ModuleType, Callable[[HostContext], object]] = {
-    hardening: lambda here: hardening.CheckInput(here.name, here.node.hardening),
+    hardening: lambda context: hardening.CheckInput(context.name, context.node.hardening),
     common: _for_common,
     controller: _for_controller,
     connect: _for_connect,
     volumes: _for_volumes,
-    metrics: lambda here: here.get_role(MetricsHostRole),
+    metrics: lambda context: context.get_role(MetricsHostRole),
     audit: _for_audit,
-    tls: lambda here: here.certificates,
+    tls: lambda context: context.certificates,
     revocation_check: _for_revocation,
     messages: _for_messages,
     access: _for_access,
     connectors: _for_connectors,
     patches: _for_patches,
     redaction: _for_redaction,
-    kafka: lambda here: kafka.CheckInput(here.name, here.brokers) if here.is_first_broker else None,
+    kafka: lambda context: (
+        kafka.CheckInput(context.name, context.brokers) if context.is_first_broker else None
+    ),
     evidence: _for_evidence,
-    cluster_members: lambda here: here,
-    host_identity_evidence: lambda here: here,
+    cluster_members: lambda context: context,
+    host_identity_evidence: lambda context: context,
 }
 ROLE_CHECKS: tuple[HostCheck, ...] = collect_checks_from_modules(*map(vars, CHECK_INPUTS))
 #: The checks that a shared host has once for each of its services.
@@ -218,7 +236,9 @@ def _bind_module_checks(module: ModuleType, here: HostContext) -> list[RoleCheck
     checks = collect_checks_from_modules(vars(module))
     repeated = [item for item in checks if item in _PER_SERVICE and here.further_services]
     by_unit = {item.node.unit: bind(repeated, item) for item in here.active_services}
-    return combine_role_checks(by_unit) + bind([it for it in checks if it not in repeated], here)
+    return combine_role_checks(by_unit) + bind(
+        [check for check in checks if check not in repeated], here
+    )
 
 
 def list_role_checks(here: HostContext) -> list[RoleCheck]:

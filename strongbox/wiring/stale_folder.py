@@ -107,14 +107,16 @@ def require_current_folder(cluster: Cluster, prefetch_all: bool = False) -> None
 
 def _name_removals(cluster: Cluster, results: list[_Comparison]) -> list[_Comparison]:
     """Report a newer commit as the removal of a host, if the hosts' revocations show one."""
-    if not any(_Newer.COMMIT in it.ahead for it in results):
+    if not any(_Newer.COMMIT in result.ahead for result in results):
         return results
     if not (revoked := select(classify_by_revocations(cluster), Membership.REVOKED)):
         return results
-    line = f"another clone has removed and revoked {abbreviate([it.name for it in revoked])}"
+    line = f"another clone has removed and revoked {abbreviate([item.name for item in revoked])}"
     return [
-        replace(it, ahead=it.ahead | {_Newer.COMMIT: line}) if _Newer.COMMIT in it.ahead else it
-        for it in results
+        replace(result, ahead=result.ahead | {_Newer.COMMIT: line})
+        if _Newer.COMMIT in result.ahead
+        else result
+        for result in results
     ]
 
 
@@ -124,21 +126,24 @@ def _select_harmless() -> set[_Newer]:
     if options.is_essential:
         harmless["unlock"] = {_Newer.COMMIT, _Newer.CAS}
         harmless["rotate_certs"] = {_Newer.COMMIT, _Newer.KEYS}
-    each = [set() if it.has_own_steps else harmless.get(it.name, set()) for it in options.deploys]
+    each = [
+        set() if deploy.has_own_steps else harmless.get(deploy.name, set())
+        for deploy in options.deploys
+    ]
     return set.intersection(*each) if each else set()
 
 
 def _record_commit(results: list[_Comparison]) -> None:
     if not (clone := find_clone()):
         return
-    records = {it.name: it.record for it in results if it.record is not None}
-    is_site = any(it.name == "site" for it in get_run_options().deploys)
-    if not any(_Newer.COMMIT in it.ahead for it in results):
-        names = [name for name, it in records.items() if clone.has_commit_of(it)]
+    records = {result.name: result.record for result in results if result.record is not None}
+    is_site = any(deploy.name == "site" for deploy in get_run_options().deploys)
+    if not any(_Newer.COMMIT in result.ahead for result in results):
+        names = [name for name, record in records.items() if clone.has_commit_of(record)]
         record_commit(clone, names, is_forced=is_site and any(map(_may_be_ahead, results)))
     # After a confirmation, only a run that applies the settings makes the folder the newest.
     elif is_site:
-        record_commit(clone, [it.name for it in results], is_forced=True)
+        record_commit(clone, [result.name for result in results], is_forced=True)
 
 
 def record_commit_of_renewal(cluster: Cluster) -> None:
@@ -147,10 +152,10 @@ def record_commit_of_renewal(cluster: Cluster) -> None:
         return
     results = _compare_all_hosts(cluster, get_run_options().absent, False)
     names = [
-        it.name
-        for it in results
-        if it.record is not None and clone.has_commit_of(it.record)
-        if not (it.record.get("commit") == clone.head.commit and it.record.get("edited_in"))
+        result.name
+        for result in results
+        if result.record is not None and clone.has_commit_of(result.record)
+        if not (result.record.get("commit") == clone.head.commit and result.record.get("edited_in"))
     ]
     renewer = replace(clone, head=replace(clone.head, edits_bind=""))
     once_per_run("commit recorder", lambda: record_commit(renewer, names))
@@ -216,12 +221,12 @@ def _refuse_or_warn(
                 "deploys/site.py"
             )
         raise OperationError("\n    ".join([_PULL, *harmful, advice]))
-    elif lines or (unproven := [it.name for it in results if _may_be_ahead(it)]):
+    elif lines or (unproven := [result.name for result in results if _may_be_ahead(result)]):
         lines = [_PULL, *lines] if lines else [_UNPROVEN.format(abbreviate(unproven))]
         if harmless:
             mark_folder_outdated()
             lines.append("This run goes on, and applies no settings")
-            if any(it.name == "unlock" for it in get_run_options().deploys):
+            if any(deploy.name == "unlock" for deploy in get_run_options().deploys):
                 lines[-1] += ", except a replaced host's packages and kernel settings"
         logger.warning("\n    ".join(lines))
     if wrapped := [key for result in results for key in result.wrapped]:
@@ -237,7 +242,9 @@ def _may_be_ahead(result: _Comparison) -> bool:
 
 
 def _list_evidence(results: list[_Comparison], ignored: Collection[_Newer] = ()) -> list[str]:
-    of_hosts = ([line for kind, line in it.ahead.items() if kind not in ignored] for it in results)
+    of_hosts = (
+        [line for kind, line in result.ahead.items() if kind not in ignored] for result in results
+    )
     lines = [*dict.fromkeys(found[0] for found in of_hosts if found)]
     more = len(lines) - _SHOWN_HOSTS
     return lines[:_SHOWN_HOSTS] + (
@@ -262,22 +269,22 @@ def _compare_all_hosts(
     return [*map(compare, names)]
 
 
-def _compare_host(here: HostContext, prefetch_all: bool) -> _Comparison:
-    stores = make_keystores_probe(here.certificates)
-    volumes = [make_volumes_probe(here.volumes)] if here.volumes.luks_volumes else []
-    with ctx_host.use(inventory.get_host(here.name)):
-        register_prefetch_queries(*(here.host_queries if prefetch_all else [*volumes, stores]))
+def _compare_host(context: HostContext, prefetch_all: bool) -> _Comparison:
+    stores = make_keystores_probe(context.certificates)
+    volumes = [make_volumes_probe(context.volumes)] if context.volumes.luks_volumes else []
+    with ctx_host.use(inventory.get_host(context.name)):
+        register_prefetch_queries(*(context.host_queries if prefetch_all else [*volumes, stores]))
         if has_git := is_in_git(Path.cwd().resolve()):
             add_to_next_prefetch(make_commit_probe())
-    result = replace(_compare_volumes(here.volumes, here.name), name=here.name)
-    if report := _query(stores, here.name):
+    result = replace(_compare_volumes(context.volumes, context.name), name=context.name)
+    if report := _query(stores, context.name):
         with suppress(OperatorError):
-            if line := next(_find_newer_cas(here, report), ""):
+            if line := next(_find_newer_cas(context, report), ""):
                 result.ahead[_Newer.CAS] = line
-    result.record = _query(make_commit_probe(), here.name) if has_git else None
+    result.record = _query(make_commit_probe(), context.name) if has_git else None
     clone = find_clone()
     if clone and result.record and (missing := clone.describe_missing(result.record)):
-        result.ahead[_Newer.COMMIT] = f"{here.name} {missing}"
+        result.ahead[_Newer.COMMIT] = f"{context.name} {missing}"
     return result
 
 
@@ -299,26 +306,26 @@ def _compare_observed(volumes: VolumesHost, observed: ObservedVolumes) -> _Compa
     return result
 
 
-def _find_newer_cas(here: HostContext, report: HostStoresReport) -> Iterator[str]:
+def _find_newer_cas(context: HostContext, report: HostStoresReport) -> Iterator[str]:
     """Yield a line for each truststore that has a CA rotation that the folder lacks."""
-    certificates, now = here.certificates, get_renewal_reference_time()
-    seen = parse_host_keystore_report(report).stores
+    certificates, now = context.certificates, get_renewal_reference_time()
+    on_host = parse_host_keystore_report(report).stores
     folder = Path(certificates.settings.authority_dir) / certificates.cluster
     if not any(folder.glob("*.crt")):
-        if any(store.trusted for store in seen.values()):
-            yield f"{here.name} trusts CAs that are not in {folder}"
+        if any(store.trusted for store in on_host.values()):
+            yield f"{context.name} trusts CAs that are not in {folder}"
         return
     cas = load_cluster_cas(certificates.settings.authority_dir, certificates.cluster)
     for base, store in certificates.stores.items():
         trusted = cas.trusted_certificates(store.spec.authority, now)
         # A certificate of a foreign CA says nothing about this folder's age.
-        found = seen.get(base, ObservedStore())
+        found = on_host.get(base, ObservedStore())
         if text := describe_ca_directory_mismatch(found, cas.all_certificates(), trusted, True):
-            yield f"{here.name}: {base} {text}"
+            yield f"{context.name}: {base} {text}"
 
 
-def _query(question: HostQuery[T], name: str) -> T | None:
+def _query(probe: HostQuery[T], name: str) -> T | None:
     try:
-        return get_cached_or_query(question, name)
+        return get_cached_or_query(probe, name)
     except HostCallError:
         return None
