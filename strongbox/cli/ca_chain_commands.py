@@ -7,9 +7,9 @@ import ipaddress
 import re
 import textwrap
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import click
@@ -71,19 +71,22 @@ def ca_request(inventory: str, names: Sequence[str], out: Path, permit: Sequence
     Example:
       strongbox ca request --permit 10.8.0.0/16
     """
-    more = [*map(_parse_permitted_name, permit)]
+    permitted = [*map(_parse_permitted_name, permit)]
     cluster = load_cluster_for_cli(inventory)
-    directory, stores, files = _load_directory(cluster), _list_server_stores(cluster), {}
+    directory = _load_directory(cluster)
+    stores = _list_server_stores(cluster)
     usable = [ca for ca in _list_unretired(directory) if _list_specs(cluster, stores, ca)]
     newest = {str(ca.name): ca for ca in usable}
     choices = newest | {ca.id: ca for ca in usable}
+    files = {}
     for name in names or newest:
-        if not (ca := choices.get(name)):
+        ca = choices.get(name)
+        if not ca:
             raise CliError(
                 f"{name!r} is no CA that signs servers: choose from {', '.join(choices)}"
             )
         specs = _list_specs(cluster, stores, ca)
-        constraints = propose_name_constraints(specs, more)
+        constraints = propose_name_constraints(specs, permitted)
         constraints = add_subject_constraints(constraints, ca.certificate, specs)
         key = directory.keyring.get_private_key(ca.require_within_validity(directory.now))
         request = ca_chain.build_ca_request(ca.certificate, key, constraints)
@@ -174,11 +177,11 @@ def ca_import(inventory: str, files: Sequence[Path], yes: bool) -> None:
     with warnings.catch_warnings():
         # cryptography warns of what clients accept, such as a root with the serial number 0.
         warnings.filterwarnings("ignore", "Parsed a (negative )?serial|Attribute's length")
-        _import_chains(inventory, files, yes)
+        _import_chains(inventory, files, yes=yes)
 
 
-def _import_chains(inventory: str, files: Sequence[Path], yes: bool) -> None:
-    delivered = {item: file for file in files for item in _read_certificates(file)}
+def _import_chains(inventory: str, files: Sequence[Path], *, yes: bool) -> None:
+    delivered = {certificate: file for file in files for certificate in _read_certificates(file)}
     cluster = load_cluster_for_cli(inventory)
     directory = _load_directory(cluster)
     malformed = _remove_malformed(delivered, directory)
@@ -186,41 +189,80 @@ def _import_chains(inventory: str, files: Sequence[Path], yes: bool) -> None:
         paths = _validate_response(cluster, directory, delivered)
     except CliError as error:  # a path may need one of them
         raise CliError("\n".join((*malformed, error.message))) from None
-    for text in malformed:
-        _warn("ignored, as no chain needs it", text)
-    stores, weakened = _list_server_stores(cluster), []
+    _warn("ignored, as no chain needs it", *malformed)
+
+    stores = _list_server_stores(cluster)
+    weakened = _review_chains(cluster, stores, paths)
+    _warn_of_unused_certificates(delivered, paths)
+    new_paths = {ca: path for ca, path in paths.items() if ca.chain[-len(path) :] != path}
+    _confirm_new_roots(directory, new_paths, yes=yes)
+    if weakened and not yes:
+        _confirm_weaker_chains(weakened)
+
+    _store_chains(directory, new_paths, cluster.any_host.tls)
+
     for ca, path in paths.items():
-        requested = _read_requested_names(cluster, ca) or propose_name_constraints(
-            _list_specs(cluster, stores, ca)
-        )
-        click.echo(f"{ca.id}: the chain {ca_chain.describe_chain_scope(path)}")
-        found = [*ca_chain.list_chain_warnings(ca.certificate, path, requested)]
-        _warn(ca.id, *found)
-        if found and _is_chained_as_requested(ca, requested):
-            weakened.append(ca.id)
-    click.echo(f"note: {ca_chain.REMAINING_CLIENTS}", err=True)
-    for item in delivered.keys() - {it for path in paths.values() for it in path}:
-        _warn(delivered[item], f"{item.subject.rfc4514_string()} is in no chain, and ignored")
-    new = {ca: path for ca, path in paths.items() if ca.chain[-len(path) :] != path}
-    _confirm_new_roots(directory, new, yes)
-    question = f"Replace the chain of {', '.join(weakened)} despite the warnings (in scripts: -y)?"
-    if weakened and not (yes or ask_to_confirm(question)):
-        raise CliError(f"the chain was not confirmed: have it signed as requested. {_UNCHANGED}")
-    _store_chains(directory, new, cluster.any_host.tls)
-    for ca, path in paths.items():
-        click.echo(f"{ca.id}: {summarize_chain(path)}{'' if ca in new else ' (already imported)'}")
+        remark = "" if ca in new_paths else " (already imported)"
+        click.echo(f"{ca.id}: {summarize_chain(path)}{remark}")
     for ca in _list_unretired(_load_directory(cluster)):
         _warn(ca.id, *ca_chain.list_replaced_chain_warnings(ca, directory.now))
-    for *_, ca in directory.cas.generations.values():
-        if not ca.chain and ca not in paths and _list_specs(cluster, stores, ca):
+    _print_missing_chains(cluster, directory, stores, paths)
+    deploy = "`strongbox run rotate-certs`" if cluster.brokers else "your deploy"
+    echo_advice(
+        f"next: commit {directory.cas.folder} and {directory.anchor_path}, and run {deploy}",
+        err=True,
+    )
+
+
+def _review_chains(
+    cluster: Cluster, stores: Sequence[StoreSpec], paths: Mapping[CertificateAuthority, Chain]
+) -> list[str]:
+    """Print what each chain permits, and warn of anything beyond the request.
+
+    Return the IDs of the CAs whose chain has warnings, while the one that it replaces has none.
+    """
+    weakened = []
+    for ca, path in paths.items():
+        requested = _read_requested_names(cluster, ca)
+        if not requested:
+            requested = propose_name_constraints(_list_specs(cluster, stores, ca))
+        click.echo(f"{ca.id}: the chain {ca_chain.describe_chain_scope(path)}")
+        chain_warnings = [*ca_chain.list_chain_warnings(ca.certificate, path, requested)]
+        _warn(ca.id, *chain_warnings)
+        if chain_warnings and _is_chained_as_requested(ca, requested):
+            weakened.append(ca.id)
+    click.echo(f"note: {ca_chain.REMAINING_CLIENTS}", err=True)
+    return weakened
+
+
+def _warn_of_unused_certificates(
+    delivered: Mapping[x509.Certificate, Path], paths: Mapping[CertificateAuthority, Chain]
+) -> None:
+    used = {certificate for path in paths.values() for certificate in path}
+    for certificate in delivered.keys() - used:
+        subject = certificate.subject.rfc4514_string()
+        _warn(delivered[certificate], f"{subject} is in no chain, and ignored")
+
+
+def _confirm_weaker_chains(ca_ids: Sequence[str]) -> None:
+    question = f"Replace the chain of {', '.join(ca_ids)} despite the warnings (in scripts: -y)?"
+    if not ask_to_confirm(question):
+        raise CliError(f"the chain was not confirmed: have it signed as requested. {_UNCHANGED}")
+
+
+def _print_missing_chains(
+    cluster: Cluster,
+    directory: CaDirectory,
+    stores: Sequence[StoreSpec],
+    imported: Mapping[CertificateAuthority, Chain],
+) -> None:
+    """Name each CA that signs servers, and whose newest generation still has no chain."""
+    for generations in directory.cas.generations.values():
+        ca = generations[-1]
+        if not ca.chain and ca not in imported and _list_specs(cluster, stores, ca):
             click.echo(
                 f"{ca.id}: has no chain yet; for its CSR, run `strongbox ca request {ca.name}`"
             )
-    echo_advice(
-        f"next: commit {directory.cas.folder} and {directory.anchor_path}, and run "
-        + ("`strongbox run rotate-certs`" if cluster.brokers else "your deploy"),
-        err=True,
-    )
 
 
 def _is_chained_as_requested(ca: CertificateAuthority, requested: x509.NameConstraints) -> bool:
@@ -264,65 +306,55 @@ def _read_certificates(file: Path) -> Chain:
 def _remove_malformed(delivered: dict[x509.Certificate, Path], directory: CaDirectory) -> list[str]:
     """Remove and describe the unreadable certificates, but refuse one for a cluster's CA."""
     problems = []
-    for item in [*delivered]:
-        if problem := describe_malformed_certificate(item):
-            problems.append(escape_unprintable(f"{delivered.pop(item)}: {problem}"))
-            if any(ca_chain.has_same_key(item, it) for it in directory.cas.all_certificates()):
-                raise CliError(f"{problems[-1]}. {_UNCHANGED}")
+    for certificate in [*delivered]:
+        problem = describe_malformed_certificate(certificate)
+        if not problem:
+            continue
+        file = delivered.pop(certificate)
+        line = escape_unprintable(f"{file}: {problem}")
+        if any(ca_chain.has_same_key(certificate, own) for own in directory.cas.all_certificates()):
+            raise CliError(f"{line}. {_UNCHANGED}")
+        problems.append(line)
     return problems
+
+
+@dataclass(frozen=True)
+class _Response:
+    """The certificates that the PKI team returned, with what they are checked against.
+
+    :param delivered: the file that each certificate came from.
+    :param known: those certificates, and the ones in the chains that are already stored.
+    :param issuers: the CAs that listeners trust for clients, by the file that lists them.
+    """
+
+    delivered: Mapping[x509.Certificate, Path]
+    known: Sequence[x509.Certificate]
+    issuers: Mapping[str, Chain]
+    now: datetime.datetime
 
 
 def _validate_response(
     cluster: Cluster, directory: CaDirectory, delivered: dict[x509.Certificate, Path]
 ) -> dict[CertificateAuthority, Chain]:
     """Return the path to a root of each CA that was signed, or raise with all problems."""
-    cas, stores, now = (
-        [*directory.cas.all_generations()],
-        _list_server_stores(cluster),
-        directory.now,
-    )
+    cas = [*directory.cas.all_generations()]
+    stores = _list_server_stores(cluster)
     issuers = {
-        it.issuers: external_ca.read_external_client_cas(it.issuers) for it in stores if it.issuers
+        store.issuers: external_ca.read_external_client_cas(store.issuers)
+        for store in stores
+        if store.issuers
     }
-    known = [*dict.fromkeys((*delivered, *(it for ca in cas for it in ca.chain)))]
+    stored = [certificate for ca in cas for certificate in ca.chain]
+    known = [*dict.fromkeys((*delivered, *stored))]
+    response = _Response(delivered=delivered, known=known, issuers=issuers, now=directory.now)
+
     paths: dict[CertificateAuthority, Chain] = {}
     problems: list[str] = []
     for ca in cas:
-        own, specs = ca.certificate, _list_specs(cluster, stores, ca)
-        signed = [it for it in delivered if ca_chain.is_cross_certificate(it, own)]
-        signed = [
-            it for it in signed if not any(is_issued_by(it, other) for other in signed)
-        ]  # links
-        signed = [it for it in signed if now <= it.not_valid_after_utc] or signed
-        found = [
-            f"{file} is for another key: have the CSR from `strongbox ca request` signed. "
-            "If that was submitted, someone replaced it and can now issue certificates: have "
-            f"{external_ca.describe_for_revocation(it)} revoked"
-            for it, file in delivered.items()
-            if it.subject == own.subject and not ca_chain.has_same_key(it, own)
-        ]
-        where = " and ".join(dict.fromkeys(str(delivered[it]) for it in signed))
-        if len(signed) > 1:
-            found.append(
-                f"{len(signed)} certificates in {where} are for this CA: name only one, or ask "
-                "for a file with only the current one"
-            )
-        elif signed and (ca.stage is RotationStage.RETIRED or not specs):
-            found.append(f"this CA is retired or signs no server: leave out {where}")
-        elif signed:
-            try:
-                candidates = ca_chain.list_paths_to_roots(signed[0], known, now)
-                flaws = {
-                    it: [*ca_chain.list_chain_problems(own, it, specs, now)] for it in candidates
-                }
-                paths[ca] = min(candidates, key=lambda it: len(flaws[it]))
-                found += flaws[paths[ca]]
-                # Whichever path is stored, the certificate is valid under each of these CAs.
-                above = tuple(it for path in candidates for it in path)
-                found += (ca_chain.describe_trusted_superior(*it, above) for it in issuers.items())
-            except ExternalCaError as error:
-                found.append(str(error))
-        problems += [escape_unprintable(f"{ca.id}: {it}") for it in found if it]
+        path, ca_problems = _find_path(ca, _list_specs(cluster, stores, ca), response)
+        if path is not None:
+            paths[ca] = path
+        problems += [escape_unprintable(f"{ca.id}: {text}") for text in ca_problems if text]
     if problems:
         raise CliError("\n".join(problems) + f". {_UNCHANGED}")
     if not paths:
@@ -333,16 +365,90 @@ def _validate_response(
     return paths
 
 
+def _find_path(
+    ca: CertificateAuthority, specs: Sequence[profiles.LeafSpec], response: _Response
+) -> tuple[Chain | None, list[str]]:
+    """Return the CA's path to a root, if the response has one, and what is wrong with it."""
+    signed = _select_cross_certificates(ca, response)
+    problems = [*_describe_certificates_for_other_keys(ca, response)]
+    if not signed:
+        return None, problems
+    file_names = dict.fromkeys(str(response.delivered[certificate]) for certificate in signed)
+    files = " and ".join(file_names)
+    if len(signed) > 1:
+        problems.append(
+            f"{len(signed)} certificates in {files} are for this CA: name only one, or ask "
+            "for a file with only the current one"
+        )
+        return None, problems
+    if ca.stage is RotationStage.RETIRED or not specs:
+        problems.append(f"this CA is retired or signs no server: leave out {files}")
+        return None, problems
+
+    try:
+        candidates = ca_chain.list_paths_to_roots(signed[0], response.known, response.now)
+        flaws = {
+            path: [*ca_chain.list_chain_problems(ca.certificate, path, specs, response.now)]
+            for path in candidates
+        }
+        best = min(candidates, key=lambda path: len(flaws[path]))
+        problems += flaws[best]
+        # Whichever path is stored, the certificate is valid under each of these CAs.
+        superiors = tuple(certificate for path in candidates for certificate in path)
+        for file, trusted in response.issuers.items():
+            problems.append(ca_chain.describe_trusted_superior(file, trusted, superiors))
+    except ExternalCaError as error:
+        return None, [*problems, str(error)]
+    return best, problems
+
+
+def _select_cross_certificates(
+    ca: CertificateAuthority, response: _Response
+) -> list[x509.Certificate]:
+    """Return the certificates signed for the CA's key; expired ones only if there is no other."""
+    signed = [
+        certificate
+        for certificate in response.delivered
+        if ca_chain.is_cross_certificate(certificate, ca.certificate)
+    ]
+    without_links = [
+        certificate
+        for certificate in signed
+        if not any(is_issued_by(certificate, other) for other in signed)
+    ]
+    unexpired = [
+        certificate
+        for certificate in without_links
+        if response.now <= certificate.not_valid_after_utc
+    ]
+    return unexpired or without_links
+
+
+def _describe_certificates_for_other_keys(
+    ca: CertificateAuthority, response: _Response
+) -> Iterator[str]:
+    """Yield a problem for each certificate that has the CA's subject, but not its key."""
+    own = ca.certificate
+    for certificate, file in response.delivered.items():
+        if certificate.subject == own.subject and not ca_chain.has_same_key(certificate, own):
+            yield (
+                f"{file} is for another key: have the CSR from `strongbox ca request` signed. "
+                "If that was submitted, someone replaced it and can now issue certificates: have "
+                f"{external_ca.describe_for_revocation(certificate)} revoked"
+            )
+
+
 def _confirm_new_roots(
-    directory: CaDirectory, paths: dict[CertificateAuthority, Chain], yes: bool
+    directory: CaDirectory, paths: dict[CertificateAuthority, Chain], *, yes: bool
 ) -> None:
     """Ask about each root that replaces another, or is a CA's first."""
     roots: dict[x509.Certificate, None] = {}
     for ca, path in paths.items():
         issuing = directory.cas.get_newest_at_rotation_stage(ca.name, RotationStage.ISSUING)
-        if path[-1:] != (before := (ca.chain or issuing.chain)[-1:]):
+        previous_chain = ca.chain or issuing.chain
+        if path[-1:] != previous_chain[-1:]:
             roots[path[-1]] = None
-            if before:
+            if previous_chain:
                 _warn(ca.id, "its root changes: clients must trust the new one first")
     for root in roots:
         name = escape_unprintable(root.subject.rfc4514_string())
@@ -368,7 +474,7 @@ def _store_chains(
         return CaDirectory.load(settings, directory.cas.cluster, directory.now)
 
     with directory.lock():
-        entries = (it for ca in chained for it in trust_anchor.make_chain_entry(ca))
+        entries = (entry for ca in chained for entry in trust_anchor.make_chain_entry(ca))
         directory.write_anchor(reload().authenticate().entries.union(entries))
         for ca in chained:
             file = ca.get_chain_path(max(ca.chains))
@@ -402,7 +508,7 @@ def _list_server_stores(cluster: Cluster) -> list[StoreSpec]:
             names = cluster.name, node.common.hostname, node.common.addresses
             client = profiles.broker_client_listener(*names, node.tls.extra_names)
             stores += map(StoreSpec, (profiles.broker_internal(*names), client))
-    return [it for it in stores if profiles.SERVER_AUTH in it.spec.usages]
+    return [store for store in stores if profiles.SERVER_AUTH in store.spec.usages]
 
 
 def _list_specs(
@@ -410,6 +516,6 @@ def _list_specs(
 ) -> list[profiles.LeafSpec]:
     """Return the servers' certificates that would come with the CA's chain."""
     is_used = cluster.any_host.tls.uses_ca_chain(ca.name)
-    specs = [it.spec for it in stores if is_used and it.spec.authority is ca.name]
+    specs = [store.spec for store in stores if is_used and store.spec.authority is ca.name]
     # Only the hosts know whether their certificates still have an earlier release's names.
-    return [replace(it, dns_names=(*it.dns_names, *it.legacy_names)) for it in specs]
+    return [replace(spec, dns_names=(*spec.dns_names, *spec.legacy_names)) for spec in specs]

@@ -241,7 +241,7 @@ def _describe_cas(
 def _print_ca_table(cas: cluster_cas.ClusterCas, settings: TlsSettings) -> None:
     described = _describe_cas(cas, settings)
     rows = [
-        [str(it[key]) for key in ("subject", "stage", "days_left", "sha256")] for it in described
+        [str(ca[key]) for key in ("subject", "stage", "days_left", "sha256")] for ca in described
     ]
     ca_table = build_table(("subject", "stage", "days left", "sha256"), rows)
     Console(highlight=False, width=140).print(ca_table)

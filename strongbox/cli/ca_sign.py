@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -60,38 +61,22 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
         for ca in cas.all_generations():
             stored.require_listed(trust_anchor.make_ca_entries(ca))
     else:
-        directory.require_anchor_lost()
-        if directory.has_had_anchor() and not anchor_lost:
-            raise CliError(
-                f"the trust anchor {path} is missing, and a new one could trust a retired CA "
-                "again: find out who removed it, and restore it from a backup. Only if it is "
-                f"lost and {cas.folder} is the newest copy, run `{trust_anchor.SIGN} --anchor-lost`"
-            )
+        _require_new_anchor_allowed(directory, is_loss_confirmed=anchor_lost)
+
+    # Compare the anchor with the CA directory, the client records and the listeners' issuers.
     entries = directory.list_entries(stored or _prove_cas_by_keys(directory))
-    before = stored or TrustAnchor(path, frozenset())
-    changes = [f"  + {text}" for text in before.describe_unlisted(entries)]
-    kept = dict.fromkeys(entries[entry] for entry in entries if entry in before.conflicting)
-    changes += [f"  + {text} (kept from a merge conflict)" for text in kept]
-    changes += [f"  - {entry}" for entry in sorted(before.entries - entries.keys())]
+    changes = _describe_entry_changes(stored or TrustAnchor(path, frozenset()), entries)
     records = TrustedRecords(cas.folder, path)
-    accepted, missing = _select_unlisted_records(directory, records), records.list_missing()
-    changes += [f"  + {_describe_record(it)}" for it in accepted]
+    accepted = _select_unlisted_records(directory, records)
+    missing = records.list_missing()
+    changes += [f"  + {_describe_record(record)}" for record in accepted]
     changes += [f"  - the record of {name}" for name in missing]
-    issuers = {
-        file: trusted_issuers.describe_issuers(file, trusted_issuers.read_issuers_in_use(file, now))
-        for file in list_issuers_files(cluster)
-    }
-    for file, described in issuers.items():
-        listed = trusted_issuers.read_listed(path, file)
-        changes += [f"  + {text}" for digest, text in described.items() if digest not in listed]
-        changes += [f"  - the CA {it} in {file}" for it in sorted(listed - described.keys())]
+    issuers = _read_issuers(cluster, now)
+    changes += _describe_issuer_changes(path, issuers)
     is_changed = bool(changes) or not records.is_complete
     if changes:
-        click.echo("\n".join([f"{path}:", *changes]))
-        if not (yes or ask_to_confirm("Accept these changes?")):
-            raise CliError(
-                "nothing was signed, as the changes were not confirmed: run again and answer y"
-            )
+        _confirm_changes(path, changes, yes=yes)
+
     revoked = _list_revoked_bundles(cas.folder, accepted)
     with directory.lock():
         directory.write_anchor(entries)  # also without changes, as it removes damaged lines
@@ -102,17 +87,65 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
         records.mark_complete()
         for file, described in issuers.items():
             trusted_issuers.write_listed(path, file, described)
-    click.echo(
-        f"signed: commit {path} and {cas.folder}"
-        if is_changed
-        else f"nothing to do: {path} lists what {cas.folder} holds"
-    )
+    if is_changed:
+        click.echo(f"signed: commit {path} and {cas.folder}")
+    else:
+        click.echo(f"nothing to do: {path} lists what {cas.folder} holds")
+
+
+def _require_new_anchor_allowed(directory: CaDirectory, *, is_loss_confirmed: bool) -> None:
+    """Refuse to create an anchor in place of one that could be restored."""
+    directory.require_anchor_lost()
+    if directory.has_had_anchor() and not is_loss_confirmed:
+        raise CliError(
+            f"the trust anchor {directory.anchor_path} is missing, and a new one could trust a "
+            "retired CA again: find out who removed it, and restore it from a backup. Only if it "
+            f"is lost and {directory.cas.folder} is the newest copy, run "
+            f"`{trust_anchor.SIGN} --anchor-lost`"
+        )
+
+
+def _describe_entry_changes(anchor: TrustAnchor, entries: Mapping[str, str]) -> list[str]:
+    """Return a line for each difference between the anchor and the entries that it will get."""
+    added = [f"  + {text}" for text in anchor.describe_unlisted(entries)]
+    conflicting = dict.fromkeys(entries[entry] for entry in entries if entry in anchor.conflicting)
+    kept = [f"  + {text} (kept from a merge conflict)" for text in conflicting]
+    removed = [f"  - {entry}" for entry in sorted(anchor.entries - entries.keys())]
+    return [*added, *kept, *removed]
+
+
+def _read_issuers(cluster: Cluster, now: datetime.datetime) -> dict[str, dict[str, str]]:
+    """Return a description of each CA in the listeners' ``issuers``, by file and digest."""
+    issuers = {}
+    for file in list_issuers_files(cluster):
+        certificates = trusted_issuers.read_issuers_in_use(file, now)
+        issuers[file] = trusted_issuers.describe_issuers(file, certificates)
+    return issuers
+
+
+def _describe_issuer_changes(anchor_path: Path, issuers: Mapping[str, dict[str, str]]) -> list[str]:
+    changes = []
+    for file, described in issuers.items():
+        listed = trusted_issuers.read_listed(anchor_path, file)
+        changes += [f"  + {text}" for digest, text in described.items() if digest not in listed]
+        changes += [
+            f"  - the CA {digest} in {file}" for digest in sorted(listed - described.keys())
+        ]
+    return changes
+
+
+def _confirm_changes(anchor_path: Path, changes: Sequence[str], *, yes: bool) -> None:
+    click.echo("\n".join([f"{anchor_path}:", *changes]))
+    if not (yes or ask_to_confirm("Accept these changes?")):
+        raise CliError(
+            "nothing was signed, as the changes were not confirmed: run again and answer y"
+        )
 
 
 def list_issuers_files(cluster: Cluster) -> list[str]:
     """Return the files that listeners name in ``issuers``. A deploy reports a missing one."""
     listeners = cluster.kafka.client_listeners if cluster.kafka else ()
-    files = {it.issuers for it in listeners if it.issuers}
+    files = {listener.issuers for listener in listeners if listener.issuers}
     return sorted(file for file in files if Path(file).expanduser().exists())
 
 
@@ -124,9 +157,9 @@ def _select_unlisted_records(
     for record in issued_client_certs.load_issued_cert_records(records.folder):
         if records.is_listed(record):
             continue
-        if record.certificate not in directory.cas.all_certificates() and (
-            problem := find_record_problem(record, directory.cas)
-        ):
+        names_a_ca = record.certificate in directory.cas.all_certificates()
+        problem = "" if names_a_ca else find_record_problem(record, directory.cas)
+        if problem:
             click.echo(
                 f"warning: the record of {record.bundle_name} {problem}, so it stays unlisted: "
                 "restore it from Git, or renew or forget that client",
@@ -138,14 +171,14 @@ def _select_unlisted_records(
 
 
 def _describe_record(record: ClientIdentity) -> str:
-    told, end = record.told, record.certificate.not_valid_after_utc
+    options, expiry = record.told, record.certificate.not_valid_after_utc
     facts = (
-        f"certificate {record.serial} until {end:%Y-%m-%d}"
+        f"certificate {record.serial} until {expiry:%Y-%m-%d}"
         if record.has_certificate
         else "no certificate",
-        f"renewed for {told.days} days" if told.days else "",
-        f"for use in {told.location!r}" if told.location else "",
-        "undelivered" if told.undelivered else "",
+        f"renewed for {options.days} days" if options.days else "",
+        f"for use in {options.location!r}" if options.location else "",
+        "undelivered" if options.undelivered else "",
     )
     return f"the record of {record.bundle_name} ({', '.join(filter(None, facts))})"
 
@@ -155,10 +188,10 @@ def _list_revoked_bundles(folder: Path, records: list[ClientIdentity]) -> list[s
     principals = revocation_list.load(folder).principals
     entries = revoked_certificates.list_known_revocations(folder)
     return [
-        it.bundle_name
-        for it in records
-        if it.principal in principals
-        or revoked_certificates.is_certificate_revoked(it.certificate, entries)
+        record.bundle_name
+        for record in records
+        if record.principal in principals
+        or revoked_certificates.is_certificate_revoked(record.certificate, entries)
     ]
 
 

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
 from strongbox.cli.principal_revocation import ROTATE, RevokeError, resolve_skipped_hosts
-from strongbox.cli.serial_numbers import parse_serial
+from strongbox.cli.serial_numbers import TypedSerial, parse_serial
 from strongbox.engine.host_calls import host_call, run_calls
 from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
 from strongbox.roles.tls.host.revocation_file import (
+    HostRevocations,
     RevocationEntry,
     read_host_revocations,
 )
@@ -37,12 +39,8 @@ from strongbox.roles.tls.pki.revoked_certificates import (
 )
 from strongbox.roles.tls.pki.trust_anchor import TrustError
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
-from strongbox.roles.tls.revocation_plan import (
-    plan_revocations,
-)
-from strongbox.runtime.cli_host_queries import (
-    open_inventory_connections,
-)
+from strongbox.roles.tls.revocation_plan import RevocationPlan, RevocationScope, plan_revocations
+from strongbox.runtime.cli_host_queries import HostConnections, open_inventory_connections
 from strongbox.runtime.revocation import deliver_revocations as deliver_revocations
 from strongbox.wiring.client_certificates import (
     build_revocation_scope,
@@ -51,6 +49,21 @@ from strongbox.wiring.client_certificates import (
 )
 
 _READ = (host_call(read_host_revocations).within(60), host_call(read_certificate_uses).within(60))
+
+
+class _Certificate(NamedTuple):
+    """What a revocation entry needs to know of a certificate. ``issued`` is in epoch seconds."""
+
+    subject: str
+    serial: str
+    issued: int
+
+    @classmethod
+    def from_record(cls, record: ClientIdentity) -> _Certificate:
+        return cls(*identify_certificate(record.certificate))
+
+    def is_revoked_by(self, entries: Collection[RevocationEntry]) -> bool:
+        return any(entry.revokes(*self) for entry in entries)
 
 
 @dataclass(frozen=True)
@@ -68,108 +81,246 @@ class _Client:
     current: Sequence[ClientIdentity]
     superseded: Sequence[ClientIdentity]
 
-    def list_known(self, uses: Sequence[CertificateUse]) -> set[tuple[str, str, int]]:
-        """Return the subject, serial and issue time of each that is recorded or in use."""
-        return {
-            identify_certificate(it.certificate) for it in (*self.current, *self.superseded)
-        } | {
-            (it.subject, it.serial, infer_issue_time(it.not_before, it.not_after))
-            for it in uses
-            if it.subject in (*self.own, *self.external)
+    def list_recorded(self) -> set[_Certificate]:
+        return {_Certificate.from_record(record) for record in (*self.current, *self.superseded)}
+
+    def list_known(self, uses: Sequence[CertificateUse]) -> set[_Certificate]:
+        """Return the client's certificates that are recorded or in use."""
+        recorded = self.list_recorded()
+        in_use = {
+            _Certificate(use.subject, use.serial, infer_issue_time(use.not_before, use.not_after))
+            for use in uses
+            if use.subject in (*self.own, *self.external)
         }
+        return recorded | in_use
+
+
+@dataclass(frozen=True)
+class _HostState:
+    """What the hosts that enforce revocations have replied.
+
+    :param replies: the reply or error of each host.
+    :param revocations: the list of each host that could be read.
+    :param uses: the certificates with which clients have authenticated on those hosts.
+    """
+
+    replies: Mapping[str, object]
+    revocations: Mapping[str, HostRevocations]
+    uses: Sequence[CertificateUse]
+
+
+@dataclass
+class _FolderChanges:
+    """The result of recording a revocation in the cluster folder.
+
+    :param suspended: the bundles that are no longer renewed unattended.
+    :param surviving: a line for each certificate that has a revoked key, but stays valid.
+    :param failures: a line for each part that could not be recorded.
+    """
+
+    suspended: set[str] = field(default_factory=set)
+    surviving: list[str] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
 
 
 def revoke_certificates(
-    inventory: str, principal: str, serials: Sequence[str], *, superseded: bool, unrecorded: bool,
-    dry: bool, skip_hosts: Collection[str],
-) -> Iterator[str]:  # fmt: skip
+    inventory: str,
+    principal: str,
+    serials: Sequence[str],
+    *,
+    superseded: bool,
+    unrecorded: bool,
+    dry: bool,
+    skip_hosts: Collection[str],
+) -> Iterator[str]:
     """Revoke certificates of a principal, and yield the lines to print.
 
     :param superseded: also revoke all but the newest certificate of each of its bundles.
     :param unrecorded: accept serials that are neither recorded nor in use.
     :raises RevokeError: after the change, if a host that is not skipped may still accept them.
     """
-    typed, now = [*map(parse_serial, serials)], datetime.datetime.now(datetime.UTC)
+    typed_serials = [parse_serial(text) for text in serials]
+    now = datetime.datetime.now(datetime.UTC)
     with open_inventory_connections(inventory, is_essential=True) as hosts:
         cluster = hosts.cluster
         skipped = resolve_skipped_hosts(cluster, skip_hosts)
         client = _find_client(cluster, principal, now)
         scope = build_revocation_scope(cluster)
-        replies = hosts.query_all(scope.hosts, lambda host: run_calls(host, *_READ))
-        read = {name: it for name, it in replies.items() if isinstance(it, list)}
-        seen = {name: it[0] for name, it in read.items()}
-        known = client.list_known([use for it in read.values() for use in it[1]])
-        if not any(it.is_damaged for it in seen.values()):  # CRLs are needed only for a repair
-            scope = replace(scope, crls={})
-        plan, entries = plan_revocations(scope, seen, now), set()
-        known_serials = {it[1] for it in known}
-        for item in typed:
-            if known_serials.isdisjoint(item.readings):
-                for reading in item.readings:
-                    _reject_serial_of_another_client(cluster, principal, reading, now)
-        serials = [item.choose(known_serials, unrecorded) for item in typed]
+        host_state = _read_hosts(hosts, scope)
+        known = client.list_known(host_state.uses)
+        plan = _plan_existing_revocations(scope, host_state.revocations, now)
+
+        # Choose the new entries. All refusals come before the first change.
+        serials = _resolve_serials(
+            cluster, principal, typed_serials, known=known, unrecorded=unrecorded, now=now
+        )
+        entries: set[RevocationEntry] = set()
         for serial in serials:
-            entries |= _select_serial(client, serial, known, plan.entries, unrecorded)
+            entries |= _select_serial(
+                client, serial, known=known, listed=plan.entries, unrecorded=unrecorded
+            )
         if superseded:
-            if any(is_certificate_revoked(it.certificate, plan.unlisted) for it in client.current):
-                raise RevokeError(
-                    f"this folder is out of date, as the hosts have revoked its newest certificate "
-                    f"of {principal}: run `git pull`, or renew the client. Nothing was changed"
-                )
+            _require_current_folder(client, plan)
             _require_newest_known(cluster, client, plan.entries | entries, now)
             entries |= _select_superseded(client)
-        if not all(scope.allows(entry, now) for entry in entries):
-            raise RevokeError(
-                f"the newest certificate of {principal} is dated in the future: correct this "
-                "machine's clock, or renew the bundle. Nothing was changed"
-            )
+        _reject_future_entries(principal, entries, plan.scope, now)
+
+        # Record them in the folder, and send them to the hosts.
         plan.entries |= entries
         records = TrustedRecords.locate(scope.folder, cluster.any_host.tls.trust_dir)
-        suspended, failures = set[str](), []
-        keys, surviving = ClientKeys(records.folder, records.anchor), list[str]()
-        try:
-            _, surviving = keys.revoke_by_entries(principal, plan.entries, now, dry=dry)
-        except TrustError as error:
-            failures.append(f"its keys are not listed as revoked: {error}")
-        try:
-            suspended = _select_bundles_to_suspend(cluster, records, client, plan.entries)
-            records.suspend(() if dry else suspended)
-        except TrustError as error:  # it must not delay the revocation
-            failures.append(f"its renewal is not suspended: {error}")
-        try:
-            lines = () if dry else map(str, entries)
-            revoked_clients.update_anchored_revocations(
-                records.anchor, revoked_clients.CERTIFICATES, lines
+        changes = _record_in_folder(
+            cluster,
+            records,
+            client,
+            all_entries=plan.entries,
+            new_entries=entries,
+            now=now,
+            dry=dry,
+        )
+        failures = [*changes.failures]
+        if not dry:
+            failures += deliver_revocations(
+                hosts, plan, host_state.revocations, host_state.replies, skipped
             )
-        except TrustError as error:
-            failures.append(f"the trust anchor lacks the revocation: {error}")
-        failures += [] if dry else deliver_revocations(hosts, plan, seen, replies, skipped)
     if failures:
-        heading = (
-            f"{principal}'s certificates are revoked (commit {FILE} and ca-trust/), but may still "
-            "work:"
-        )
+        raise RevokeError(_describe_failures(principal, [*failures, *plan.problems]))
+
+    matched = {certificate.serial for certificate in known if certificate.is_revoked_by(entries)}
+    yield from _describe_revoked(principal, {*matched, *serials}, superseded=superseded, dry=dry)
+    yield from _describe_remaining(client, plan.entries)
+    yield from _describe_suspended_deliveries(cluster, changes.suspended, dry=dry)
+    for warning in (*plan.problems, *list_open_doors(cluster)):
+        yield f"warning: {warning}"
+    if not dry:
+        yield f"commit {scope.folder / FILE} and {records.anchor}"
+    if changes.surviving:
+        raise RevokeError("\n".join(changes.surviving))
+    if superseded:
+        _require_no_newer_certificate(client, known, plan.entries)
+
+
+def _read_hosts(hosts: HostConnections, scope: RevocationScope) -> _HostState:
+    replies = hosts.query_all(scope.hosts, lambda host: run_calls(host, *_READ))
+    revocations: dict[str, HostRevocations] = {}
+    uses: list[CertificateUse] = []
+    for name, reply in replies.items():
+        if isinstance(reply, list):
+            host_revocations, host_uses = reply
+            revocations[name] = host_revocations
+            uses += host_uses
+    return _HostState(replies, revocations, uses)
+
+
+def _plan_existing_revocations(
+    scope: RevocationScope, host_lists: Mapping[str, HostRevocations], now: datetime.datetime
+) -> RevocationPlan:
+    """Return what the folder and the hosts have revoked so far."""
+    needs_repair = any(host_list.is_damaged for host_list in host_lists.values())
+    if not needs_repair:  # CRLs are needed only for a repair
+        scope = replace(scope, crls={})
+    return plan_revocations(scope, host_lists, now)
+
+
+def _resolve_serials(
+    cluster: Cluster,
+    principal: str,
+    typed_serials: Sequence[TypedSerial],
+    *,
+    known: Collection[_Certificate],
+    unrecorded: bool,
+    now: datetime.datetime,
+) -> list[str]:
+    """Return each serial in hexadecimal. Refuse an ambiguous one, and one of another client."""
+    known_serials = {certificate.serial for certificate in known}
+    for typed in typed_serials:
+        if known_serials.isdisjoint(typed.readings):
+            for reading in typed.readings:
+                _reject_serial_of_another_client(cluster, principal, reading, now)
+    return [typed.choose(known_serials, unrecorded) for typed in typed_serials]
+
+
+def _require_current_folder(client: _Client, plan: RevocationPlan) -> None:
+    for record in client.current:
+        if is_certificate_revoked(record.certificate, plan.unlisted):
+            raise RevokeError(
+                "this folder is out of date, as the hosts have revoked its newest certificate "
+                f"of {client.principal}: run `git pull`, or renew the client. Nothing was changed"
+            )
+
+
+def _reject_future_entries(
+    principal: str,
+    entries: Collection[RevocationEntry],
+    scope: RevocationScope,
+    now: datetime.datetime,
+) -> None:
+    if not all(scope.allows(entry, now) for entry in entries):
         raise RevokeError(
-            "\n".join([heading, *failures, *plan.problems, "Then run this command again."])
+            f"the newest certificate of {principal} is dated in the future: correct this "
+            "machine's clock, or renew the bundle. Nothing was changed"
         )
+
+
+def _record_in_folder(
+    cluster: Cluster,
+    records: TrustedRecords,
+    client: _Client,
+    *,
+    all_entries: set[RevocationEntry],
+    new_entries: set[RevocationEntry],
+    now: datetime.datetime,
+    dry: bool,
+) -> _FolderChanges:
+    """List the revoked keys, suspend the client's renewals, and add the entries to the anchor.
+
+    A part that fails is only noted, as it must not delay the revocation on the hosts.
+    """
+    changes = _FolderChanges()
+    keys = ClientKeys(records.folder, records.anchor)
+    try:
+        _, changes.surviving = keys.revoke_by_entries(client.principal, all_entries, now, dry=dry)
+    except TrustError as error:
+        changes.failures.append(f"its keys are not listed as revoked: {error}")
+    try:
+        changes.suspended = _select_bundles_to_suspend(cluster, records, client, all_entries)
+        records.suspend(() if dry else changes.suspended)
+    except TrustError as error:
+        changes.failures.append(f"its renewal is not suspended: {error}")
+    try:
+        lines = () if dry else map(str, new_entries)
+        revoked_clients.update_anchored_revocations(
+            records.anchor, revoked_clients.CERTIFICATES, lines
+        )
+    except TrustError as error:
+        changes.failures.append(f"the trust anchor lacks the revocation: {error}")
+    return changes
+
+
+def _describe_failures(principal: str, failures: Sequence[str]) -> str:
+    heading = (
+        f"{principal}'s certificates are revoked (commit {FILE} and ca-trust/), but may still work:"
+    )
+    return "\n".join([heading, *failures, "Then run this command again."])
+
+
+def _describe_revoked(
+    principal: str, serials: Collection[str], *, superseded: bool, dry: bool
+) -> Iterator[str]:
     verb = "would be revoked" if dry else "revoked"
-    hit = {it[1] for it in known if any(entry.revokes(*it) for entry in entries)}
-    yield from (f"{verb}: certificate {it} of {principal}" for it in sorted({*hit, *serials}))
-    if not (hit or serials):
+    for serial in sorted(serials):
+        yield f"{verb}: certificate {serial} of {principal}"
+    if not serials:
         yield f"warning: no older certificate of {principal} is known: after a leak, renew first"
     if superseded:
         yield f"{verb}: any unrecorded certificate of {principal} that is older than its newest"
-    yield from _describe_remaining(client, plan.entries)
+
+
+def _describe_suspended_deliveries(
+    cluster: Cluster, suspended: set[str], *, dry: bool
+) -> Iterator[str]:
+    verb = "would be" if dry else "is"
     for name in sorted(suspended & cluster.any_host.tls.client_delivery.keys()):
-        state = "would be" if dry else "is"
-        yield f"the delivery of {name} {state} suspended until you renew it by name"
-    yield from (f"warning: {line}" for line in (*plan.problems, *list_open_doors(cluster)))
-    if not dry:
-        yield f"commit {scope.folder / FILE} and {records.anchor}"
-    if surviving:
-        raise RevokeError("\n".join(surviving))
-    if superseded:
-        _require_no_newer_certificate(client, known, plan.entries)
+        yield f"the delivery of {name} {verb} suspended until you renew it by name"
 
 
 def _select_bundles_to_suspend(
@@ -180,71 +331,110 @@ def _select_bundles_to_suspend(
     The destination of a delivery may be how a key leaked. One that failed may have stored its key.
     """
     issued = issued_client_certs.load_issued_cert_records(records.folder)
-    own = [it for it in issued if it.principal == client.principal]
+    own = [record for record in issued if record.principal == client.principal]
     names = records.list_bundles_of(client.principal, cluster.any_host.tls.client_delivery)
     valid = {
-        it.bundle_name
-        for it in own
-        if not records.find_problem(it)
-        and not it.told.undelivered
-        and not is_certificate_revoked(it.certificate, revoked)
+        record.bundle_name
+        for record in own
+        if not records.find_problem(record)
+        and not record.told.undelivered
+        and not is_certificate_revoked(record.certificate, revoked)
     }
-    return names.union(it.bundle_name for it in own) - valid
+    return names.union(record.bundle_name for record in own) - valid
 
 
 def _find_client(cluster: Cluster, principal: str, now: datetime.datetime) -> _Client:
-    name, profiles = principal.removesuffix(OPERATOR_SUFFIX), certificate_profiles
-    kinds = (profiles.client, profiles.user) if name == principal else (profiles.operator,)
-    is_valid = CLIENT_NAME.fullmatch(name) and len(name) <= profiles.COMMON_NAME_LIMIT
-    own = [it(cluster.name, name).subject.rfc4514_string() for it in kinds] if is_valid else []
+    """Return a principal's certificates, or refuse one that this command cannot revoke."""
+    own = _list_own_subjects(cluster, principal)
     external = [subject for subject, owner in list_external_subjects(cluster) if owner == principal]
     issued = issued_client_certs.load_issued_cert_records(cluster.ca_folder)
     former = issued_client_certs.load_superseded_certificates(cluster.ca_folder, now)
-    is_client = external or any(it.principal == principal for it in (*issued, *former))
-    is_host = any(name in (it.name, it.common.hostname) for it in cluster.nodes.values())
-    if (
-        (is_host and not is_client)
-        or principal.endswith("@cluster")
-        or list_host_subjects(cluster).intersection(own)
-    ):
-        option = f"--host {name}" if is_host else "--host HOST"
-        if name in cluster.connect_principals:
-            option = f"--connector {name}"
-        raise RevokeError(
-            f"the cluster itself needs the certificates of {principal}: renew them, then run "
-            f"`strongbox revoke -i INVENTORY {option} --superseded` (see `strongbox help "
-            "revocation`)"
-        )
+    is_recorded = any(record.principal == principal for record in (*issued, *former))
+    is_client = bool(external) or is_recorded
+
+    _reject_cluster_principal(cluster, principal, own, is_client=is_client)
     if principal.endswith("@metrics"):
         raise RevokeError(
             f"node_exporter checks no revocations: run `{ROTATE} --data rotate_ca=cluster --data "
             f"rotate_cut_off={principal}`"
         )
     if not is_client:
-        issued_client_certs.get_client_by_principal(issued, principal)
-    current, superseded = (
-        [it for it in records if it.principal == principal and it.has_certificate]
-        for records in (issued, former)
-    )
+        issued_client_certs.get_client_by_principal(issued, principal)  # refuses the unknown name
+    current = _select_certificates_of(principal, issued)
+    superseded = _select_certificates_of(principal, former)
     if not (external or current or superseded):
         raise RevokeError(
             f"{principal} logs in without a certificate: change its password or secret, or run "
             f"`strongbox revoke -i INVENTORY {principal}`"
         )
+
+    # The anchor may not list a record, so its certificate is checked against the CAs.
     cas = cluster_cas.load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
-
-    def is_genuine(record: ClientIdentity) -> bool:  # the anchor may not list the record
-        return record.certificate.subject.rfc4514_string() in own and any(
-            is_issued_by(record.certificate, ca.certificate) for ca in cas.all_generations()
-        )
-
-    if not all(map(is_genuine, current)):
+    if not all(_is_genuine(record, own, cas) for record in current):
         raise RevokeError(
             f"{cas.folder / issued_client_certs.FOLDER} records a certificate for {principal} that "
             "the cluster has not issued to it: find out who changed the record, and restore it "
             "from Git. Nothing was changed"
         )
-    return _Client(principal, own, external, current, [*filter(is_genuine, superseded)])
+    superseded = [record for record in superseded if _is_genuine(record, own, cas)]
+    return _Client(principal, own=own, external=external, current=current, superseded=superseded)
+
+
+def _list_own_subjects(cluster: Cluster, principal: str) -> list[str]:
+    """Return the subjects under which the cluster's CAs would certify a principal."""
+    name = principal.removesuffix(OPERATOR_SUFFIX)
+    if not CLIENT_NAME.fullmatch(name) or len(name) > certificate_profiles.COMMON_NAME_LIMIT:
+        return []
+    if name == principal:
+        specs = [
+            certificate_profiles.client(cluster.name, name),
+            certificate_profiles.user(cluster.name, name),
+        ]
+    else:
+        specs = [certificate_profiles.operator(cluster.name, name)]
+    return [spec.subject.rfc4514_string() for spec in specs]
+
+
+def _reject_cluster_principal(
+    cluster: Cluster, principal: str, subjects: Sequence[str], *, is_client: bool
+) -> None:
+    """Refuse a host, service or connector, and name the option that revokes its certificates."""
+    name = principal.removesuffix(OPERATOR_SUFFIX)
+    is_host = any(name in (node.name, node.common.hostname) for node in cluster.nodes.values())
+    is_needed_by_cluster = (
+        (is_host and not is_client)
+        or principal.endswith("@cluster")
+        or list_host_subjects(cluster).intersection(subjects)
+    )
+    if not is_needed_by_cluster:
+        return
+    if name in cluster.connect_principals:
+        option = f"--connector {name}"
+    elif is_host:
+        option = f"--host {name}"
+    else:
+        option = "--host HOST"
+    raise RevokeError(
+        f"the cluster itself needs the certificates of {principal}: renew them, then run "
+        f"`strongbox revoke -i INVENTORY {option} --superseded` (see `strongbox help revocation`)"
+    )
+
+
+def _select_certificates_of(
+    principal: str, records: Sequence[ClientIdentity]
+) -> list[ClientIdentity]:
+    return [
+        record for record in records if record.principal == principal and record.has_certificate
+    ]
+
+
+def _is_genuine(
+    record: ClientIdentity, subjects: Collection[str], cas: cluster_cas.ClusterCas
+) -> bool:
+    """Return whether one of the cluster's CAs issued the certificate to one of `subjects`."""
+    if record.certificate.subject.rfc4514_string() not in subjects:
+        return False
+    return any(is_issued_by(record.certificate, ca.certificate) for ca in cas.all_generations())
 
 
 def _require_newest_known(
@@ -275,41 +465,53 @@ def _require_newest_known(
                 "and its certificate would stay valid: run `strongbox clients forget -i INVENTORY "
                 f"{record.name} --listener {record.listener}` first"
             )
-        issued = identify_certificate(record.certificate)[2]
-        newer = {
-            it.serial: identify_certificate(it.certificate)[2]
-            for it in client.superseded
-            if it.listener == record.listener
-            and identify_certificate(it.certificate)[2] > issued
-            and not is_certificate_revoked(it.certificate, revoked)
-        }
-        # No renewal would be newer than these.
-        if postdated := [serial for serial, time in newer.items() if time > now.timestamp()]:
-            options = " ".join(f"--serial {serial}" for serial in postdated)
-            raise RevokeError(
-                f"{client.principal}'s certificate {postdated[0]} is dated in the future, so a "
-                "clock is or was wrong. If this machine's is right, run `strongbox revoke -i "
-                f"INVENTORY {client.principal} --superseded {options}`"
-            )
-        if newer:
-            raise RevokeError(
-                f"{client.principal}'s certificate {min(newer)} is recorded as superseded by an "
-                f"older one: run `{record.command}` first, or revoke with --serial"
-            )
+        _reject_newer_superseded_certificate(client, record, revoked, now)
+
+
+def _reject_newer_superseded_certificate(
+    client: _Client,
+    current: ClientIdentity,
+    revoked: Collection[RevocationEntry],
+    now: datetime.datetime,
+) -> None:
+    """Refuse a bundle that has a valid superseded certificate newer than its current one."""
+    current_time = _Certificate.from_record(current).issued
+    newer: dict[str, int] = {}
+    for record in client.superseded:
+        if record.listener != current.listener:
+            continue
+        issued = _Certificate.from_record(record).issued
+        if issued > current_time and not is_certificate_revoked(record.certificate, revoked):
+            newer[record.serial] = issued
+    # No renewal would be newer than these.
+    if postdated := [serial for serial, issued in newer.items() if issued > now.timestamp()]:
+        options = " ".join(f"--serial {serial}" for serial in postdated)
+        raise RevokeError(
+            f"{client.principal}'s certificate {postdated[0]} is dated in the future, so a "
+            "clock is or was wrong. If this machine's is right, run `strongbox revoke -i "
+            f"INVENTORY {client.principal} --superseded {options}`"
+        )
+    if newer:
+        raise RevokeError(
+            f"{client.principal}'s certificate {min(newer)} is recorded as superseded by an "
+            f"older one: run `{current.command}` first, or revoke with --serial"
+        )
 
 
 def _select_superseded(client: _Client) -> set[RevocationEntry]:
     """Return the entries that revoke all but the client's current certificates."""
-    _, serials, times = zip(
-        *(identify_certificate(it.certificate) for it in client.current), strict=True
-    )
-    entries = {RevocationEntry(it, "", max(times), tuple(sorted(serials))) for it in client.own}
+    current = [_Certificate.from_record(record) for record in client.current]
+    newest_time = max(certificate.issued for certificate in current)
+    kept = tuple(sorted(certificate.serial for certificate in current))
+    by_time = {RevocationEntry(subject, before=newest_time, kept=kept) for subject in client.own}
     # Those from the same second, or from a machine whose clock is ahead.
-    return entries | {
-        RevocationEntry(*identify_certificate(it.certificate)[:2])
-        for it in client.superseded
-        if not is_certificate_revoked(it.certificate, entries)
-    }
+    missed = [
+        _Certificate.from_record(record)
+        for record in client.superseded
+        if not is_certificate_revoked(record.certificate, by_time)
+    ]
+    by_serial = {RevocationEntry(certificate.subject, certificate.serial) for certificate in missed}
+    return by_time | by_serial
 
 
 def _reject_serial_of_another_client(
@@ -330,12 +532,14 @@ def _reject_serial_of_another_client(
 def _select_serial(
     client: _Client,
     serial: str,
-    known: Collection[tuple[str, str, int]],
+    *,
+    known: Collection[_Certificate],
     listed: Collection[RevocationEntry],
     unrecorded: bool,
 ) -> set[RevocationEntry]:
     possible = {RevocationEntry(subject, serial) for subject in (*client.own, *client.external)}
-    found = possible & {*listed, *(RevocationEntry(*it[:2]) for it in known)}
+    of_known = [RevocationEntry(certificate.subject, certificate.serial) for certificate in known]
+    found = possible & {*listed, *of_known}
     if not (found or unrecorded):
         raise RevokeError(
             f"no certificate {serial} of {client.principal} is recorded or in use: compare it with "
@@ -361,18 +565,20 @@ def list_open_doors(cluster: Cluster) -> Iterator[str]:
     """Yield the ways into the cluster that need no credential."""
     if cluster.joins:
         yield "until the takeover is finished, the old cluster's ports check no revocations"
-    for item in cluster.kafka.client_listeners if cluster.kafka else ():
-        if not (item.certificate or item.login or item.provider):
-            yield f"{item.name} accepts clients without a certificate (kafka_client_auth)"
+    if not cluster.kafka:
+        return
+    for listener in cluster.kafka.client_listeners:
+        if not (listener.certificate or listener.login or listener.provider):
+            yield f"{listener.name} accepts clients without a certificate (kafka_client_auth)"
 
 
 def _require_no_newer_certificate(
-    client: _Client, known: Collection[tuple[str, str, int]], entries: Collection[RevocationEntry]
+    client: _Client, known: Collection[_Certificate], entries: Collection[RevocationEntry]
 ) -> None:
-    for item in sorted({*known} - client.list_known(())):
-        if item[0] in client.own and not any(entry.revokes(*item) for entry in entries):
+    for certificate in sorted({*known} - client.list_recorded()):
+        if certificate.subject in client.own and not certificate.is_revoked_by(entries):
             raise RevokeError(
-                f"{client.principal} also uses certificate {item[1]}, which is newer than this "
-                "folder's record, so both stay valid: commit, run `git pull`, then this again. If "
-                "nobody has a record of it, revoke it with --serial"
+                f"{client.principal} also uses certificate {certificate.serial}, which is newer "
+                "than this folder's record, so both stay valid: commit, run `git pull`, then this "
+                "again. If nobody has a record of it, revoke it with --serial"
             )

@@ -25,10 +25,13 @@ from strongbox.operator_io.errors import OperatorError
 @click.command(cls=InventoryFirstCommand)
 @inventory_argument
 @json_option
-@click.option("--prometheus", metavar="FILE", default=None,
-              type=click.Path(path_type=Path, dir_okay=False),
-              help="Also write metrics to FILE, for node_exporter's "
-              "textfile collector.")  # fmt: skip
+@click.option(
+    "--prometheus",
+    metavar="FILE",
+    default=None,
+    type=click.Path(path_type=Path, dir_okay=False),
+    help="Also write metrics to FILE, for node_exporter's textfile collector.",
+)
 @click.option("-q", "--quiet", is_flag=True, help="Print nothing if nothing needs attention.")
 def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -> None:
     """List all certificates and the days until they expire.
@@ -80,9 +83,12 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
     elif code != EXIT_OK or not quiet:
         # No markup: the name of an external CA can contain any character.
         console = Console(
-            highlight=False, markup=False, emoji=False, soft_wrap=True,
+            highlight=False,
+            markup=False,
+            emoji=False,
+            soft_wrap=True,
             width=None if sys.stdout.isatty() else 160,  # for example in cron mail
-        )  # fmt: skip
+        )
         console.print(certs_report.build_certificate_table(overview))
         for line in certs_report.format_certificates_in_use(overview):
             console.print(replace_inventory_placeholder(line))

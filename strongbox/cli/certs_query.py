@@ -47,8 +47,8 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
         all_hosts = build_rotation_hosts(hosts.cluster)
         desired = {**all_hosts.hosts, **all_hosts.absent}
         settings = hosts.cluster.any_host.tls
-        authorities = cluster_cas.load_cluster_cas(settings.authority_dir, hosts.cluster.name)
-        issued = issued_client_certs.load_issued_cert_records(authorities.folder)
+        cas = cluster_cas.load_cluster_cas(settings.authority_dir, hosts.cluster.name)
+        issued = issued_client_certs.load_issued_cert_records(cas.folder)
         stores = [store for item in desired.values() for store in item.stores.values()]
         files = sorted({store.issuers for store in stores if store.issuers})
         external_issuers = {file: external_ca.read_external_client_cas(file) for file in files}
@@ -57,15 +57,13 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
             lambda host: _read_host_certificates(host, get_host_context(hosts.cluster, host.name)),
         )
     entries = [
-        *expiry_report.report_ca_certificates(authorities, settings, now),
+        *expiry_report.report_ca_certificates(cas, settings, now),
         *(
             entry
             for file, issuers in external_issuers.items()
             for entry in expiry_report.report_trusted_external_cas(file, issuers, settings, now)
         ),
-        *expiry_report.report_client_certificates(
-            issued, authorities, settings.renew_fraction, now
-        ),
+        *expiry_report.report_client_certificates(issued, cas, settings.renew_fraction, now),
     ]
     unknown: dict[str, str] = {}
     for name, answer in answers.items():
@@ -73,27 +71,31 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
             unknown[name] = str(answer).removeprefix(f"{name}: ")
             continue
         host_entries, problem = _build_host_certificate_entries(
-            name, desired[name], answer, authorities, now
+            name, desired[name], answer, cas, now
         )
         entries += host_entries
         if problem:
             unknown[name] = problem
-    uses = {name: it[0].uses for name, it in answers.items() if isinstance(it, tuple) and it[0]}
+    uses = {
+        name: answer[0].uses
+        for name, answer in answers.items()
+        if isinstance(answer, tuple) and answer[0]
+    }
     in_use = list_certificates_in_use(hosts.cluster, uses, now)
     return CertificateReport(hosts.cluster.name, now, tuple(entries), unknown, in_use)
 
 
-def _read_host_certificates(host: Any, here: HostContext) -> _ObservedCertificates:
+def _read_host_certificates(host: Any, context: HostContext) -> _ObservedCertificates:
     """Return a host's stores and the certificates on its ports.
 
     :raises NoResponseError: if its keystores are on a locked volume.
     """
-    certificates = here.certificates
+    certificates = context.certificates
     raw_stores = make_keystores_probe(certificates).run_on(host, _ignore_errors=True)
     disk = parse_host_keystore_report(raw_stores) if raw_stores else None
-    if disk and not disk.files and not here.volumes.settings.unencrypted:
-        volumes = make_volume_state_probe(here.volumes).run_on(host, _ignore_errors=True)
-        if volumes and (locked := list_locked_volumes(here, volumes)):
+    if disk and not disk.files and not context.volumes.settings.unencrypted:
+        volumes = make_volume_state_probe(context.volumes).run_on(host, _ignore_errors=True)
+        if volumes and (locked := list_locked_volumes(context, volumes)):
             raise NoResponseError(
                 f"locked: volume {', '.join(locked)}: run pyinfra INVENTORY deploys/unlock.py"
             )
@@ -119,7 +121,7 @@ def _build_host_certificate_entries(
     name: str,
     certificates: HostCertificates,
     answer: _ObservedCertificates,
-    authorities: ClusterCas,
+    cas: ClusterCas,
     now: datetime.datetime,
 ) -> tuple[list[CertificateStatus], str]:
     """Return the status of each certificate in a host's keystores and on its ports, and a message
@@ -131,6 +133,6 @@ def _build_host_certificate_entries(
     observed = disk.stores
     silent_ports = expiry_report.find_unresponsive_ports(certificates.listeners, ports)
     return [
-        *report_host_keystores(name, certificates, disk, authorities, now),
+        *report_host_keystores(name, certificates, disk, cas, now),
         *expiry_report.report_port_certificates(name, observed, certificates.listeners, ports),
     ], f"no answer on port {', '.join(map(str, silent_ports))}" if silent_ports else ""

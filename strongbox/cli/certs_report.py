@@ -28,8 +28,9 @@ _METRIC = "strongbox_certificate"
 
 
 def build_certificate_table(overview: CertificateReport) -> Table:
-    result = Table("host", "kind", "certificate", "issued by", "days left", "", box=None,
-                  pad_edge=False)  # fmt: skip
+    result = Table(
+        "host", "kind", "certificate", "issued by", "days left", "", box=None, pad_edge=False
+    )
     for entry in overview.entries:
         result.add_row(
             entry.host or "-",
@@ -77,7 +78,9 @@ def format_overview_json(overview: CertificateReport) -> str:
                 }
                 for item in overview.in_use
             ],
-            "unknown": {host: rewrite_commands(why) for host, why in overview.unknown.items()},
+            "unknown": {
+                host: rewrite_commands(reason) for host, reason in overview.unknown.items()
+            },
         },
         indent=2,
     )

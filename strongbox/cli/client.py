@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -35,8 +35,8 @@ from strongbox.roles.tls.pki.issued_client_certs import (
     ClientIdentity,
     DeliveryState,
     IssuedRecordError,
-    RecordedBundleOptions,
 )
+from strongbox.roles.tls.pki.keystores import certificate_fingerprint
 from strongbox.roles.tls.pki.private_keys import PublicKey
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
@@ -57,20 +57,39 @@ operator_option = click.option(
 listener_option = click.option(
     "--listener", default="", help="The bundle is for this one of kafka_listeners, not CLIENT."
 )
+_DEFAULT_OUT = "clients"
 _BUNDLE_OPTIONS = (
     operator_option,
     listener_option,
-    click.option("--out", show_default="clients", type=click.Path(path_type=Path),
-                 help="Directory in which the folder NAME is created."),
-    click.option("--location", default="",
-                 help="Path of the bundle on the client's machine, for the paths in its files."),
-    click.option("--mechanism", type=click.Choice([*MECHANISMS]),
-                 help="SCRAM mechanism, for a user who has a password for both."),
-    click.option("--days", default=None, type=click.IntRange(1, 825),
-                 help="Validity of the certificate. Default: tls_leaf_days."),
-    click.option("--csr", metavar="FILE", type=click.Path(path_type=Path),
-                 help="Certify the public key in this CSR; the bundle gets no private key."),
-)  # fmt: skip
+    click.option(
+        "--out",
+        show_default=_DEFAULT_OUT,
+        type=click.Path(path_type=Path),
+        help="Directory in which the folder NAME is created.",
+    ),
+    click.option(
+        "--location",
+        default="",
+        help="Path of the bundle on the client's machine, for the paths in its files.",
+    ),
+    click.option(
+        "--mechanism",
+        type=click.Choice([*MECHANISMS]),
+        help="SCRAM mechanism, for a user who has a password for both.",
+    ),
+    click.option(
+        "--days",
+        default=None,
+        type=click.IntRange(1, 825),
+        help="Validity of the certificate. Default: tls_leaf_days.",
+    ),
+    click.option(
+        "--csr",
+        metavar="FILE",
+        type=click.Path(path_type=Path),
+        help="Certify the public key in this CSR; the bundle gets no private key.",
+    ),
+)
 # Names that were more likely meant as a subcommand.
 _VERBS = {"add", "create", "delete", "forget", "help", "issue", "list", "ls", "new", "remove",
           "renew", "revoke", "rm", "show", "status"}  # fmt: skip
@@ -79,6 +98,22 @@ _CSR_STEPS = (
     f"have the owner combine the private key with {CERTIFICATE}, also after each renewal: see "
     "`strongbox help client-setup`",
 )
+
+
+@dataclass(frozen=True)
+class _PreviousBundle:
+    """What a bundle takes over from the one that it renews. A first bundle gets the defaults.
+
+    :param record: the client's entry in the list of issued certificates.
+    :param out: the directory in which the bundle's folder is created.
+    :param mechanism: Kafka's name of the previous bundle's SCRAM mechanism.
+    :param is_location_unknown: nothing shows where the client kept the previous bundle.
+    """
+
+    record: ClientIdentity | None
+    out: Path
+    mechanism: str = ""
+    is_location_unknown: bool = False
 
 
 def bundle_options(function: Callable[..., None]) -> Callable[..., None]:
@@ -142,9 +177,11 @@ def list_record_folders(cluster: Cluster) -> list[Path]:
 
 
 def forget_client(cluster: Cluster, name: str, operator: bool, listener: str) -> None:
-    outside = external_auth_apps_by_listener(cluster)
+    external_listeners = external_auth_apps_by_listener(cluster)
     trust_dir = cluster.any_host.tls.trust_dir
-    _remove_from_issued_list(cluster.ca_folder, name, operator, listener, outside, trust_dir)
+    _remove_from_issued_list(
+        cluster.ca_folder, name, operator, listener, external_listeners, trust_dir
+    )
 
 
 def write_bundle(
@@ -172,81 +209,127 @@ def write_bundle(
     :param csr: the file with the CSR of a client that keeps its private key.
     :param is_brief: do not print the certificate's fields.
     """
-    folder = cluster.ca_folder
-    with _wait_for_other_issuers(folder):
+    with _wait_for_other_issuers(cluster.ca_folder):
+        requested = BundleClient(name, operator, listener)
         principal = issued_client_certs.format_client_principal(name, operator)
         bundle_name = issued_client_certs.format_bundle_name(principal, listener)
         declared = _find_declared_delivery(
-            cluster, bundle_name, is_place_given=bool(out or location)
+            cluster, bundle_name, is_path_given=bool(out or location)
         )
-        previous = _find_client_to_renew(folder, name, operator, listener) if renew else None
-        saved_options = previous.told if previous else RecordedBundleOptions()
-        is_out_given, out = bool(out), out or Path(saved_options.out or "clients")
-        is_location_unknown = renew and not (saved_options.out or location or (out / name).exists())
-        kept = saved_options.mechanism or (
-            client_bundle.read_bundle_mechanism(out / name) if renew else ""
-        )
-        recipient = _describe_recipient(
-            cluster, BundleClient(name, operator, listener), mechanism, kept
-        )
-        if declared and (
-            recipient.outside or csr or isinstance(recipient.login, OAuthClientConfig)
-        ):
-            raise CliError(
-                f"the owner of {bundle_name} adds a key or client secret to its bundle, which a "
-                "delivery would overwrite: remove it from tls_client_delivery"
-            )
-        issuer = ClientCertIssuer.from_settings(
-            cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
-        )
-        issuer = replace(issuer, keyring=keyring or issuer.keyring)
-        key_notes: list[str] = []
+        if renew:
+            previous = _load_previous_bundle(cluster, requested, out=out, location=location)
+        else:
+            previous = _PreviousBundle(record=None, out=out or Path(_DEFAULT_OUT))
+        recipient = _describe_recipient(cluster, requested, mechanism, kept=previous.mechanism)
+        if declared:
+            _require_deliverable(bundle_name, recipient, has_csr=bool(csr))
+
+        issuer = _create_issuer(cluster, keyring)
+        notes: list[str] = []
         if csr:
             public_key = _load_csr_key(recipient, csr)
-            key_notes = _check_csr_key(public_key, csr, principal, issuer)
+            notes += _check_csr_key(public_key, csr, principal, issuer)
             recipient = replace(recipient, public_key=public_key)
-        if previous and not is_out_given:
-            issuer.require_signed_output_folder(previous)
-        record_problem = issuer.records.find_problem(previous) if previous else ""
-        proven = partial(issuer.authenticate, CaName.CLIENTS)
-        application = ApplicationEncryption(cluster, principal, proven=proven)
-        if new_signing_key and not application.writes:
-            raise CliError(
-                f"{principal} is no writer in messages_topics, so it has no signing key: leave out "
-                "--new-signing-key"
-            )
+        record_problem = _check_previous_record(issuer, previous.record, is_out_given=bool(out))
+        authenticate = partial(issuer.authenticate, CaName.CLIENTS)
+        application = ApplicationEncryption(cluster, principal, proven=authenticate)
+        if new_signing_key:
+            _require_writer(principal, application)
         signing_keys = application.list_public_signing_keys()
+
         create = partial(
             client_bundle.create_bundle,
             client=recipient,
             issuer=issuer,
-            bootstrap=listener_addresses(cluster, "INTERNAL" if operator else listener or "CLIENT"),
+            bootstrap=listener_addresses(cluster, _choose_listener(requested)),
             days=days,
             renew=renew,
         )
         if declared:
             remove_passphrase_from_env(cluster)
-            recorded = issued_client_certs.find_issued_cert_record(folder, name, operator, listener)
-            # A writer's first bundle has no key to keep, nor has that of a forgotten one.
-            is_first = bool(application.writes) and not recorded
+            recorded = issued_client_certs.find_issued_cert_record(
+                cluster.ca_folder, name, operator, listener
+            )
             bundle = _create_and_deliver(
-                create, declared, issuer, application, recorded, new_signing_key or is_first
+                create, declared, issuer, application, recorded, new_signing_key=new_signing_key
             )
         else:
-            more = partial(application.build_bundle_files, issuer, new_key=new_signing_key)
-            bundle = create(out, location=location, more=more)
+            key_files = partial(application.build_bundle_files, issuer, new_key=new_signing_key)
+            bundle = create(previous.out, location=location, more=key_files)
+
         if application.reads or not operator:
-            warn_of_unsigned_roots_and_keys(proven())
-        notes = [*key_notes, *list_signing_key_setup_steps(application, inventory, signing_keys)]
+            warn_of_unsigned_roots_and_keys(authenticate())
+        notes += list_signing_key_setup_steps(application, inventory, signing_keys)
         notes += _list_bundle_notes(
             record_problem,
             new_compression="" if renew else recipient.compression,
             has_replaced_signing_key=new_signing_key and bool(signing_keys),
         )
-    _print_bundle(bundle, recipient, bool(declared), is_location_unknown, is_brief)
+    _print_bundle(
+        bundle,
+        recipient,
+        is_delivered=bool(declared),
+        is_location_unknown=previous.is_location_unknown,
+        is_brief=is_brief,
+    )
     for line in notes:
         echo_advice(f"  {line}")
     return _CSR_STEPS if csr else ()
+
+
+def _load_previous_bundle(
+    cluster: Cluster, client: BundleClient, *, out: Path | None, location: str
+) -> _PreviousBundle:
+    """Return what a renewal keeps. `out` and `location` are the command's options."""
+    record = _find_client_to_renew(cluster.ca_folder, client.name, client.operator, client.listener)
+    saved_options = record.told
+    out = out or Path(saved_options.out or _DEFAULT_OUT)
+    bundle_folder = out / client.name
+    is_location_known = saved_options.out or location or bundle_folder.exists()
+    mechanism = saved_options.mechanism or client_bundle.read_bundle_mechanism(bundle_folder)
+    return _PreviousBundle(
+        record, out, mechanism=mechanism, is_location_unknown=not is_location_known
+    )
+
+
+def _require_deliverable(bundle_name: str, recipient: BundleClient, *, has_csr: bool) -> None:
+    if recipient.outside or has_csr or isinstance(recipient.login, OAuthClientConfig):
+        raise CliError(
+            f"the owner of {bundle_name} adds a key or client secret to its bundle, which a "
+            "delivery would overwrite: remove it from tls_client_delivery"
+        )
+
+
+def _create_issuer(cluster: Cluster, keyring: CaKeyring | None) -> ClientCertIssuer:
+    issuer = ClientCertIssuer.from_settings(
+        cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
+    )
+    return replace(issuer, keyring=keyring or issuer.keyring)
+
+
+def _check_previous_record(
+    issuer: ClientCertIssuer, record: ClientIdentity | None, *, is_out_given: bool
+) -> str:
+    """Refuse a recorded output folder that is not trusted. Return any other problem of a record."""
+    if not record:
+        return ""
+    if not is_out_given:
+        issuer.require_signed_output_folder(record)
+    return issuer.records.find_problem(record)
+
+
+def _require_writer(principal: str, application: ApplicationEncryption) -> None:
+    if not application.writes:
+        raise CliError(
+            f"{principal} is no writer in messages_topics, so it has no signing key: leave out "
+            "--new-signing-key"
+        )
+
+
+def _choose_listener(client: BundleClient) -> str:
+    if client.operator:
+        return "INTERNAL"
+    return client.listener or "CLIENT"
 
 
 @contextmanager
@@ -266,18 +349,20 @@ def _wait_for_other_issuers(ca_folder: Path) -> Iterator[None]:
 
 
 def _find_declared_delivery(
-    cluster: Cluster, bundle_name: str, is_place_given: bool
+    cluster: Cluster, bundle_name: str, *, is_path_given: bool
 ) -> ClientDelivery | None:
     """Return the bundle's entry in tls_client_delivery, and refuse one that cannot be followed."""
     declared = cluster.any_host.tls.client_delivery.get(bundle_name)
-    if declared and is_place_given:
+    if not declared:
+        return None
+    if is_path_given:
         raise CliError(
             f"tls_client_delivery says where the bundle of {bundle_name} goes: leave out --out "
             "and --location, or remove that entry"
         )
-    if declared and (problem := delivery.find_delivery_problem(declared)):
+    if problem := delivery.find_delivery_problem(declared):
         raise CliError(f"{bundle_name} is not issued: {problem}")
-    if declared and (home := _find_unexpanded_home(declared.command)):
+    if home := _find_unexpanded_home(declared.command):
         click.echo(
             f"warning: {bundle_name}: its command in tls_client_delivery gets {home} unchanged, as "
             f"no shell runs it. Unless it expands that itself, the private key lands in a folder "
@@ -288,15 +373,17 @@ def _find_declared_delivery(
 
 
 def _describe_recipient(
-    cluster: Cluster, asked: BundleClient, mechanism: str | None, kept: str
+    cluster: Cluster, requested: BundleClient, mechanism: str | None, kept: str
 ) -> BundleClient:
     """Add how the client authenticates and compresses, according to the cluster's settings."""
-    name, operator, listener = asked.name, asked.operator, asked.listener
+    name, operator, listener = requested.name, requested.operator, requested.listener
     login = (
         _resolve_sasl_credentials(cluster, name, listener, mechanism, kept) if listener else None
     )
     own_key = not login and _uses_external_certificate(cluster, name, listener)
-    if not (operator or login or own_key) and (problem := principal_clash_problem(cluster, name)):
+    is_mtls_application = not (operator or login or own_key)
+    problem = principal_clash_problem(cluster, name) if is_mtls_application else ""
+    if problem:
         raise CliError(problem)
     principal = issued_client_certs.format_client_principal(name, operator)
     compression = choose_bundle_compression(cluster, principal)
@@ -334,6 +421,7 @@ def _list_bundle_notes(
 def _print_bundle(
     bundle: Bundle,
     recipient: BundleClient,
+    *,
     is_delivered: bool,
     is_location_unknown: bool,
     is_brief: bool,
@@ -353,9 +441,10 @@ def _print_bundle(
     elif recipient.outside:
         click.echo(f"  put its key and certificate into {client_bundle.OWN}: see the properties")
     elif recipient.gets_certificate and not is_brief:
+        fingerprint = certificate_fingerprint(bundle.certificate)
         for line in summarize_certificate(bundle.certificate):
             # The key's digest follows, and must not be mistaken for the certificate's.
-            if not (recipient.public_key and line.startswith("sha256 ")):
+            if not (recipient.public_key and fingerprint in line):
                 click.echo(f"  {line}")
 
 
@@ -371,7 +460,9 @@ def _check_csr_key(
             "for a CSR for a newly generated key"
         )
     notes = [f"SHA-256 of its public key, to confirm with the owner: {key}"]
-    owners = {it.principal for it in keys.list_certified(issuer.now) if it.key == key}
+    owners = {
+        certified.principal for certified in keys.list_certified(issuer.now) if certified.key == key
+    }
     if principal in owners:
         notes.append("warning: this key was certified before: after a leak, use a new one")
     if others := ", ".join(sorted(owners - {principal})):
@@ -385,14 +476,19 @@ def _create_and_deliver(
     issuer: ClientCertIssuer,
     application: ApplicationEncryption,
     previous: ClientIdentity | None,
-    new_key: bool,
+    *,
+    new_signing_key: bool,
 ) -> Bundle:
     """Create a bundle in a temporary folder, and deliver it.
 
-    A writer gets a new signing key only with *new_key*, as its readers must be updated first.
+    A writer gets a new signing key only on request, as its readers must be updated first.
     """
-    ca_folder, local = issuer.authorities.folder, delivery.find_local_output_folder(previous)
-    former = Path(local, previous.name) if previous and local else None
+    # A writer's first bundle has no key to keep, nor has that of a forgotten one.
+    is_first_of_writer = bool(application.writes) and not previous
+    new_key = new_signing_key or is_first_of_writer
+    ca_folder = issuer.authorities.folder
+    local = delivery.find_local_output_folder(previous)
+    previous_folder = Path(local, previous.name) if previous and local else None
     if previous and application.writes and not new_key:
         replace_key = f"run `{previous.command} --new-signing-key`, and update its readers"
         if (
@@ -402,7 +498,7 @@ def _create_and_deliver(
             raise delivery.DeliveryError(
                 f"{application.name} still needs a new signing key: {replace_key}"
             )
-        is_key_local = former and (former / client_bundle.SIGNING_KEY).exists()
+        is_key_local = previous_folder and (previous_folder / client_bundle.SIGNING_KEY).exists()
         if not (is_key_local or declared.signing_key_command):
             raise delivery.DeliveryError(
                 f"the signing key of {application.name} is not on this machine: set its "
@@ -412,7 +508,7 @@ def _create_and_deliver(
         return create(
             staging,
             location=declared.location,
-            former=former,
+            former=previous_folder,
             more=partial(
                 application.build_bundle_files,
                 issuer,
@@ -459,7 +555,9 @@ def _resolve_sasl_credentials(
             "run deploys/site.py"
         )
     user = settings.users[name]
-    mechanism = mechanism or next((it for it in user.mechanisms if MECHANISMS[it] == kept), None)
+    mechanism = mechanism or next(
+        (declared for declared in user.mechanisms if MECHANISMS[declared] == kept), None
+    )
     chosen_mechanism = mechanism or user.mechanisms[0]
     if chosen_mechanism not in user.mechanisms or (not mechanism and len(user.mechanisms) > 1):
         raise CliError(
@@ -512,13 +610,13 @@ def _remove_from_issued_list(
     name: str,
     operator: bool,
     listener: str = "",
-    outside: Collection[str] = (),
+    external_listeners: Collection[str] = (),
     trust_dir: str | None = None,
 ) -> None:
     """Remove a client from the list of issued certificates, and print which credentials stay valid.
 
     :param listener: remove only the entry for this listener; empty for all listeners.
-    :param outside: the listeners that accept certificates from external CAs.
+    :param external_listeners: the listeners that accept certificates from external CAs.
     """
     principal = issued_client_certs.format_client_principal(name, operator)
     listener_filter = {"": None, "CLIENT": ""}.get(listener, listener)
@@ -535,11 +633,13 @@ def _remove_from_issued_list(
         scope = f" for {identity.listener}" if identity.listener else ""
         echo_advice(
             f"{principal} was removed from the list of issued certificates{scope}. "
-            f"{_describe_remaining_access(identity, outside)}"
+            f"{_describe_remaining_access(identity, external_listeners)}"
         )
 
 
-def _describe_remaining_access(identity: ClientIdentity, outside: Collection[str]) -> str:
+def _describe_remaining_access(
+    identity: ClientIdentity, external_listeners: Collection[str]
+) -> str:
     """Return a sentence on how long a client can still authenticate after its removal from the list
     of issued certificates.
     """
@@ -549,7 +649,7 @@ def _describe_remaining_access(identity: ClientIdentity, outside: Collection[str
             f"{identity.certificate.not_valid_after_utc:%Y-%m-%d}: if somebody else may have the "
             "key, see `strongbox revoke`"
         )
-    if identity.listener in outside:
+    if identity.listener in external_listeners:
         return (
             "It can authenticate until it is removed from the applications of "
             f"{identity.listener} in kafka_listeners, and deploys/site.py runs"

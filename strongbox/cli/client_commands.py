@@ -123,8 +123,12 @@ def issue(inventory: str, name: str, **options: Any) -> None:
 
 @clients.command(name="list")
 @inventory_option
-@click.option("--superseded", "with_superseded", is_flag=True,
-              help="Add the unexpired certificates that were replaced or forgotten.")  # fmt: skip
+@click.option(
+    "--superseded",
+    "with_superseded",
+    is_flag=True,
+    help="Add the unexpired certificates that were replaced or forgotten.",
+)
 @json_option
 def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
     """List the bundles that were issued, and when they expire.
@@ -136,68 +140,95 @@ def list_clients(inventory: str, with_superseded: bool, as_json: bool) -> None:
       strongbox clients list --json
     """
     cluster = load_cluster_for_cli(inventory)
-    now, is_revoked = datetime.datetime.now(datetime.UTC), _load_revocations(cluster)
-    described = []
-    bundles = [(it, False) for it in load_issued_cert_records(cluster.ca_folder)]
-    if with_superseded:
-        bundles += [(it, True) for it in load_superseded_certificates(cluster.ca_folder, now)]
-        bundles.sort(key=lambda it: (it[0].operator, it[0].name, it[0].listener))
-    for item, is_superseded in bundles:
-        if item.is_prometheus:
-            continue
-        ends = item.certificate.not_valid_after_utc if item.has_certificate else None
-        described.append(
-            {
-                "name": item.name,
-                "operator": item.operator,
-                "principal": f"User:{item.principal}",
-                "listener": "INTERNAL" if item.operator else item.listener or "CLIENT",
-                "serial": ends and item.serial,
-                "issuer": ends and item.certificate.issuer.rfc4514_string(),
-                "superseded": is_superseded,
-                "not_before": ends and item.certificate.not_valid_before_utc.isoformat(),
-                "not_after": ends and ends.isoformat(),
-                "days_left": ends and (ends - now).days,
-                "revoked": is_revoked(item),
-                "own_key": bool(item.told.key),
-                "delivered": item.told.delivery == DeliveryState.DONE,
-                "undelivered": item.told.undelivered,
-                "out": item.told.out or None,
-                "location": item.told.location or None,
-            }
-        )
+    now = datetime.datetime.now(datetime.UTC)
+    is_revoked = _load_revocations(cluster)
+    described = [
+        _describe_bundle(record, now, is_superseded=is_superseded, is_revoked=is_revoked(record))
+        for record, is_superseded in _load_bundles(cluster, now, with_superseded=with_superseded)
+        if not record.is_prometheus
+    ]
     if as_json:
         print_json(described)
-    elif not described:
+    elif described:
+        _print_bundle_table(described)
+    else:
         click.echo(
             f"no bundle is recorded in {cluster.ca_folder}: see `strongbox clients issue --help`"
         )
-    else:
-        keys = ("principal", "listener", "days_left", "out", "serial")
-        states = ("own_key", "delivered", "undelivered", "superseded", "revoked")
-        rows = [
-            [
-                *("" if it[key] is None else str(it[key]) for key in keys),
-                ", ".join(state.replace("_", " ") for state in states if it[state]),
-            ]
-            for it in described
-        ]
-        Console(highlight=False, markup=False, emoji=False, width=240).print(
-            build_table(("principal", "listener", "days left", "folder", "serial", ""), rows)
-        )
+
+
+def _load_bundles(
+    cluster: Cluster, now: datetime.datetime, *, with_superseded: bool
+) -> list[tuple[ClientIdentity, bool]]:
+    """Return the record of each bundle, and whether it is superseded."""
+    bundles = [(record, False) for record in load_issued_cert_records(cluster.ca_folder)]
+    if with_superseded:
+        superseded = load_superseded_certificates(cluster.ca_folder, now)
+        bundles += [(record, True) for record in superseded]
+        bundles.sort(key=lambda bundle: (bundle[0].operator, bundle[0].name, bundle[0].listener))
+    return bundles
+
+
+def _describe_bundle(
+    record: ClientIdentity, now: datetime.datetime, *, is_superseded: bool, is_revoked: bool
+) -> dict[str, object]:
+    """Return a bundle as ``--json`` prints it. Without a certificate, its fields are None."""
+    certificate, options = record.certificate, record.told
+    expiry = certificate.not_valid_after_utc if record.has_certificate else None
+    return {
+        "name": record.name,
+        "operator": record.operator,
+        "principal": f"User:{record.principal}",
+        "listener": "INTERNAL" if record.operator else record.listener or "CLIENT",
+        "serial": expiry and record.serial,
+        "issuer": expiry and certificate.issuer.rfc4514_string(),
+        "superseded": is_superseded,
+        "not_before": expiry and certificate.not_valid_before_utc.isoformat(),
+        "not_after": expiry and expiry.isoformat(),
+        "days_left": expiry and (expiry - now).days,
+        "revoked": is_revoked,
+        "own_key": bool(options.key),
+        "delivered": options.delivery == DeliveryState.DONE,
+        "undelivered": options.undelivered,
+        "out": options.out or None,
+        "location": options.location or None,
+    }
+
+
+def _print_bundle_table(bundles: Sequence[dict[str, object]]) -> None:
+    keys = ("principal", "listener", "days_left", "out", "serial")
+    states = ("own_key", "delivered", "undelivered", "superseded", "revoked")
+    rows = []
+    for bundle in bundles:
+        cells = ["" if bundle[key] is None else str(bundle[key]) for key in keys]
+        remarks = ", ".join(state.replace("_", " ") for state in states if bundle[state])
+        rows.append([*cells, remarks])
+    console = Console(highlight=False, markup=False, emoji=False, width=240)
+    console.print(build_table(("principal", "listener", "days left", "folder", "serial", ""), rows))
 
 
 @clients.command()
 @inventory_option
 @click.argument("name", required=False)
-@click.option("--all", "is_all", is_flag=True,
-              help="Renew every listed bundle that is not revoked.")  # fmt: skip
-@click.option("--due", "is_due", is_flag=True,
-              help="Renew and deliver the due bundles of tls_client_delivery.")  # fmt: skip
-@click.option("--new-signing-key", is_flag=True,
-              help="Also replace writer.pem, the key that signs encrypted messages.")  # fmt: skip
-@click.option("--passphrase-file", metavar="FILE",
-              help="Read the CA passphrase from FILE, not from the declared source.")  # fmt: skip
+@click.option(
+    "--all", "is_all", is_flag=True, help="Renew every listed bundle that is not revoked."
+)
+@click.option(
+    "--due",
+    "is_due",
+    is_flag=True,
+    help="Renew and deliver the due bundles of tls_client_delivery.",
+)
+@click.option(
+    "--new-signing-key",
+    is_flag=True,
+    help="Also replace writer.pem, the key that signs encrypted messages.",
+)
+@click.option(
+    "--passphrase-file",
+    metavar="FILE",
+    help="Read the CA passphrase from FILE, not from the declared source.",
+)
 @bundle_options
 def renew(
     inventory: str,
@@ -294,7 +325,9 @@ def _load_revocations(cluster: Cluster) -> Callable[[ClientIdentity], bool]:
     """Return a test of whether a client's principal or its certificate is revoked."""
     principals = _list_revoked(cluster)
     entries = list_known_revocations(cluster.ca_folder)
-    return lambda it: it.principal in principals or is_certificate_revoked(it.certificate, entries)
+    return lambda record: (
+        record.principal in principals or is_certificate_revoked(record.certificate, entries)
+    )
 
 
 def _find_refusal(item: ClientIdentity, issuer: ClientCertIssuer) -> str:
@@ -325,11 +358,12 @@ def _separate_own_keys(
     records = load_issued_cert_records(cluster.ca_folder)
     # Revoking a client by name removes its record, too.
     missing = listed.intersection(issuer.records.list_missing())
-    others, failures = [], [
+    others = []
+    failures = [
         f"{name}: keeps its own key, and its record is gone: restore {cluster.ca_folder} from Git, "
         "or issue it again with --csr"
         for name in sorted(missing)
-    ]  # fmt: skip
+    ]
     for item in records:
         name = item.bundle_name
         if is_revoked(item) or not (name in listed or item.told.key):
@@ -394,19 +428,21 @@ def _grants_nothing_new(
     listeners = cluster.kafka.client_listeners if cluster.kafka else ()
     if not item.has_certificate:
         without_certificate = {
-            it.name for it in listeners if not it.certificate or (it.issuers and not it.login)
+            listener.name
+            for listener in listeners
+            if not listener.certificate or (listener.issuers and not listener.login)
         }
         return not item.operator and item.listener in without_certificate
     # A host's certificate is public, and comes from the same CA as an operator's.
-    has_login = any(it.login for it in listeners if it.name == item.listener)
+    has_login = any(listener.login for listener in listeners if listener.name == item.listener)
     of_application = certificate_profiles.user if has_login else certificate_profiles.client
     make_spec = certificate_profiles.operator if item.operator else of_application
     if item.certificate.subject != make_spec(cluster.name, item.name).subject:
         return False
     expiry = item.certificate.not_valid_after_utc
     lifetime = expiry - item.certificate.not_valid_before_utc
-    is_no_longer = (item.told.days or issuer.lifetime.days) <= lifetime.days
-    return issuer.now < expiry and (bool(given_days) or is_no_longer)
+    is_lifetime_allowed = (item.told.days or issuer.lifetime.days) <= lifetime.days
+    return issuer.now < expiry and (bool(given_days) or is_lifetime_allowed)
 
 
 def _renew_due(
@@ -417,7 +453,7 @@ def _renew_due(
     issuer = replace(
         ClientCertIssuer.from_settings(settings, cluster.name), keyring=options["keyring"]
     )
-    records = {it.bundle_name: it for it in load_issued_cert_records(cluster.ca_folder)}
+    records = {record.bundle_name: record for record in load_issued_cert_records(cluster.ca_folder)}
     renewable, refusals = _separate_own_keys(cluster, issuer, settings.renew_fraction)
     failures += refusals
     failures += [

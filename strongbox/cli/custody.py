@@ -61,11 +61,20 @@ def custody() -> None:
 
 
 @custody.command()
-@click.option("-i", "--inventory", envvar="STRONGBOX_INVENTORY", default="",
-              help="Include this inventory's existing recipients and key dates in the "
-              "printed settings.")  # fmt: skip
-@click.option("--identity", "path", required=True, type=click.Path(path_type=Path),
-              help="File to create, with mode 0600. Keep it out of version control.")  # fmt: skip
+@click.option(
+    "-i",
+    "--inventory",
+    envvar="STRONGBOX_INVENTORY",
+    default="",
+    help="Include this inventory's existing recipients and key dates in the printed settings.",
+)
+@click.option(
+    "--identity",
+    "path",
+    required=True,
+    type=click.Path(path_type=Path),
+    help="File to create, with mode 0600. Keep it out of version control.",
+)
 def init(inventory: str, path: Path) -> None:
     """Create an age identity; never overwrite one.
 
@@ -147,7 +156,12 @@ def show(inventory: str, as_json: bool = False) -> None:
         return
     states = {True: "as declared", False: "outdated: rewrap", None: ""}
     rows = [
-        (host, volume, *("none" if it is None else f"epoch {it}" for it in epochs), states[wrapped])
+        (
+            host,
+            volume,
+            *("none" if epoch is None else f"epoch {epoch}" for epoch in epochs),
+            states[wrapped],
+        )
         for host, volume, *epochs, wrapped in map(dict.values, volumes)
     ]
     click.echo(backend.describe())
@@ -160,10 +174,15 @@ def show(inventory: str, as_json: bool = False) -> None:
 @inventory_option
 @click.argument("host")
 @click.argument("volume")
-@click.option("--epoch", type=click.IntRange(min=1), default=None,
-              help="Generation of the recovery key. Default: the newest.")  # fmt: skip
-@click.option("--yes-print", is_flag=True,
-              help="Print the key even if the output is not a terminal.")  # fmt: skip
+@click.option(
+    "--epoch",
+    type=click.IntRange(min=1),
+    default=None,
+    help="Generation of the recovery key. Default: the newest.",
+)
+@click.option(
+    "--yes-print", is_flag=True, help="Print the key even if the output is not a terminal."
+)
 def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print: bool) -> None:
     """Print the recovery key of a volume.
 
@@ -238,7 +257,7 @@ def rewrap(inventory: str) -> None:
         echo_advice(line, err=True)
     with end_with_next_steps([Path(settings.records_dir)]):
         changed = _rewrap_volumes(records, contexts, settings.records_dir)
-        labelled = sum(it.scheme == age.SCHEME and wrapper.is_current(it) for it in wrapped)
+        labelled = sum(key.scheme == age.SCHEME and wrapper.is_current(key) for key in wrapped)
         if labelled and not _has_recipients_identity(wrapper):
             click.echo(
                 f"strongbox: {labelled} key backups are labelled as current but were not checked, "
@@ -290,17 +309,34 @@ def _has_recipients_identity(wrapper: Custody) -> bool:
 
 @custody.command(cls=CommandWithAliases)
 @inventory_option
-@click.option("--admin-role", default=f"{_ACCOUNT}strongbox-admin", show_default=True,
-              help="IAM role that administers the key but cannot use it.")  # fmt: skip
-@renamed_option("--operator-role", "controller_role", former="--controller-role",
-                default=f"{_ACCOUNT}strongbox-controller", show_default=True,
-                help="IAM role of the operators who run the deploys.")  # fmt: skip
-@click.option("--host-role", default=f"{_ACCOUNT}strongbox-{{host}}", show_default=True,
-              help="IAM role of each host's instance profile; {host} is replaced by the host's "
-              "name.")  # fmt: skip
+@click.option(
+    "--admin-role",
+    default=f"{_ACCOUNT}strongbox-admin",
+    show_default=True,
+    help="IAM role that administers the key but cannot use it.",
+)
+@renamed_option(
+    "--operator-role",
+    "controller_role",
+    former="--controller-role",
+    default=f"{_ACCOUNT}strongbox-controller",
+    show_default=True,
+    help="IAM role of the operators who run the deploys.",
+)
+@click.option(
+    "--host-role",
+    default=f"{_ACCOUNT}strongbox-{{host}}",
+    show_default=True,
+    help="IAM role of each host's instance profile; {host} is replaced by the host's name.",
+)
 @click.option("--key", "part", flag_value="key", help="Print only the key policy.")
-@renamed_option("--operator", "part", former="--controller", flag_value="controller",
-                help="Print only the policy of the operators' role.")  # fmt: skip
+@renamed_option(
+    "--operator",
+    "part",
+    former="--controller",
+    flag_value="controller",
+    help="Print only the policy of the operators' role.",
+)
 @click.option("--host", "only", default="", help="Print only the policy of this host's role.")
 def policy(
     inventory: str, admin_role: str, controller_role: str, host_role: str, part: str, only: str

@@ -41,9 +41,16 @@ _MAX_REPORTS_READ = 100
 
 
 def revoke_host_certificates(
-    inventory: str, name: str, *, is_connector: bool, superseded: bool, unrecorded: bool,
-    force: bool, dry: bool, skip_hosts: Collection[str],
-) -> Iterator[str]:  # fmt: skip
+    inventory: str,
+    name: str,
+    *,
+    is_connector: bool,
+    superseded: bool,
+    unrecorded: bool,
+    force: bool,
+    dry: bool,
+    skip_hosts: Collection[str],
+) -> Iterator[str]:
     """Revoke the certificates of a host or connector, and yield the lines to print.
 
     :param superseded: it is declared, and keeps its current certificates.
@@ -82,7 +89,7 @@ def revoke_host_certificates(
     warnings += [*result.problems, *list_open_doors(cluster)]
     yield from (f"warning: {line}" for line in warnings)
     if not is_connector:
-        yield _describe_what_remains(cluster)
+        yield _describe_remaining_access(cluster)
     if not dry:
         yield f"commit {anchor}"
 
@@ -95,7 +102,7 @@ def _list_held_subjects(cluster: Cluster, hostname: str) -> set[str]:
 
 def _find_host(cluster: Cluster, name: str, superseded: bool, unrecorded: bool) -> RevocationTarget:
     hostname = name.lower().removesuffix(".")
-    declared = {it.common.hostname: it for it in cluster.nodes.values()}
+    declared = {node.common.hostname: node for node in cluster.nodes.values()}
     node = cluster.nodes.get(name) or declared.get(hostname)
     # A worker may have left a broker's host.
     has_workers = cluster.connect_workers and (not node or node.kafka or node.connect)
@@ -103,7 +110,7 @@ def _find_host(cluster: Cluster, name: str, superseded: bool, unrecorded: bool) 
     hostname = node.common.hostname if node else hostname
     held = _list_held_subjects(cluster, hostname)
     shared = select_shared_subjects(
-        cluster, held.union(format_worker_subject(cluster, it) for it in principals)
+        cluster, held.union(format_worker_subject(cluster, principal) for principal in principals)
     )
     if node:
         if not superseded:
@@ -130,7 +137,7 @@ def _find_host(cluster: Cluster, name: str, superseded: bool, unrecorded: bool) 
             f"needs: replace it with `{ROTATE}`. {UNCHANGED}"
         )
     # Certificates have the full name, so an entry for the inventory's short one would match none.
-    domains = sorted({it.partition(".")[2] for it in declared})
+    domains = sorted({declared_name.partition(".")[2] for declared_name in declared})
     if hostname.partition(".")[2] not in domains and not (unrecorded or held):
         example = f"{hostname.partition('.')[0]}.{domains[-1]}".rstrip(".")
         raise RevokeError(
@@ -192,7 +199,7 @@ def _describe_entries(kept: Mapping[str, Sequence[x509.Certificate]], verb: str)
             yield f"  stays valid: certificate {serial}, issued {time:%Y-%m-%d %H:%M} UTC"
 
 
-def _describe_what_remains(cluster: Cluster) -> str:
+def _describe_remaining_access(cluster: Cluster) -> str:
     text = "applications, node_exporter and the SIEM check no revocations"
     if cluster.zookeepers:
         text += (

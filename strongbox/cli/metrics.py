@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import click
 
 from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.clients import client_bundle
@@ -18,23 +20,34 @@ from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.metrics import monitoring_config
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
 from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
-from strongbox.roles.tls.pki.issued_client_certs import RecordedBundleOptions
+from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity, RecordedBundleOptions
 from strongbox.wiring import metrics_scrape_targets
 
+# The name, operator flag and listener under which Prometheus is in the list of issued certificates.
+_PROMETHEUS = ("prometheus", True, issued_client_certs.METRICS)
 _LOCATION_PATTERN = re.compile(r'^rule_files: \["(.+)/rules\.yml"\]$', re.MULTILINE)
 
 
 @click.command()
 @inventory_option
-@click.option("--out", show_default="metrics", type=click.Path(path_type=Path),
-              help="Directory in which a folder with the cluster's name is created.")  # fmt: skip
-@click.option("--location", default="",
-              help="Path of that folder on the Prometheus server, for the paths in "
-              "its files.")  # fmt: skip
+@click.option(
+    "--out",
+    show_default="metrics",
+    type=click.Path(path_type=Path),
+    help="Directory in which a folder with the cluster's name is created.",
+)
+@click.option(
+    "--location",
+    default="",
+    help="Path of that folder on the Prometheus server, for the paths in its files.",
+)
 @click.option("--renew", is_flag=True, help="Issue a new key and certificate for Prometheus.")
-@click.option("--forget", is_flag=True,
-              help="Remove Prometheus from the list of issued certificates, so that CA rotations "
-              "no longer wait for it.")  # fmt: skip
+@click.option(
+    "--forget",
+    is_flag=True,
+    help="Remove Prometheus from the list of issued certificates, so that CA rotations "
+    "no longer wait for it.",
+)
 def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget: bool) -> None:
     """Write the Prometheus configuration and a Grafana dashboard.
 
@@ -57,65 +70,128 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
     issuer = ClientCertIssuer.from_settings(
         cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
     )
-    record = (issuer.authorities.folder, "prometheus", True, issued_client_certs.METRICS)
     if forget:
-        issuer.records.delete(*record[1:])
+        issuer.records.delete(*_PROMETHEUS)
         click.echo("CA rotations no longer wait for Prometheus")
         return
-    if not (hosts := metrics_scrape_targets(cluster)):
+    hosts = metrics_scrape_targets(cluster)
+    if not hosts:
         raise CliError(
             "no host serves metrics: set metrics_port in group_data/all.py, such as 9100, and run "
             "deploys/site.py"
         )
-    previous = issued_client_certs.find_issued_cert_record(*record)
+
+    previous = _find_record(issuer)
     saved_options = previous.told if previous else RecordedBundleOptions()
-    is_out_given, out = bool(out), out or Path(saved_options.out or "metrics")
+    is_out_given = bool(out)
+    out = out or Path(saved_options.out or "metrics")
     folder = out / cluster.name
-    needs_certificate = renew or not (previous and (folder / client_bundle.IDENTITY).exists())
-    if needs_certificate and previous and not is_out_given:
-        issuer.require_signed_output_folder(previous)
+    config = folder / "prometheus.yml"
+    needs_certificate = renew or not previous or not (folder / client_bundle.IDENTITY).exists()
     if previous:
-        issuer.require_listed_options(previous, ["location"] if location else [])
-    location, in_doubt = client_bundle.previous_bundle_install_path(
-        location, saved_options, folder / "prometheus.yml", _LOCATION_PATTERN
+        _require_trusted_options(
+            issuer,
+            previous,
+            uses_recorded_out=needs_certificate and not is_out_given,
+            is_location_given=bool(location),
+        )
+    location, is_location_guessed = client_bundle.previous_bundle_install_path(
+        location, saved_options, config, _LOCATION_PATTERN
     )
     target_dir = client_bundle.resolve_bundle_install_path(folder, location)
-    config = folder / "prometheus.yml"
-    server_names = {
-        target: node.metrics.get_server_name(node.common.hostname)
-        for node in cluster.nodes.values()
-        if (target := f"{node.common.hostname}:{node.metrics.port}") in hosts
-    }
+    server_names = _map_server_names(cluster, hosts)
+
     try:
-        had_server_name = config.exists() and EXPORTER_NAME.encode() in config.read_bytes()
+        had_server_name = _checks_server_name(config)
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if needs_certificate:
             client_bundle.write_prometheus_bundle(folder, issuer)
-        for name, content in monitoring_config.render_monitoring_files(
+        files = monitoring_config.render_monitoring_files(
             cluster.name, hosts, target_dir, server_names
-        ).items():
+        )
+        for name, content in files.items():
             atomic_write.write_atomically(folder / name, content, 0o644)
-        new_options = RecordedBundleOptions(str(out), location and target_dir)
-        current = issued_client_certs.find_issued_cert_record(*record)
-        if current and needs_certificate:
-            issuer.add_to_anchor(trust_anchor.make_output_entry(current, new_options.out))
-        if current and current.told != new_options:
-            if issuer.records.is_listed(current):
-                issuer.records.save(replace(current, told=new_options))
-            else:  # only a new certificate makes it trusted
-                issued_client_certs.save_issued_cert_record(
-                    record[0], replace(current, told=new_options)
-                )
+        options = RecordedBundleOptions(out=str(out), location=location and target_dir)
+        _record_options(issuer, options, is_new_certificate=needs_certificate)
     except OSError as error:
         raise CliError(
             f"{error.filename or folder}: {error.strerror}: check that this path is writable, then "
             "run again"
         ) from None
-    count = count_with_noun(len(hosts), "host")
+    _print_next_steps(
+        folder,
+        target_dir,
+        host_count=len(hosts),
+        is_location_guessed=is_location_guessed,
+        is_server_name_new=bool(previous) and not had_server_name,
+    )
+
+
+def _find_record(issuer: ClientCertIssuer) -> ClientIdentity | None:
+    return issued_client_certs.find_issued_cert_record(issuer.authorities.folder, *_PROMETHEUS)
+
+
+def _require_trusted_options(
+    issuer: ClientCertIssuer,
+    record: ClientIdentity,
+    *,
+    uses_recorded_out: bool,
+    is_location_given: bool,
+) -> None:
+    """Refuse to use options of the previous run that the trust anchor does not list.
+
+    :param uses_recorded_out: a new private key would be written to the recorded folder.
+    """
+    if uses_recorded_out:
+        issuer.require_signed_output_folder(record)
+    issuer.require_listed_options(record, ["location"] if is_location_given else [])
+
+
+def _map_server_names(cluster: Cluster, targets: Collection[str]) -> dict[str, str]:
+    """Return the name in the certificate of each scrape target."""
+    server_names = {}
+    for node in cluster.nodes.values():
+        target = f"{node.common.hostname}:{node.metrics.port}"
+        if target in targets:
+            server_names[target] = node.metrics.get_server_name(node.common.hostname)
+    return server_names
+
+
+def _checks_server_name(config: Path) -> bool:
+    return config.exists() and EXPORTER_NAME.encode() in config.read_bytes()
+
+
+def _record_options(
+    issuer: ClientCertIssuer, options: RecordedBundleOptions, *, is_new_certificate: bool
+) -> None:
+    """Keep --out and --location for the next run."""
+    record = _find_record(issuer)
+    if not record:
+        return
+    if is_new_certificate:
+        issuer.add_to_anchor(trust_anchor.make_output_entry(record, options.out))
+    if record.told == options:
+        return
+    updated = replace(record, told=options)
+    if issuer.records.is_listed(record):
+        issuer.records.save(updated)
+    else:  # only a new certificate makes it trusted
+        issued_client_certs.save_issued_cert_record(issuer.authorities.folder, updated)
+
+
+def _print_next_steps(
+    folder: Path,
+    target_dir: str,
+    *,
+    host_count: int,
+    is_location_guessed: bool,
+    is_server_name_new: bool,
+) -> None:
+    count = count_with_noun(host_count, "host")
     click.echo(f"{folder}: {count}; copy it to {target_dir} on the Prometheus server")
-    if in_doubt:
+    if is_location_guessed:
         click.echo(f"  {client_bundle.guessed_install_path_warning(folder)}")
-    if previous and not had_server_name:
+    if is_server_name_new:
         echo_advice(
             f"  The scrape job checks server_name {EXPORTER_NAME}. After an upgrade of strongbox, "
             "run deploys/site.py before Prometheus loads it: see `strongbox help metrics`"

@@ -188,11 +188,11 @@ def _enforce_revocation(
     :param brokers: those through which to try the change, beginning with one that answers.
     """
     cluster, principal, broker = hosts.cluster, found.principal, brokers[0]
-    wanted = DesiredAccess(acls=frozenset(revocation_acls(f"User:{principal}")))
+    desired = DesiredAccess(acls=frozenset(revocation_acls(f"User:{principal}")))
     workers = [*cluster.connect_workers] if principal.endswith(OPERATOR_SUFFIX) else []
     try:
         if found.changed and not dry:
-            broker = _apply_acl_change(hosts, brokers, wanted)
+            broker = _apply_acl_change(hosts, brokers, desired)
     except RevokeError as error:  # the REST API can be closed all the same
         _, still_open = _block_on_connect_workers(hosts, workers, principal, dry, skipped)
         raise RevokeError("\n".join([str(error), *still_open])) from None
@@ -203,7 +203,7 @@ def _enforce_revocation(
             _add_to_revocation_list(cluster, principal)
             _suspend_renewals(cluster, principal)
             # Also without a change, as a rerun must not hide a broker that still lags.
-            unconfirmed = _confirm_acls(hosts, broker, "the DENY ACLs", wanted, skipped)
+            unconfirmed = _confirm_acls(hosts, broker, "the DENY ACLs", desired, skipped)
         unchecked = _check_acls_apply(hosts, principal, dry)
     except RevokeError as error:
         raise RevokeError("\n".join([str(error), *unconfirmed, *still_open])) from None
@@ -211,7 +211,7 @@ def _enforce_revocation(
         unconfirmed = _describe_unchecked_servers(cluster, unchecked, skipped)
     _refuse_incomplete_revocation(principal, unconfirmed, still_open, dry)
     connections = {} if dry else build_broker_connections(cluster)
-    silent = [it.servers[0] for name, it in connections.items() if name in skipped]
+    silent = [connection.servers[0] for name, connection in connections.items() if name in skipped]
     return replace(found, unchecked=[*unchecked], workers=workers, silent_brokers=silent)
 
 
@@ -237,9 +237,9 @@ def _delete_client_records(cluster: Cluster, revoked: RevocationResult) -> None:
         records = TrustedRecords.locate(cluster.ca_folder, cluster.any_host.tls.trust_dir)
         records.delete(principal.removesuffix(OPERATOR_SUFFIX), principal.endswith(OPERATOR_SUFFIX))
     except OSError as error:
-        unless = " unless it is a super user" if revoked.unchecked else ""
+        caveat = " unless it is a super user" if revoked.unchecked else ""
         raise RevokeError(
-            f"{principal} is already locked out by DENY ACLs{unless}, but CA rotations still "
+            f"{principal} is already locked out by DENY ACLs{caveat}, but CA rotations still "
             f"wait for it, as {error.filename} could not be removed: {error.strerror}; make "
             "its directory writable, then run the same command again"
         ) from None
@@ -277,12 +277,14 @@ def lift_revocation(
         if dry:
             return principal, is_revoked or on_workers
         # Even if it is not revoked, a broker that an earlier command skipped may still deny it.
-        wanted = DesiredAccess(lifted=frozenset(lifted if is_revoked else lifted - listing.acls))
+        desired = DesiredAccess(lifted=frozenset(lifted if is_revoked else lifted - listing.acls))
         if is_revoked:
-            broker = _apply_acl_change(hosts, brokers[brokers.index(broker) :], wanted)
-        if lines := _confirm_acls(hosts, broker, "the removal of the DENY ACLs", wanted, skipped):
-            stays = ", so it stays on the revocation list, and the next deploy revokes it again"
-            heading = f"{principal} may still be denied{stays if is_revoked else ''}:"
+            broker = _apply_acl_change(hosts, brokers[brokers.index(broker) :], desired)
+        if lines := _confirm_acls(hosts, broker, "the removal of the DENY ACLs", desired, skipped):
+            consequence = (
+                ", so it stays on the revocation list, and the next deploy revokes it again"
+            )
+            heading = f"{principal} may still be denied{consequence if is_revoked else ''}:"
             raise RevokeError("\n".join([heading, *lines]))
         if is_revoked:
             revocation_list.update(folder, remove=[principal], anchor=anchor)
@@ -328,7 +330,10 @@ def _rank_brokers(hosts: HostConnections, skipped: Collection[str]) -> list[str]
     """Return the brokers in the order in which to try a change, the skipped ones last."""
     connections = build_broker_connections(hosts.cluster)
     present = {name: item for name, item in connections.items() if name not in skipped}
-    return [*rank_brokers(hosts.query_all, present), *(it for it in connections if it in skipped)]
+    return [
+        *rank_brokers(hosts.query_all, present),
+        *(name for name in connections if name in skipped),
+    ]
 
 
 def _block_on_connect_workers(
@@ -366,7 +371,8 @@ def _unblock_on_connect_workers(
     names = hosts.cluster.connect_workers if principal.endswith(OPERATOR_SUFFIX) else ()
     file = rest_access.describe_revocation_file(principal)
     # A dry run comes first, so that a worker that is down leaves all of them unchanged.
-    for is_dry in (True,) if dry else (True, False):
+    passes = (True,) if dry else (True, False)
+    for is_dry in passes:
         lift = host_call(lift_operator_revocation, file, is_dry)
         answers = hosts.query_all(names, lift.labelled(principal).run_on)
         for name, answer in answers.items():
@@ -424,7 +430,9 @@ def _suspend_renewals(cluster: Cluster, principal: str) -> None:
         raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
 
 
-def _apply_acl_change(hosts: HostConnections, brokers: Sequence[str], wanted: DesiredAccess) -> str:
+def _apply_acl_change(
+    hosts: HostConnections, brokers: Sequence[str], desired: DesiredAccess
+) -> str:
     """Change the ACLs through the first of *brokers* that can, and return its name.
 
     A broker that is cut off from the controllers or ZooKeeper answers, but never sees the change.
@@ -433,7 +441,7 @@ def _apply_acl_change(hosts: HostConnections, brokers: Sequence[str], wanted: De
     try:
         return hosts.query_first_available(
             brokers[:_MAX_BROKERS_TRIED],
-            lambda host: make_access_change_call(connections[host.name], wanted).run_on(host),
+            lambda host: make_access_change_call(connections[host.name], desired).run_on(host),
         )[0]
     except NoResponseError as reasons:
         # The call's own advice is for a deploy, and would not finish this command.
@@ -445,7 +453,11 @@ def _apply_acl_change(hosts: HostConnections, brokers: Sequence[str], wanted: De
 
 
 def _confirm_acls(
-    hosts: HostConnections, broker: str, what: str, wanted: DesiredAccess, skipped: Collection[str]
+    hosts: HostConnections,
+    broker: str,
+    change: str,
+    desired: DesiredAccess,
+    skipped: Collection[str],
 ) -> list[str]:
     """Wait until the brokers enforce the ACLs, and return a line for each that may not.
 
@@ -455,7 +467,7 @@ def _confirm_acls(
     replies = query_unconfirmed_brokers(
         hosts.query_all,
         [name for name in connections if name not in skipped],
-        lambda name: make_access_confirmation_call(connections[name], wanted, PROPAGATION_S),
+        lambda name: make_access_confirmation_call(connections[name], desired, PROPAGATION_S),
     )
     if unreached := {
         connections[name].servers[0]: name
@@ -465,7 +477,7 @@ def _confirm_acls(
         relayed = connections[broker].to(*unreached)
         with suppress(NoResponseError):
             found = hosts.query(
-                broker, lambda host: find_unconfirmed_brokers(host, relayed, wanted)
+                broker, lambda host: find_unconfirmed_brokers(host, relayed, desired)
             )
             for server, name in unreached.items():
                 if server in found.outdated:
@@ -473,7 +485,7 @@ def _confirm_acls(
                 elif server not in found.silent:
                     del replies[name]
     lagging = [name for name in replies if name not in select_current_reports(replies)]
-    return describe_unconfirmed_brokers(what, replies, _format_skip_option(*skipped, *lagging))
+    return describe_unconfirmed_brokers(change, replies, _format_skip_option(*skipped, *lagging))
 
 
 def _describe_unchecked_servers(
@@ -505,10 +517,10 @@ def _check_takeover_enforces_acls(
     """
     exempting = {name for name, item in responses.items() if item.exempts_all}
     current = {name for name, item in responses.items() if not item.outdated}
-    doubtful = [
+    unconfirmed = [
         name for name in servers if name in exempting or (cluster.joins and name not in current)
     ]
-    if not doubtful:
+    if not unconfirmed:
         return
     if exempting:
         remedy = "finish the takeover with `pyinfra INVENTORY deploys/adopt.py`"
@@ -517,7 +529,7 @@ def _check_takeover_enforces_acls(
     else:
         remedy = "apply the pending restart with `pyinfra INVENTORY deploys/site.py`"
     raise RevokeError(
-        f"{principal} may keep its access through {', '.join(doubtful)}, where the "
+        f"{principal} may keep its access through {', '.join(unconfirmed)}, where the "
         f"takeover is not known to have switched ACLs on: {remedy}, then run this command again"
     )
 
@@ -544,7 +556,7 @@ def _check_acls_apply(hosts: HostConnections, principal: str, dry: bool) -> dict
     elif is_operator and (outdated := [name for name, item in responses.items() if item.outdated]):
         problem = f"may still be a super user on {', '.join(outdated)} (restart pending)"
     else:
-        return {it: answers.get(it) for it in probes if is_operator and it not in responses}
+        return {name: answers.get(name) for name in probes if is_operator and name not in responses}
     acls = "DENY ACLs would have no effect" if dry else "the DENY ACLs now in place have no effect"
     raise RevokeError(
         f"{principal} {problem}. For a super user, {acls}: run "

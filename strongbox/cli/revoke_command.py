@@ -23,24 +23,47 @@ from strongbox.roles.tls.pki.issued_client_certs import skipping_damaged_records
 @click.option("--host", is_flag=True, help="NAME is a host's common_hostname.")
 @click.option("--connector", is_flag=True, help="NAME is a connector.")
 @click.option("--superseded", is_flag=True, help="Revoke all certificates of NAME but the newest.")
-@click.option("--serial", multiple=True, metavar="HEX",
-              help="Revoke this certificate of NAME. Decimal is recognised too.")  # fmt: skip
-@click.option("--unrecorded", is_flag=True,
-              help="Accept a --serial that is neither recorded nor in use, or a --host in a domain "
-                   "that no declared host has.")  # fmt: skip
-@click.option("--force", is_flag=True,
-              help="Revoke a host or connector although the cluster has a server that the "
-                   "inventory lacks.")  # fmt: skip
+@click.option(
+    "--serial",
+    multiple=True,
+    metavar="HEX",
+    help="Revoke this certificate of NAME. Decimal is recognised too.",
+)
+@click.option(
+    "--unrecorded",
+    is_flag=True,
+    help="Accept a --serial that is neither recorded nor in use, or a --host in a domain "
+    "that no declared host has.",
+)
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Revoke a host or connector although the cluster has a server that the inventory lacks.",
+)
 @click.option("--dry", is_flag=True, help="Only show what would be done.")
-@click.option("--lift", is_flag=True,
-              help="Unblock the name: every valid credential of NAME works again.")  # fmt: skip
-@click.option("--skip-hosts", multiple=True, metavar="HOST,...",
-              help="Hosts that are down, and need not confirm.")  # fmt: skip
+@click.option(
+    "--lift", is_flag=True, help="Unblock the name: every valid credential of NAME works again."
+)
+@click.option(
+    "--skip-hosts",
+    multiple=True,
+    metavar="HOST,...",
+    help="Hosts that are down, and need not confirm.",
+)
 def revoke(
-    inventory: str, name: str, operator: bool, dry: bool, lift: bool,
-    skip_hosts: Sequence[str] = (), superseded: bool = False, serial: Sequence[str] = (),
-    unrecorded: bool = False, host: bool = False, connector: bool = False, force: bool = False,
-) -> None:  # fmt: skip
+    inventory: str,
+    name: str,
+    operator: bool,
+    dry: bool,
+    lift: bool,
+    skip_hosts: Sequence[str] = (),
+    superseded: bool = False,
+    serial: Sequence[str] = (),
+    unrecorded: bool = False,
+    host: bool = False,
+    connector: bool = False,
+    force: bool = False,
+) -> None:
     """Revoke certificates, or block a client's name.
 
     With --superseded or --serial, brokers, controllers and Connect workers refuse those
@@ -84,9 +107,15 @@ def revoke(
         from strongbox.cli.host_revocation import revoke_host_certificates
 
         for line in revoke_host_certificates(
-            inventory, name, is_connector=connector, superseded=superseded, unrecorded=unrecorded,
-            force=force, dry=dry, skip_hosts=skipped,
-        ):  # fmt: skip
+            inventory,
+            name,
+            is_connector=connector,
+            superseded=superseded,
+            unrecorded=unrecorded,
+            force=force,
+            dry=dry,
+            skip_hosts=skipped,
+        ):
             click.echo(replace_inventory_placeholder(line))
         return
     if force:
@@ -105,9 +134,14 @@ def revoke(
 
     principal = name.removesuffix(OPERATOR_SUFFIX) + OPERATOR_SUFFIX if operator else name
     for line in revoke_certificates(
-        inventory, principal, serial, superseded=superseded, unrecorded=unrecorded, dry=dry,
+        inventory,
+        principal,
+        serial,
+        superseded=superseded,
+        unrecorded=unrecorded,
+        dry=dry,
         skip_hosts=skipped,
-    ):  # fmt: skip
+    ):
         click.echo(replace_inventory_placeholder(line))
 
 

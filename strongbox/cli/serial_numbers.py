@@ -34,7 +34,7 @@ class TypedSerial:
         if len(self.readings) == 1:
             return self.readings[0]
         typed, converted = self.readings
-        matches = [it for it in self.readings if it in known]
+        matches = [reading for reading in self.readings if reading in known]
         if len(matches) == 1 and (len(typed) >= _UNMISTAKABLE_DIGITS or not unrecorded):
             return matches[0]
         more = "" if matches or unrecorded else " --unrecorded"
@@ -52,7 +52,7 @@ def parse_serial(text: str) -> TypedSerial:
     :raises OperatorError: if it is none.
     """
     # Windows' dialog adds a direction mark, which a console turns into a question mark.
-    visible = "".join(it for it in text.lower() if unicodedata.category(it) != "Cf")
+    visible = "".join(char for char in text.lower() if unicodedata.category(char) != "Cf")
     line = re.sub(r"[\"'\[\]]", "", visible).strip().removeprefix("?").removesuffix(",")
     label = _LABEL.match(line)
     number = _LABEL.sub("", line).strip()
