@@ -29,9 +29,12 @@ _MAX_LISTED = 3
 @click.command()
 @inventory_option
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-@click.option("--used", is_flag=True,
-              help="Print the ACLs that each principal has actually used, "
-              "as access_acls, and the clients that Kafka 4 would lock out.")  # fmt: skip
+@click.option(
+    "--used",
+    is_flag=True,
+    help="Print the ACLs that each principal has actually used, "
+    "as access_acls, and the clients that Kafka 4 would lock out.",
+)
 def access(inventory: str, as_json: bool, used: bool) -> None:
     """List principals with their authentication, ACLs and quotas.
 

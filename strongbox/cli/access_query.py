@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import datetime
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
 # that opens connections.
 import pyinfra_cli  # noqa: F401
 
+from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.access import acl_format, revocation_list
 from strongbox.roles.access.client_usage_log import (
@@ -45,8 +46,9 @@ from strongbox.wiring.access import (
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.kafka_4_client_warnings import find_incompatible_clients
 
-_EVERYTHING, _STILL = "everything, as a super user", "everything, until the old ports close"
-_EACH = "what each of them may do"
+_AS_SUPER_USER = "everything, as a super user"
+_WHILE_UNENFORCED = "everything, until the old ports close"
+_PER_USER = "what each of them may do"
 
 
 @dataclass(frozen=True)
@@ -76,6 +78,14 @@ class PrincipalAccess:
     problem: str = ""
 
 
+class _Principals(dict[str, PrincipalAccess]):
+    """The principals by name. Looking up a new name adds it."""
+
+    def __missing__(self, name: str) -> PrincipalAccess:
+        self[name] = PrincipalAccess(name)
+        return self[name]
+
+
 def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[PrincipalAccess]]:
     """Return the cluster's name, and all principals with their access, sorted by name."""
     with open_inventory_connections(inventory) as hosts:
@@ -90,52 +100,78 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
             "everybody on the takeover's plaintext ports: make every host reachable",
             file=sys.stderr,
         )
-    principals: dict[str, PrincipalAccess] = {}
-
-    def get_principal(name: str) -> PrincipalAccess:
-        return principals.setdefault(name, PrincipalAccess(name))
-
-    for name, method in _list_auth_methods(
-        kafka,
-        issued_client_certs.load_issued_cert_records(cluster.ca_folder),
-        listing.scram_users,
-        now,
-    ):
-        get_principal(name).ways_in.append(method)
-    for name in cluster.connect_principals:
-        get_principal(name).ways_in.append(AuthMethod("certificate on each worker", "CLIENT"))
-    acls = listing.acls
-    for name, acl_lines in acl_format.format_acls(acls).items():
-        get_principal(name).rights.extend(acl_lines)
-    for entity, values in listing.quotas:
-        name, _, client = acl_format.format_quota_entity(entity).partition("/")
-        get_principal(name or "*").quotas.extend(
-            f"{f'{client}: ' if client else ''}{key}={value:.15g}" for key, value in values.items()
-        )
+    principals = _Principals()
+    _add_credentials(principals, cluster, kafka, listing, now)
+    _add_acls_and_quotas(principals, listing)
     for name, method in _list_oidc_users(kafka, [*principals]):
-        get_principal(name).ways_in.append(method)
-    denied = {acl.principal for acl in find_revocation_acls(acls)}
-    unenforced = revocation_list.load(cluster.ca_folder).find_principals_lacking_deny_acls(acls)
+        principals[name].ways_in.append(method)
+
+    denied = {acl.principal for acl in find_revocation_acls(listing.acls)}
+    revocations = revocation_list.load(cluster.ca_folder)
+    unenforced = revocations.find_principals_lacking_deny_acls(listing.acls)
     for name in unenforced:
-        get_principal(name)
+        principals.setdefault(name, PrincipalAccess(name))
     if kafka.plaintext_listener_ports:  # ACLs are not enforced while these are open
         denied.clear()
-        for principal in principals.values():
-            principal.rights[:] = [_STILL] if principal.ways_in else principal.rights
-    for domain in kafka.all_oidc_email_domains:
-        get_principal(f"*@{domain}").rights[:] = [_EACH]
-    for name in kafka.super_user_names:
-        get_principal(name).rights[:] = [_EVERYTHING]
+    _apply_implicit_access(principals, kafka)
     for principal in principals.values():
-        if f"User:{principal.name}" in denied:
-            principal.problem = "revoked"
-        elif principal.name in unenforced:
-            principal.problem = "revoked, but DENY ACLs are missing"
-        elif principal.ways_in and not principal.rights:
-            principal.problem = "may do nothing"
-        elif principal.rights and not principal.ways_in:
-            principal.problem = "no way in on record"
+        principal.problem = _find_problem(principal, denied=denied, unenforced=unenforced)
     return cluster.name, [principals[name] for name in sorted(principals)]
+
+
+def _add_credentials(
+    principals: _Principals,
+    cluster: Cluster,
+    kafka: KafkaSettings,
+    listing: AccessListing,
+    now: datetime.datetime,
+) -> None:
+    issued = issued_client_certs.load_issued_cert_records(cluster.ca_folder)
+    for name, method in _list_auth_methods(kafka, issued, listing.scram_users, now):
+        principals[name].ways_in.append(method)
+    for name in cluster.connect_principals:
+        principals[name].ways_in.append(AuthMethod("certificate on each worker", "CLIENT"))
+
+
+def _add_acls_and_quotas(principals: _Principals, listing: AccessListing) -> None:
+    for name, acl_lines in acl_format.format_acls(listing.acls).items():
+        principals[name].rights.extend(acl_lines)
+    for entity, values in listing.quotas:
+        name, _, client_id = acl_format.format_quota_entity(entity).partition("/")
+        prefix = f"{client_id}: " if client_id else ""
+        quotas = [f"{prefix}{key}={value:.15g}" for key, value in values.items()]
+        principals[name or "*"].quotas.extend(quotas)
+
+
+def _apply_implicit_access(principals: _Principals, kafka: KafkaSettings) -> None:
+    """Replace the listed ACLs of the principals whose access they do not decide."""
+    if kafka.plaintext_listener_ports:
+        for principal in principals.values():
+            if principal.ways_in:
+                principal.rights = [_WHILE_UNENFORCED]
+    for domain in kafka.all_oidc_email_domains:
+        principals[f"*@{domain}"].rights = [_PER_USER]
+    for name in kafka.super_user_names:
+        principals[name].rights = [_AS_SUPER_USER]
+
+
+def _find_problem(
+    principal: PrincipalAccess, *, denied: Collection[str], unenforced: Collection[str]
+) -> str:
+    """Return the principal's `PrincipalAccess.problem`.
+
+    :param denied: the principals, as ``User:NAME``, that have the DENY ACLs of a revocation.
+    :param unenforced: the names that are revoked in the folder, but lack those ACLs.
+    """
+    if f"User:{principal.name}" in denied:
+        return "revoked"
+    if principal.name in unenforced:
+        return "revoked, but DENY ACLs are missing"
+    if principal.ways_in and not principal.rights:
+        return "may do nothing"
+    if principal.rights and not principal.ways_in:
+        return "no way in on record"
+    return ""
 
 
 @dataclass(frozen=True)
@@ -190,20 +226,19 @@ def fetch_usage_report(inventory: str, plaintext: bool) -> UsageReport:
     return UsageReport(in_order, since, unknown, key, lockout_warnings)
 
 
-def _find_kafka_4_lockouts(hosts: HostConnections, notes: Mapping[str, object]) -> list[str]:
+def _find_kafka_4_lockouts(hosts: HostConnections, responses: Mapping[str, object]) -> list[str]:
     """Return a warning for each application that Kafka 4 would lock out; none if all brokers run
     Kafka 4.
     """
     brokers = get_host_context(hosts.cluster, next(iter(hosts.cluster.brokers))).brokers
-    noted = {name: item for name in brokers if isinstance(item := notes[name], UsageLog)}
-    if not (
-        warnings := find_incompatible_clients(
-            hosts.cluster, (use for it in noted.values() for use in it.uses)
-        )
-    ):
+    replies = {name: responses[name] for name in brokers}
+    logs = {name: reply for name, reply in replies.items() if isinstance(reply, UsageLog)}
+    uses = (use for log in logs.values() for use in log.uses)
+    warnings = find_incompatible_clients(hosts.cluster, uses)
+    if not warnings:
         return []
     runs_kafka_3 = hosts.query_all(
-        noted, lambda host: make_is_running_kafka_3_probe(brokers[host.name]).run_on(host)
+        logs, lambda host: make_is_running_kafka_3_probe(brokers[host.name]).run_on(host)
     )
     return [] if all(item is False for item in runs_kafka_3.values()) else warnings
 
@@ -264,9 +299,9 @@ def _list_auth_methods(
                 yield name, AuthMethod(f"certificate of {subject}", listener)
             for value in application.value:
                 yield name, AuthMethod(f"token of {value}", listener)
-    listeners = " ".join(identity.name for identity in kafka.scram_listeners)
-    for name, mechanism in logins if listeners else ():
-        yield name, AuthMethod(mechanism, listeners)
+    if scram_listeners := " ".join(listener.name for listener in kafka.scram_listeners):
+        for name, mechanism in logins:
+            yield name, AuthMethod(mechanism, scram_listeners)
 
 
 def _list_oidc_users(

@@ -87,34 +87,63 @@ class _TimestampParam(click.ParamType[int]):
 @click.group(cls=CliGroup, invoke_without_command=True)
 @optional_inventory
 @click.option("--who", default="", help="Only this application, user or operator; * is a wildcard.")
-@click.option("--what", default="",
-              help="Only this topic, consumer group or request, such as orders, 'pay*' or "
-              "DeleteTopics.")  # fmt: skip
-@click.option("--since", type=_TimestampParam(),
-              help="Start of the period: a UTC time such as 2026-03-01 or 2026-03-01T14:30, or an "
-              "age such as 12h or 4w. Default: 1d on hosts; a file is searched whole.")  # fmt: skip
+@click.option(
+    "--what",
+    default="",
+    help="Only this topic, consumer group or request, such as orders, 'pay*' or DeleteTopics.",
+)
+@click.option(
+    "--since",
+    type=_TimestampParam(),
+    help="Start of the period: a UTC time such as 2026-03-01 or 2026-03-01T14:30, or an "
+    "age such as 12h or 4w. Default: 1d on hosts; a file is searched whole.",
+)
 @click.option(
     "--until", type=_TimestampParam(), help="End of the period, in the same form. Default: now."
 )
-@click.option("--changes", is_flag=True,
-              help="Only changes, such as those of topics, ACLs and configuration.")  # fmt: skip
+@click.option(
+    "--changes", is_flag=True, help="Only changes, such as those of topics, ACLs and configuration."
+)
 @click.option("--refused", is_flag=True, help="Only requests and logins that were denied.")
-@click.option("--last-activity", is_flag=True,
-              help="Only each Kafka principal's last allowed and last denied event. Searches the "
-              "whole log by default, and says which period that covers.")  # fmt: skip
-@click.option("--file", "files", multiple=True, type=_FILE,
-              help="Search this file instead of the hosts, such as a SIEM export in JSON or "
-              "CSV. Can be repeated.")  # fmt: skip
-@click.option("--most", default=1000, show_default=True, type=click.IntRange(1, 100_000),
-              help="Maximum number of events for each host; the newest are shown.")  # fmt: skip
-@click.option("--json", "as_json", is_flag=True,
-              help="Print the events as they were logged, in JSON.")  # fmt: skip
+@click.option(
+    "--last-activity",
+    is_flag=True,
+    help="Only each Kafka principal's last allowed and last denied event. Searches the "
+    "whole log by default, and says which period that covers.",
+)
+@click.option(
+    "--file",
+    "files",
+    multiple=True,
+    type=_FILE,
+    help="Search this file instead of the hosts, such as a SIEM export in JSON or "
+    "CSV. Can be repeated.",
+)
+@click.option(
+    "--most",
+    default=1000,
+    show_default=True,
+    type=click.IntRange(1, 100_000),
+    help="Maximum number of events for each host; the newest are shown.",
+)
+@click.option(
+    "--json", "as_json", is_flag=True, help="Print the events as they were logged, in JSON."
+)
 @click.pass_context
 def audit(
-    context: click.Context, inventory: str | None, who: str, what: str, since: int | None,
-    until: int | None, changes: bool, refused: bool, files: Sequence[Path], most: int,
-    as_json: bool, last_activity: bool = False,
-) -> None:  # fmt: skip
+    context: click.Context,
+    inventory: str | None,
+    who: str,
+    what: str,
+    since: int | None,
+    until: int | None,
+    changes: bool,
+    refused: bool,
+    files: Sequence[Path],
+    most: int,
+    as_json: bool,
+    last_activity: bool = False,
+) -> None:
     """Search the audit log for reads, writes, changes and denials.
 
     Reads the audit events on the hosts, or those in files. Warns if events were lost in the
@@ -133,67 +162,134 @@ def audit(
     if last_activity and context.get_parameter_source("most") is ParameterSource.COMMANDLINE:
         raise click.UsageError("--last-activity lists every principal: leave out --most")
     is_last_day = since is None and not files and not last_activity
-    start = _TimestampParam().convert("1d", None, None) if is_last_day else since or 0
+    start = _resolve_start(since, until, is_last_day=is_last_day)
+    event_filter = EventFilter(
+        who=who,
+        what=what,
+        since=start,
+        until=until or EventFilter.until,
+        refused=refused,
+        changes=changes,
+    )
+
+    if last_activity:
+        results, all_answered = _search_last_activity(files, inventory, event_filter)
+    else:
+        results, all_answered = _search_events(files, inventory, event_filter, most)
+    events = _collect_events(results, last_activity=last_activity)
+
+    if as_json:
+        _print_events_as_logged(events)
+    elif events:
+        _print_event_table(events, last_activity=last_activity)
+    if not events:
+        _warn_of_no_match(is_last_day=is_last_day)
+    for name, result in results.items():
+        _warn_of_unsearched_events(name, result)
+
+    is_partial = not all_answered or _has_unread_log(results, last_activity=last_activity)
+    if last_activity:
+        _print_warning(_describe_covered_period(results, start, is_partial=is_partial))
+    has_foreign_lines = any(result.strange for result in results.values())
+    if is_partial or (has_foreign_lines and not events):
+        sys.exit(EXIT_UNKNOWN)
+
+
+def _resolve_start(since: int | None, until: int | None, *, is_last_day: bool) -> int:
+    """Return the start of the period in epoch milliseconds. Refuse one that is after its end."""
+    if is_last_day:
+        since = _TimestampParam().convert("1d", None, None)
+    start = since or 0
     if until is not None and until < start:
         raise click.UsageError(
             "--until is before --since, which is 1d by default on hosts: give an earlier --since, "
             "or a later --until"
         )
-    event_filter = EventFilter(who, what, start, until or EventFilter.until, refused, changes)
-    results, all_answered = _query_files_or_hosts(
-        files, inventory,
-        lambda: find_last_activity(read_exported_events(files), event_filter) if last_activity
-        else filter_events(read_exported_events(files), asdict(event_filter), most),
-        lambda query, inventory: query.fetch_last_activity(inventory, event_filter) if last_activity
-        else query.search_host_logs(inventory, event_filter, most),
-    )  # fmt: skip
-    events = [line for result in results.values() for line in result.lines]
+    return start
+
+
+def _search_events(
+    files: Sequence[Path], inventory: str | None, event_filter: EventFilter, most: int
+) -> tuple[dict[str, AuditSearchResult], bool]:
+    return _query_files_or_hosts(
+        files,
+        inventory,
+        read=lambda: filter_events(read_exported_events(files), asdict(event_filter), most),
+        ask=lambda query, inventory: query.search_host_logs(inventory, event_filter, most),
+    )
+
+
+def _search_last_activity(
+    files: Sequence[Path], inventory: str | None, event_filter: EventFilter
+) -> tuple[dict[str, AuditSearchResult], bool]:
+    return _query_files_or_hosts(
+        files,
+        inventory,
+        read=lambda: find_last_activity(read_exported_events(files), event_filter),
+        ask=lambda query, inventory: query.fetch_last_activity(inventory, event_filter),
+    )
+
+
+def _collect_events(results: Mapping[str, AuditSearchResult], *, last_activity: bool) -> list[str]:
+    """Return the events of all hosts; with `last_activity`, only each principal's last ones."""
+    lines = [line for result in results.values() for line in result.lines]
+    if not last_activity:
+        return lines
+    events = filter(None, (parse_event(line.encode()) for line in lines))
+    return [event.text.decode() for event in select_last_events(events)]
+
+
+def _print_events_as_logged(events: Sequence[str]) -> None:
+    # Pipes and files get the exact text, which the hashes cover.
+    printable = map(_escape_unprintable, events) if sys.stdout.isatty() else events
+    click.echo("".join(f"{line}\n" for line in printable), nl=False, color=True)
+
+
+def _print_event_table(events: list[str], *, last_activity: bool) -> None:
+    # Without a terminal, use a width that fits every row.
+    width = None if sys.stdout.isatty() else 200
+    # Clients choose topic names and client IDs.
+    console = Console(highlight=False, markup=False, emoji=False, width=width)
+    rows = event_format.format_event_rows(events, last_activity)
+    console.print(build_table(_COLUMNS, ([*map(escape_unprintable, row)] for row in rows)))
+
+
+def _warn_of_no_match(*, is_last_day: bool) -> None:
+    period = " in the last day: use --since to search further back" if is_last_day else ""
+    _print_warning(f"no matching audit events{period}")
+
+
+def _warn_of_unsearched_events(name: str, result: AuditSearchResult) -> None:
+    """Print each reason why the result from the host or files `name` may lack events."""
+    if result.is_too_large:
+        _print_warning(
+            f"{name}: {result.left_out:,} older events omitted, as a host sends at most "
+            f"{RESULT_BYTES >> 20} MiB of events: search for them with --until, or narrow "
+            "the search"
+        )
+    elif result.left_out:
+        _print_warning(f"{name}: {result.left_out:,} older events omitted: raise --most")
+    if result.strange:
+        _print_warning(
+            f"{name}: {result.strange:,} lines are not audit events, and were not searched"
+        )
+    for folder in result.empty:
+        _print_warning(_format_no_events_warning(name, folder))
+    for loss in (*result.losses, *result.deleted):
+        _print_warning(f"the result may be incomplete: {event_format.describe_event_loss(loss)}")
+
+
+def _has_unread_log(results: Mapping[str, AuditSearchResult], *, last_activity: bool) -> bool:
+    """Return whether a log is empty or, for `last_activity`, was not searched in full."""
+    if any(result.empty for result in results.values()):
+        return True
     if last_activity:
-        last = select_last_events(filter(None, (parse_event(line.encode()) for line in events)))
-        events = [event.text.decode() for event in last]
-    if as_json:
-        # Pipes and files get the exact text, which the hashes cover.
-        printable = map(_escape_unprintable, events) if sys.stdout.isatty() else events
-        click.echo("".join(f"{line}\n" for line in printable), nl=False, color=True)
-    elif events:
-        # Without a terminal, use a width that fits every row.
-        width = None if sys.stdout.isatty() else 200
-        # Clients choose topic names and client IDs.
-        console = Console(highlight=False, markup=False, emoji=False, width=width)
-        rows = event_format.format_event_rows(events, last_activity)
-        console.print(build_table(_COLUMNS, ([*map(escape_unprintable, row)] for row in rows)))
-    if not events:
-        period = " in the last day: use --since to search further back" if is_last_day else ""
-        _print_warning(f"no matching audit events{period}")
-    for name, result in results.items():
-        if result.is_too_large:
-            _print_warning(
-                f"{name}: {result.left_out:,} older events omitted, as a host sends at most "
-                f"{RESULT_BYTES >> 20} MiB of events: search for them with --until, or narrow "
-                "the search"
-            )
-        elif result.left_out:
-            _print_warning(f"{name}: {result.left_out:,} older events omitted: raise --most")
-        if result.strange:
-            _print_warning(
-                f"{name}: {result.strange:,} lines are not audit events, and were not searched"
-            )
-        for folder in result.empty:
-            _print_warning(_format_no_events_warning(name, folder))
-        for loss in (*result.losses, *result.deleted):
-            _print_warning(
-                f"the result may be incomplete: {event_format.describe_event_loss(loss)}"
-            )
-    is_partial = not all_answered or any(result.empty for result in results.values())
-    if last_activity:
-        is_partial |= any(result.left_out or not result.begins for result in results.values())
-        _print_warning(_describe_covered_period(results, start, is_partial))
-    if is_partial or (not events and any(result.strange for result in results.values())):
-        sys.exit(EXIT_UNKNOWN)
+        return any(result.left_out or not result.begins for result in results.values())
+    return False
 
 
 def _describe_covered_period(
-    results: Mapping[str, AuditSearchResult], since: int, is_partial: bool
+    results: Mapping[str, AuditSearchResult], since: int, *, is_partial: bool
 ) -> str:
     """Return from when on a principal that is not listed was not active."""
     begins = {log: time for result in results.values() for log, time in result.begins.items()}
@@ -203,10 +299,10 @@ def _describe_covered_period(
             "been active later"
         )
     newest = max(begins, key=begins.__getitem__)
-    why = f", when the log of {newest} begins" if begins[newest] > since else ""
+    reason = f", when the log of {newest} begins" if begins[newest] > since else ""
     return (
         f"{count_with_noun(len(begins), 'log')} searched, covering the time since "
-        f"{event_format.format_utc_ms(max(begins[newest], since))} UTC{why}. A client's latest "
+        f"{event_format.format_utc_ms(max(begins[newest], since))} UTC{reason}. A client's latest "
         "requests are logged up to audit_period_s later"
     )
 
@@ -222,7 +318,7 @@ def _escape_unprintable(line: str) -> str:
     """Return a line of JSON with its unprintable characters escaped. The JSON value stays
     the same.
     """
-    return "".join(it if it.isprintable() else json.dumps(it)[1:-1] for it in line)
+    return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in line)
 
 
 def _print_warning(line: str) -> None:
@@ -232,21 +328,36 @@ def _print_warning(line: str) -> None:
 @audit.command(name="check")
 @click.argument("files", nargs=-1, type=_FILE)
 @optional_inventory
-@click.option("--against", type=click.Path(dir_okay=False, path_type=Path),
-              help="Compare the end of each chain with the checkpoints in this file: one that "
-              "--save wrote, or a report.json of deploys/verify.py.")  # fmt: skip
-@click.option("--save", type=click.Path(dir_okay=False, path_type=Path),
-              help="If the check passes, append the newest hash of each chain to this file, for a "
-              "later --against. Without --against, the file's own checkpoints are "
-              "compared first.")  # fmt: skip
-@click.option("--restored", multiple=True, type=click.DateTime(["%Y-%m-%d"]), metavar="DAY",
-              help="Accept the rollbacks that FILES show for this day (UTC), on which you restored "
-              "hosts or they lost power. Can be repeated.")  # fmt: skip
+@click.option(
+    "--against",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Compare the end of each chain with the checkpoints in this file: one that "
+    "--save wrote, or a report.json of deploys/verify.py.",
+)
+@click.option(
+    "--save",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="If the check passes, append the newest hash of each chain to this file, for a "
+    "later --against. Without --against, the file's own checkpoints are "
+    "compared first.",
+)
+@click.option(
+    "--restored",
+    multiple=True,
+    type=click.DateTime(["%Y-%m-%d"]),
+    metavar="DAY",
+    help="Accept the rollbacks that FILES show for this day (UTC), on which you restored "
+    "hosts or they lost power. Can be repeated.",
+)
 @click.pass_context
 def check_(
-    context: click.Context, files: Sequence[Path], inventory: str | None, against: Path | None,
-    save: Path | None, restored: Sequence[datetime.datetime] = (),
-) -> None:  # fmt: skip
+    context: click.Context,
+    files: Sequence[Path],
+    inventory: str | None,
+    against: Path | None,
+    save: Path | None,
+    restored: Sequence[datetime.datetime] = (),
+) -> None:
     """Check the audit log's hash chains, on the hosts or in FILES.
 
     Each event contains the SHA-256 of the one before it, which reveals events that were changed,
@@ -267,58 +378,90 @@ def check_(
     """
     assert context.parent is not None
     # A saved checkpoint supersedes the previous one, so verify against that one first.
-    if not against and save and save.is_file() and save.stat().st_size:
+    if not against and save and _has_content(save):
         against = save
     checkpoints = _read_checkpoints(against) if against else {}
     results, all_answered = _query_files_or_hosts(
-        files, inventory or context.parent.params["inventory"],
-        lambda: verify_export_chains(read_exported_events(files), checkpoints),
-        lambda query, inventory: query.check_host_chains(inventory, checkpoints),
-    )  # fmt: skip
+        files,
+        inventory or context.parent.params["inventory"],
+        read=lambda: verify_export_chains(read_exported_events(files), checkpoints),
+        ask=lambda query, inventory: query.check_host_chains(inventory, checkpoints),
+    )
+    servers = _collect_chains(results)
+
+    unknown = _describe_unchecked_logs(results, checkpoints)
+    rollbacks = _describe_unconfirmed_rollbacks(servers, restored)
+    if save:
+        unknown += _describe_unsavable_checkpoints(servers)
+    findings = [*_describe_foreign_lines(results), *rollbacks]
+    _print_chains(servers, [*findings, *unknown])
+
+    if findings or any(map(_is_broken, servers)):
+        sys.exit(EXIT_FINDINGS)
+    if unknown or not all_answered:
+        sys.exit(EXIT_UNKNOWN)
+    if save:
+        _save_checkpoints(save, servers)
+    elif not against:
+        _print_warning(
+            "the newest events could be changed or removed unnoticed: see --save and --against"
+        )
+    sys.exit(EXIT_OK)
+
+
+def _has_content(path: Path) -> bool:
+    return path.is_file() and path.stat().st_size > 0
+
+
+def _collect_chains(results: Mapping[str, ChainReport]) -> list[ChainSummary]:
+    """Return the chain of each server, or raise an error if there is none."""
     servers = [server for result in results.values() for server in result.servers]
     if not servers:
         raise CliError(
             "no audit events found: check that the files are exports of the audit log, or that the "
             "hosts write one (see `strongbox help audit`)"
         )
-    unknown = _describe_unchecked_logs(results, checkpoints)
-    rollbacks = _describe_unconfirmed_rollbacks(servers, restored)
-    unknown += (
+    return servers
+
+
+def _is_broken(chain: ChainSummary) -> bool:
+    """Return whether a chain has a break. One that a receiver has reformatted is only unknown."""
+    return not (chain.is_intact or chain.is_reformatted)
+
+
+def _describe_unsavable_checkpoints(servers: Sequence[ChainSummary]) -> list[str]:
+    return [
         f"{server.name}: no checkpoint can be saved, as the newest event has an invalid log name "
         "or number: find out who wrote it"
         for server in servers
-        if save and not can_be_checkpointed(server)
-    )
-    lines = [line for server in servers for line in event_format.format_chain_summary(server)]
-    foreign_line_warnings = [
+        if not can_be_checkpointed(server)
+    ]
+
+
+def _describe_foreign_lines(results: Mapping[str, ChainReport]) -> list[str]:
+    return [
         f"{name}: {result.strange:,} lines are not audit events, and were not checked"
         for name, result in results.items()
         if result.strange
     ]
-    for line in (*lines, *foreign_line_warnings, *rollbacks, *unknown):
+
+
+def _print_chains(servers: Sequence[ChainSummary], problems: Sequence[str]) -> None:
+    summaries = [line for server in servers for line in event_format.format_chain_summary(server)]
+    for line in (*summaries, *problems):
         click.echo(escape_unprintable(line))
-    is_broken = any(not (chain.is_intact or chain.is_reformatted) for chain in servers)
-    if is_broken or rollbacks or foreign_line_warnings:
-        sys.exit(EXIT_FINDINGS)
-    if unknown or not all_answered:
-        sys.exit(EXIT_UNKNOWN)
-    if not against and not save:
-        _print_warning(
-            "the newest events could be changed or removed unnoticed: see --save and --against"
-        )
-    if save:
-        try:
-            with save.open("a") as file:
-                file.writelines(f"{format_checkpoint(server)}\n" for server in servers)
-        except OSError as error:
-            raise CliError(
-                f"--save: {save}: {error.strerror}; the checkpoints were not saved: choose a "
-                "writable file"
-            ) from None
-        _print_warning(
-            f"checkpoints saved in {save}: compare the log with them later, with --against"
-        )
-    sys.exit(EXIT_OK)
+
+
+def _save_checkpoints(path: Path, servers: Sequence[ChainSummary]) -> None:
+    try:
+        with path.open("a") as file:
+            file.writelines(f"{format_checkpoint(server)}\n" for server in servers)
+    except OSError as error:
+        raise CliError(
+            f"--save: {path}: {error.strerror}; the checkpoints were not saved: choose a "
+            "writable file"
+        ) from None
+    _print_warning(f"checkpoints saved in {path}: compare the log with them later, with --against")
 
 
 def _describe_unconfirmed_rollbacks(
@@ -368,11 +511,11 @@ def _read_checkpoints(path: Path) -> Checkpoints:
 
 
 def _describe_unchecked_logs(
-    found: Mapping[str, ChainReport], checkpoints: Checkpoints
+    results: Mapping[str, ChainReport], checkpoints: Checkpoints
 ) -> list[str]:
     """Return a line for each host, chain or checkpoint that could not be checked."""
     lines, missing = list[str](), set(checkpoints)
-    for name, result in found.items():
+    for name, result in results.items():
         lines += (_format_no_events_warning(name, folder) for folder in result.empty)
         lines += (f"{name}: a log was not read to the end: {reason}" for reason in result.unread)
         if not result.servers and not result.empty:
@@ -390,7 +533,7 @@ def _describe_unchecked_logs(
             for server in result.servers
             if server.compared == BEGINS_AFTER
         )
-    names = Counter(server.name for result in found.values() for server in result.servers)
+    names = Counter(server.name for result in results.values() for server in result.servers)
     return [
         *lines,
         *(

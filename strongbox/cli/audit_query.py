@@ -79,7 +79,7 @@ def _is_valid_search_result(result: AuditSearchResult, folders: list[str]) -> bo
         for time in result.begins.values():
             format_utc_ms(time)
         return {*result.empty} <= {*folders} and all(
-            parse_event(it.encode()) for it in result.lines
+            parse_event(line.encode()) for line in result.lines
         )
     except (ValueError, OverflowError, OSError):  # a time that is out of range
         return False
@@ -92,7 +92,10 @@ def check_host_chains(
 
     def check(host: Any, folders: list[str]) -> ChainReport:
         report = merge_chain_reports(
-            [verify_readable_part(host, it, checkpoints, 0, _CHECK_LIMIT_S) for it in folders]
+            [
+                verify_readable_part(host, folder, checkpoints, 0, _CHECK_LIMIT_S)
+                for folder in folders
+            ]
         )
         if report.unread and not report.servers:
             raise HostCallError(report.unread[0].removeprefix(f"{host.name}: "), host=host.name)

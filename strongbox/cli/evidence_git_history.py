@@ -39,13 +39,12 @@ def find_setting_commits(
     return {setting: _search_git_log(folder, setting, paths) for setting in settings}
 
 
-def _search_git_log(folder: Path, setting: str, places: Sequence[Path]) -> list[SettingCommit]:
+def _search_git_log(folder: Path, setting: str, paths: Sequence[Path]) -> list[SettingCommit]:
     current = FORMER_KEYS.get(setting, setting)
     names = "|".join([current, *(old for old, new in FORMER_KEYS.items() if new == current)])
-    log = _run_git(
-        folder, "log", f"-G{names}", "-p", "--unified=0", "--no-color", "--no-ext-diff",
-        "--no-textconv", "--format=%x00%h%x01%an%x01%aI%x01%s%x01", "--", *map(str, places),
-    )  # fmt: skip
+    options = [f"-G{names}", "-p", "--unified=0", "--no-color", "--no-ext-diff", "--no-textconv"]
+    log_format = "--format=%x00%h%x01%an%x01%aI%x01%s%x01"
+    log = _run_git(folder, "log", *options, log_format, "--", *map(str, paths))
     commits = []
     for text in log.split("\0")[1:]:
         id, author, time, subject, changes = text.split("\1", 4)
