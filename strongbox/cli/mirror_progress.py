@@ -11,7 +11,7 @@ import json
 import shlex
 import struct
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -69,9 +69,14 @@ class ClusterClient:
         return self._create_consumer("read_committed")
 
     def _create_consumer(self, isolation: str) -> Consumer:
-        own = {"group.id": "mirror", "log_level": 0, "enable.auto.commit": False,
-               "enable.partition.eof": True, "auto.offset.reset": "earliest",
-               "isolation.level": isolation}  # fmt: skip
+        own = {
+            "group.id": "mirror",
+            "log_level": 0,
+            "enable.auto.commit": False,
+            "enable.partition.eof": True,
+            "auto.offset.reset": "earliest",
+            "isolation.level": isolation,
+        }
         return Consumer({**own, **self.settings})
 
     def find_connection_error(self) -> str:
@@ -116,7 +121,11 @@ class ClusterClient:
         """
         ends = {item.number: item.end for item in parts if item.first < item.end}
         self.consumer.assign(
-            [TopicPartition(topic, it.number, it.first) for it in parts if it.number in ends]
+            [
+                TopicPartition(topic, part.number, part.first)
+                for part in parts
+                if part.number in ends
+            ]
         )
         while ends.keys() - done:
             message = self.consumer.poll(TIMEOUT)
@@ -154,11 +163,11 @@ class ClusterClient:
             if item.error:
                 raise KafkaException(item.error)
         begins = {item.partition: item.offset for item in offsets}
-        return [
-            item._replace(first=item.end if (at := begins.get(item.number, 0)) < 0 else
-                          max(item.first, at))
-            for item in parts
-        ]  # fmt: skip
+        narrowed = []
+        for part in parts:
+            begin = begins.get(part.number, 0)  # negative if no message is that recent
+            narrowed.append(part._replace(first=part.end if begin < 0 else max(part.first, begin)))
+        return narrowed
 
     def fetch_topic_config(self, topic: str, name: str) -> str:
         admin = AdminClient({"log_level": 0, **self.settings})
@@ -174,20 +183,22 @@ class ClusterClient:
         producer, errors = Producer({**defaults, **self.settings}), list[KafkaError]()
         for key, value in messages:
             producer.produce(
-                topic, value, key,
+                topic,
+                value,
+                key,
                 on_delivery=lambda error, _: errors.append(error) if error else None,
-            )  # fmt: skip
+            )
         producer.flush()
         if errors:
             raise KafkaException(errors[0])
 
 
-def _fingerprint_message(message: Message, own_time: bool) -> MessageFingerprint:
+def _fingerprint_message(message: Message, uses_append_time: bool) -> MessageFingerprint:
     """Return a message's key, value and timestamp, which MirrorMaker preserves in the copy.
 
-    :param own_time: the target topic uses LogAppendTime, so the timestamp is ignored.
+    :param uses_append_time: the target topic uses LogAppendTime, so the timestamp is ignored.
     """
-    return message.key(), message.value(), 0 if own_time else message.timestamp()[1]
+    return message.key(), message.value(), 0 if uses_append_time else message.timestamp()[1]
 
 
 def _read_latest_messages(topic: str, side: ClusterClient) -> dict[int, list[Message]]:
@@ -200,6 +211,63 @@ def _read_latest_messages(topic: str, side: ClusterClient) -> dict[int, list[Mes
     for message in side.read_messages_in_ranges(topic, tails, set()):
         by_partition.setdefault(message.partition() or 0, []).append(message)
     return by_partition
+
+
+class _PartitionSearch:
+    """Looks for the target's newest messages of a partition among the source's messages.
+
+    :ivar resume_at: the source's offset after the last message that the target has, if known.
+    :ivar is_matched: the source has the target's newest message, or one that has replaced it.
+    :ivar is_done: later messages of the source cannot change the result.
+    """
+
+    def __init__(self, newest: Sequence[Message], *, is_compacted: bool) -> None:
+        self.uses_append_time = newest[-1].timestamp()[0] == TIMESTAMP_LOG_APPEND_TIME
+        self.resume_at: int | None = None
+        self.is_matched = False
+        self.is_done = False
+        self._is_compacted = is_compacted
+        self._tail = [_fingerprint_message(message, self.uses_append_time) for message in newest]
+        self._last = self._tail[-1]
+        self._unmatched = Counter(self._tail)  # counted, as several messages can be identical
+        self._recent = deque[MessageFingerprint](maxlen=len(self._tail))
+
+    def compare(self, message: Message) -> None:
+        """Take account of the source's next message."""
+        fingerprint = _fingerprint_message(message, self.uses_append_time)
+        next_offset = (message.offset() or 0) + 1
+        if fingerprint == self._last or self._has_replaced_last(fingerprint):
+            self.is_matched = True
+        if self.uses_append_time:
+            self._match_by_sequence(fingerprint, next_offset)
+        else:
+            self._match_by_count(fingerprint, next_offset)
+
+    def _has_replaced_last(self, fingerprint: MessageFingerprint) -> bool:
+        """Return whether compaction may have removed the newest message in favour of this one."""
+        key, _, time = fingerprint
+        last_key, _, last_time = self._last
+        return self._is_compacted and key == last_key and time >= last_time
+
+    def _match_by_sequence(self, fingerprint: MessageFingerprint, next_offset: int) -> None:
+        # The preceding messages distinguish identical ones. If they do not, take the first match,
+        # so that no message is skipped.
+        self._recent.append(fingerprint)
+        if fingerprint != self._last:
+            return
+        if [*self._recent] == self._tail:
+            self.resume_at = next_offset
+            self.is_done = True
+        elif self.resume_at is None:
+            self.resume_at = next_offset
+
+    def _match_by_count(self, fingerprint: MessageFingerprint, next_offset: int) -> None:
+        if not self._unmatched[fingerprint]:
+            return
+        self._unmatched[fingerprint] -= 1
+        self.resume_at = next_offset
+        if not self._unmatched[self._last]:
+            self.is_done = True
 
 
 def find_unmirrored_ranges(
@@ -221,56 +289,66 @@ def find_unmirrored_ranges(
     # Compaction may have removed the newest message from the source, but not all before it.
     is_compacted = bool(newest) and "compact" in source.fetch_topic_config(topic, "cleanup.policy")
     start_times = {
-        number: min(item.timestamp()[1] for item in (messages if is_compacted else messages[-1:]))
+        number: _find_start_time(messages, is_compacted=is_compacted)
         for number, messages in newest.items()
     }
     recent_ranges = source.narrow_ranges_by_time(topic, parts, start_times)
-    uses_append_time = {
-        number: messages[-1].timestamp()[0] == TIMESTAMP_LOG_APPEND_TIME
+    searches = {
+        number: _PartitionSearch(messages, is_compacted=is_compacted)
         for number, messages in newest.items()
     }
+    ranges = _choose_search_ranges(parts, recent_ranges, searches)
+
+    done = {part.number for part in parts} - searches.keys()
+    for message in source.read_messages_in_ranges(topic, ranges, done):
+        number = message.partition() or 0
+        searches[number].compare(message)
+        if searches[number].is_done:
+            done.add(number)
+
+    unmirrored = [_skip_mirrored(part, searches.get(part.number)) for part in ranges]
+    return unmirrored, _list_diverged_partitions(parts, recent_ranges, searches)
+
+
+def _find_start_time(newest: Sequence[Message], *, is_compacted: bool) -> int:
+    """Return the timestamp from which to search the source for the target's newest messages."""
+    candidates = newest if is_compacted else newest[-1:]
+    return min(message.timestamp()[1] for message in candidates)
+
+
+def _choose_search_ranges(
+    whole_ranges: Sequence[PartitionRange],
+    recent_ranges: Sequence[PartitionRange],
+    searches: Mapping[int, _PartitionSearch],
+) -> list[PartitionRange]:
     # LogAppendTime is later than the source's timestamp by the lag, so search the whole partition.
-    begin = [whole if uses_append_time.get(item.number) else item
-             for item, whole in zip(recent_ranges, parts, strict=True)]  # fmt: skip
-    marks = {
-        number: [_fingerprint_message(item, uses_append_time[number]) for item in messages]
-        for number, messages in newest.items()
-    }
-    # Counted, as several messages can be identical.
-    unmatched = {number: Counter(messages) for number, messages in marks.items()}
-    recent = {
-        number: deque[MessageFingerprint](maxlen=len(messages))
-        for number, messages in marks.items()
-    }
-    resume_at, matched = dict[int, int](), set[int]()
-    done = {item.number for item in parts} - newest.keys()
-    for message in source.read_messages_in_ranges(topic, begin, done):
-        number, next_ = message.partition() or 0, (message.offset() or 0) + 1
-        mark, last = _fingerprint_message(message, uses_append_time[number]), marks[number][-1]
-        # Compaction may have replaced the message by a newer one with the same key.
-        if mark == last or (is_compacted and mark[0] == last[0] and mark[2] >= last[2]):
-            matched.add(number)
-        if uses_append_time[number]:
-            # The preceding messages distinguish identical ones. If they do not, take the first
-            # match, so that no message is skipped.
-            recent[number].append(mark)
-            if mark == last:
-                resume_at.setdefault(number, next_)
-                if [*recent[number]] == marks[number]:
-                    resume_at[number] = next_
-                    done.add(number)
-        elif unmatched[number][mark]:
-            unmatched[number][mark] -= 1
-            resume_at[number] = next_
-            if not unmatched[number][last]:
-                done.add(number)
-    diverged = [
-        item.number
-        for item, whole in zip(recent_ranges, parts, strict=True)
+    ranges = []
+    for whole, recent in zip(whole_ranges, recent_ranges, strict=True):
+        search = searches.get(recent.number)
+        ranges.append(whole if search and search.uses_append_time else recent)
+    return ranges
+
+
+def _skip_mirrored(part: PartitionRange, search: _PartitionSearch | None) -> PartitionRange:
+    if search is None or search.resume_at is None:
+        return part
+    return part._replace(first=search.resume_at)
+
+
+def _list_diverged_partitions(
+    whole_ranges: Sequence[PartitionRange],
+    recent_ranges: Sequence[PartitionRange],
+    searches: Mapping[int, _PartitionSearch],
+) -> list[int]:
+    """Return the partitions whose newest message in the target was never in the source."""
+    diverged = []
+    for whole, recent in zip(whole_ranges, recent_ranges, strict=True):
+        search = searches.get(recent.number)
         # If nothing older is left in the source, retention deleted the message.
-        if item.number in newest.keys() - matched and not 0 < whole.first == item.first
-    ]
-    return [item._replace(first=resume_at.get(item.number, item.first)) for item in begin], diverged
+        is_deleted_by_retention = 0 < whole.first == recent.first
+        if search and not search.is_matched and not is_deleted_by_retention:
+            diverged.append(recent.number)
+    return diverged
 
 
 def _count_unmirrored_messages(
@@ -396,7 +474,8 @@ def report_last_mirrored_time(
     unreachable.
     """
     times = [
-        some[-1].timestamp()[1] / 1000 for some in _read_latest_messages(topic, target).values()
+        messages[-1].timestamp()[1] / 1000
+        for messages in _read_latest_messages(topic, target).values()
     ]
     at = f"{datetime.fromtimestamp(max(times), UTC):%Y-%m-%d %H:%M:%S} UTC" if times else "never"
     return TopicResult(
@@ -423,59 +502,107 @@ def report_lag_or_set_offsets(
     :param as_json: yield one JSON list at the end, in place of the lines.
     :raises CliError: at the end, if a cluster or topic failed.
     """
-    failed, described = [], []
     first, second = (ClusterClient(name, _load_client_settings(Path(file))) for name, file in sides)
-    down = {side.name: cause for side in (first, second) if (cause := side.find_connection_error())}
-    failed += [f"{name} does not answer: {cause}" for name, cause in down.items()]
+    down = _find_unreachable_clusters([first, second])
+    failures = [f"{name} does not answer: {cause}" for name, cause in down.items()]
+    described = []
     for source, target in ((first, second), (second, first)):
         if target.name in down or (resume and down):
             continue
-        file, start = (places or {}).get(target.name, ("", ""))
-        offsets, earlier_failures = list[object](), len(failed)
-        resumed = partial(set_resume_offsets, by_workers=bool(file))
-        action = (
-            report_last_mirrored_time
-            if source.name in down
-            else resumed
-            if resume
-            else report_topic_lag
+        offsets_file, start_command = (places or {}).get(target.name, ("", ""))
+        action = _choose_action(
+            is_source_down=source.name in down, resume=resume, by_workers=bool(offsets_file)
         )
-        with ThreadPoolExecutor(_PARALLEL_TOPICS) as pool:
-            jobs = {
-                topic: pool.submit(action, topic, replace(source), replace(target))
-                for topic in topics[source.name]
-            }
-            for topic, job in jobs.items():
-                try:
-                    result = job.result()
-                    offsets += result.place
-                    described.append(
-                        {"topic": topic, "source": source.name, "target": target.name,
-                         "unmirrored": result.unmirrored, "last_mirrored": result.last_mirrored}
-                    )  # fmt: skip
-                    if not as_json:
-                        yield result.line
-                except CliError as error:
-                    failed.append(error.message)
-                except ERRORS as error:
-                    failed.append(f"{topic}: {format_client_error(error)}")
+        offsets: list[object] = []
+        topic_failures: list[str] = []
+        for topic, result in _run_on_topics(action, topics[source.name], source, target):
+            if isinstance(result, _TopicFailure):
+                topic_failures.append(result.message)
+                continue
+            offsets += result.place
+            described.append(_describe_result(topic, source, target, result))
+            if not as_json:
+                yield result.line
+        failures += topic_failures
         # With incomplete offsets, the workers would copy the other topics from the beginning.
-        if file and len(failed) == earlier_failures:
-            if offsets:
-                _write_offsets_file(Path(file), offsets)
-                start += f" --data {shlex.quote(f'connectors_offsets={Path(file).parent}')}"
-                start = rewrite_data_as_flags(start) if start.startswith("strongbox") else start
-            yield f"to resume the workers of {target.name} from these offsets, run: {start}"
+        if offsets_file and not topic_failures:
+            command = _prepare_worker_resume(Path(offsets_file), offsets, start_command)
+            yield f"to resume the workers of {target.name} from these offsets, run: {command}"
     if as_json:
         yield json.dumps(described, indent=2)
-    if failed:
-        raise CliError("\n".join(failed))
+    if failures:
+        raise CliError("\n".join(failures))
 
 
-def _write_offsets_file(file: Path, place: Sequence[object]) -> None:
+class _TopicFailure(NamedTuple):
+    message: str
+
+
+_TopicAction = Callable[[str, ClusterClient, ClusterClient], TopicResult]
+
+
+def _find_unreachable_clusters(clients: Sequence[ClusterClient]) -> dict[str, str]:
+    """Return the cause, by the cluster's name."""
+    causes = {}
+    for client in clients:
+        if cause := client.find_connection_error():
+            causes[client.name] = cause
+    return causes
+
+
+def _choose_action(*, is_source_down: bool, resume: bool, by_workers: bool) -> _TopicAction:
+    if is_source_down:
+        return report_last_mirrored_time
+    if resume:
+        return partial(set_resume_offsets, by_workers=by_workers)
+    return report_topic_lag
+
+
+def _run_on_topics(
+    action: _TopicAction, topics: Sequence[str], source: ClusterClient, target: ClusterClient
+) -> Iterator[tuple[str, TopicResult | _TopicFailure]]:
+    """Run `action` on the topics in parallel, and yield each one's result or error in order."""
+    with ThreadPoolExecutor(_PARALLEL_TOPICS) as pool:
+        # Each thread gets its own copies of the clients.
+        jobs = {
+            topic: pool.submit(action, topic, replace(source), replace(target)) for topic in topics
+        }
+        for topic, job in jobs.items():
+            result: TopicResult | _TopicFailure
+            try:
+                result = job.result()
+            except CliError as error:
+                result = _TopicFailure(error.message)
+            except ERRORS as error:
+                result = _TopicFailure(f"{topic}: {format_client_error(error)}")
+            yield topic, result
+
+
+def _describe_result(
+    topic: str, source: ClusterClient, target: ClusterClient, result: TopicResult
+) -> dict[str, object]:
+    return {
+        "topic": topic,
+        "source": source.name,
+        "target": target.name,
+        "unmirrored": result.unmirrored,
+        "last_mirrored": result.last_mirrored,
+    }
+
+
+def _prepare_worker_resume(file: Path, offsets: Sequence[object], start_command: str) -> str:
+    """Write the offsets for Connect workers, and return the command that resumes from them."""
+    if not offsets:
+        return start_command
+    _write_offsets_file(file, offsets)
+    command = f"{start_command} --data {shlex.quote(f'connectors_offsets={file.parent}')}"
+    return rewrite_data_as_flags(command) if command.startswith("strongbox") else command
+
+
+def _write_offsets_file(file: Path, offsets: Sequence[object]) -> None:
     try:
         file.parent.mkdir(exist_ok=True)
-        atomic_write.write_atomically(file, json.dumps({"offsets": place}).encode())
+        atomic_write.write_atomically(file, json.dumps({"offsets": offsets}).encode())
     except OSError as error:
         raise CliError(
             f"{file} cannot be written: {error.strerror}; make its directory writable, then run "

@@ -58,22 +58,45 @@ _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
 
 @click.command(cls=CommandWithAliases)
 @inventory_option
-@click.option("--to", "other", required=True, metavar="INVENTORY",
-              help="Inventory of the other cluster, which may be in its own folder.")  # fmt: skip
-@click.option("--out", default="mirror", show_default=True, type=click.Path(path_type=Path),
-              help="Directory for the bundles and the configuration.")  # fmt: skip
-@click.option("--location", default="",
-              help="Path of that directory on the MirrorMaker machine, for the paths in its "
-              "files.")  # fmt: skip
-@click.option("--renew", is_flag=True,
-              help="Replace the existing bundles and configuration. --location keeps its previous "
-              "value unless it is given.")  # fmt: skip
-@renamed_option("--lag", "left", former="--left", is_flag=True,
-                help="Show the replication lag of each topic. If the source is down, show the "
-                "time of the last mirrored message.")  # fmt: skip
-@click.option("--resume", is_flag=True,
-              help="Set the offsets of a stopped MirrorMaker, so that it skips the messages that "
-              "the target already has.")  # fmt: skip
+@click.option(
+    "--to",
+    "other",
+    required=True,
+    metavar="INVENTORY",
+    help="Inventory of the other cluster, which may be in its own folder.",
+)
+@click.option(
+    "--out",
+    default="mirror",
+    show_default=True,
+    type=click.Path(path_type=Path),
+    help="Directory for the bundles and the configuration.",
+)
+@click.option(
+    "--location",
+    default="",
+    help="Path of that directory on the MirrorMaker machine, for the paths in its files.",
+)
+@click.option(
+    "--renew",
+    is_flag=True,
+    help="Replace the existing bundles and configuration. --location keeps its previous "
+    "value unless it is given.",
+)
+@renamed_option(
+    "--lag",
+    "left",
+    former="--left",
+    is_flag=True,
+    help="Show the replication lag of each topic. If the source is down, show the "
+    "time of the last mirrored message.",
+)
+@click.option(
+    "--resume",
+    is_flag=True,
+    help="Set the offsets of a stopped MirrorMaker, so that it skips the messages that "
+    "the target already has.",
+)
 @json_option
 def mirror(
     inventory: str,
@@ -101,34 +124,46 @@ def mirror(
         raise click.UsageError("--json is for --lag: add that, or leave it out")
     folders = [ClusterFolder.of(inventory), ClusterFolder.of(other)]
     clusters = [folder.load() for folder in folders]
-    names = [cluster.name for cluster in clusters]
-    if names[0] == names[1]:
-        raise CliError(
-            f"both inventories have common_cluster = {names[0]!r}: mirroring needs two clusters "
-            "with different names"
-        )
-    if both := {*clusters[0].access_settings.topics} & {*clusters[1].access_settings.topics}:
-        raise CliError(
-            f"access_topics: both clusters have {', '.join(sorted(both))}: declare a topic only "
-            "in the cluster where applications write to it"
-        )
+    _require_distinct_names_and_topics(*clusters)
     for line in _find_mirroring_warnings(clusters):
         click.echo(line, err=True)
-    location = location and client_bundle.resolve_bundle_install_path(out, location)
+    if location:
+        location = client_bundle.resolve_bundle_install_path(out, location)
     if renew + left + resume > 1:
         raise CliError(
             "--renew, --lag and --resume cannot be combined: use one at a time (--renew replaces "
             "the bundles, --lag shows the lag, --resume sets MirrorMaker's offsets)"
         )
     if left or resume:
-        _run_mirror_progress_and_exit(
-            clusters,
-            out,
-            resume,
-            _reset_resume_offset_files(clusters, folders, out) if resume else {},
-            as_json,
+        offset_files = _reset_resume_offset_files(clusters, folders, out) if resume else {}
+        _run_mirror_progress_and_exit(clusters, out, offset_files, resume=resume, as_json=as_json)
+    _write_mirror_files(clusters, folders, out, location=location, renew=renew)
+    _print_missing_acls(clusters)
+
+
+def _require_distinct_names_and_topics(first: Cluster, second: Cluster) -> None:
+    if first.name == second.name:
+        raise CliError(
+            f"both inventories have common_cluster = {first.name!r}: mirroring needs two clusters "
+            "with different names"
         )
-    lines: list[str] = []
+    if shared := {*first.access_settings.topics} & {*second.access_settings.topics}:
+        raise CliError(
+            f"access_topics: both clusters have {', '.join(sorted(shared))}: declare a topic only "
+            "in the cluster where applications write to it"
+        )
+
+
+def _write_mirror_files(
+    clusters: Sequence[Cluster],
+    folders: Sequence[ClusterFolder],
+    out: Path,
+    *,
+    location: str,
+    renew: bool,
+) -> None:
+    """Write a client bundle for each cluster and MirrorMaker's configuration; say how to run it."""
+    # Both clusters are checked before either gets a bundle.
     issuers, servers = {}, {}
     for cluster, folder in zip(clusters, folders, strict=True):
         with folder.entered():
@@ -138,6 +173,7 @@ def mirror(
                 cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
             )
             servers[cluster.name] = listener_addresses(cluster, "CLIENT")
+    properties: list[str] = []
     for cluster, folder in zip(clusters, folders, strict=True):
         parent = (out.absolute() if folder.other else out) / cluster.name
         with folder.entered():
@@ -149,31 +185,32 @@ def mirror(
                 location=location and f"{location}/{cluster.name}/{_NAME}",
                 renew=renew,
             )
-        lines += _render_cluster_properties(cluster, bundle)
+        properties += _render_cluster_properties(cluster, bundle)
     flows = _render_replication_flows(clusters, [*chain(*servers.values())])
     target_dir = bundle.place.removesuffix(f"/{cluster.name}/{_NAME}")
-    atomic_write.write_atomically(out / _FILE, "\n".join([*flows, *lines, ""]).encode())
+    atomic_write.write_atomically(out / _FILE, "\n".join([*flows, *properties, ""]).encode())
     click.echo(f"{out}: copy it to {target_dir} on the MirrorMaker machine, and run there")
     click.echo(f"  bin/connect-mirror-maker.sh {target_dir}/{_FILE}")
     if bundle.in_doubt:
         click.echo(f"  {client_bundle.guessed_install_path_warning(out)}")
-    if lacking_acls := [cluster for cluster in clusters if not _has_mirror_acls(cluster)]:
-        have = "have" if lacking_acls[1:] else "has"
-        cluster_names = " and ".join(cluster.name for cluster in lacking_acls)
-        click.echo(f"  {cluster_names} {have} to grant MirrorMaker these ACLs in access_acls:")
-        denied = [*chain(*map(_connect_topic_deny_rules, lacking_acls))]
-        more = f', "may_not": {denied}' if denied else ""
-        click.echo(f'  "{_NAME}": {{"may": {[*MIRROR_ACLS]}{more}}}')
+
+
+def _print_missing_acls(clusters: Sequence[Cluster]) -> None:
+    lacking_acls = [cluster for cluster in clusters if not _has_mirror_acls(cluster)]
+    if not lacking_acls:
+        return
+    verb = "have" if len(lacking_acls) > 1 else "has"
+    cluster_names = " and ".join(cluster.name for cluster in lacking_acls)
+    click.echo(f"  {cluster_names} {verb} to grant MirrorMaker these ACLs in access_acls:")
+    denied = [rule for cluster in lacking_acls for rule in _connect_topic_deny_rules(cluster)]
+    may_not = f', "may_not": {denied}' if denied else ""
+    click.echo(f'  "{_NAME}": {{"may": {[*MIRROR_ACLS]}{may_not}}}')
 
 
 def _has_mirror_acls(cluster: Cluster) -> bool:
     allowed = cluster.access_settings.rights.get(_NAME, PrincipalAcls()).to_kafka_acls(_NAME)
-    return (
-        PrincipalAcls(may=MIRROR_ACLS, may_not=_connect_topic_deny_rules(cluster)).to_kafka_acls(
-            _NAME
-        )
-        <= allowed
-    )
+    needed = PrincipalAcls(may=MIRROR_ACLS, may_not=_connect_topic_deny_rules(cluster))
+    return needed.to_kafka_acls(_NAME) <= allowed
 
 
 def _connect_topic_deny_rules(cluster: Cluster) -> tuple[str, ...]:
@@ -204,13 +241,12 @@ def _find_mirroring_warnings(clusters: Sequence[Cluster]) -> Iterator[str]:
                     "never mirrors it back: use a name that does not end in heartbeats"
                 )
         limit, lower = (_max_message_bytes(cluster) for cluster in (source, target))
-        if limit > lower and (
-            topics := [
-                name
-                for name, topic in source.access_settings.topics.items()
-                if _LARGEST_OF_TOPIC not in topic.settings
-            ]
-        ):
+        topics = [
+            name
+            for name, topic in source.access_settings.topics.items()
+            if _LARGEST_OF_TOPIC not in topic.settings
+        ]
+        if limit > lower and topics:
             yield (
                 f"{source.name} accepts messages of up to {limit} bytes, but {target.name} only "
                 f"{lower}: the first larger message stops the mirroring. Raise {_LARGEST} in the "
@@ -245,9 +281,10 @@ def _reset_resume_offset_files(
 def _run_mirror_progress_and_exit(
     clusters: Sequence[Cluster],
     out: Path,
+    offset_files: Mapping[str, tuple[str, str]],
+    *,
     resume: bool,
-    places: Mapping[str, tuple[str, str]],
-    as_json: bool = False,
+    as_json: bool,
 ) -> NoReturn:
     """Run `mirror_progress` in a subprocess for ``--lag`` or ``--resume``, and exit with its exit
     code.
@@ -260,7 +297,7 @@ def _run_mirror_progress_and_exit(
         sides=[(name, str(file)) for name, file in files.items()],
         topics=topics,
         resume=resume,
-        places=places,
+        places=offset_files,
         as_json=as_json,
     )
 
