@@ -29,11 +29,15 @@ _THROUGHPUT_MIB = MoveSettings.model_fields["throughput_mib"].default
 
 @click.command()
 @click.argument("servers", metavar="HOST:PORT", default="")
-@click.option("--topics", is_flag=True,
-              help="Print the cluster's topics instead, as access_topics.")  # fmt: skip
-@click.option("--applications", metavar="INVENTORY",
-              help="List the clients that still use the plaintext ports of this inventory's "
-              "brokers, and print the ACLs that they need, as access_acls.")  # fmt: skip
+@click.option(
+    "--topics", is_flag=True, help="Print the cluster's topics instead, as access_topics."
+)
+@click.option(
+    "--applications",
+    metavar="INVENTORY",
+    help="List the clients that still use the plaintext ports of this inventory's "
+    "brokers, and print the ACLs that they need, as access_acls.",
+)
 def adopt(servers: str, topics: bool, applications: str | None) -> None:
     """Inspect an existing Kafka cluster before taking it over.
 

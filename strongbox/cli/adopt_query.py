@@ -45,7 +45,7 @@ from strongbox.services.release_lines import DEFAULT_LINE
 
 _PORT = 9092
 _MIN_INSYNC_REPLICAS = KafkaSettings.model_fields["min_insync_replicas"].default
-_OURS = "the new brokers' default applies"
+_NEW_DEFAULT_APPLIES = "the new brokers' default applies"
 _UNITS = {"hours": 3_600_000, "minutes": 60_000}
 _TIMEOUT_S = 20
 _PARALLEL_BROKERS = 16
@@ -110,7 +110,7 @@ class ExistingCluster:
                 declared["replicas"] = factor
             else:
                 omitted.setdefault(
-                    f"replication factor {factor} in the old cluster; {_OURS}", []
+                    f"replication factor {factor} in the old cluster; {_NEW_DEFAULT_APPLIES}", []
                 ).append(topic)
             for setting in filter(_is_explicit_setting, settings):
                 value = setting.value or ""
@@ -162,7 +162,7 @@ def _find_topic_setting_problem(name: str, value: str) -> str:
     string.
     """
     if name in DURABILITY_SETTINGS:
-        return f"{name} = {value} in the old cluster; {_OURS}"
+        return f"{name} = {value} in the old cluster; {_NEW_DEFAULT_APPLIES}"
     try:
         validate_topic_properties({name: value})
     except ValueError as error:

@@ -7,9 +7,9 @@ import os
 import secrets
 import shlex
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, chdir, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -40,6 +40,17 @@ _OF_A_CLUSTER = ("config.py", "inventories", "group_data", "deploys", "ca", "ca-
 _KEPT = ("README.md", ".gitignore", "requirements.txt", project.LOCK, ssh_aliases.FILE)
 
 
+@dataclass(frozen=True)
+class _KeyFiles:
+    """The operator's secrets, which are outside the folder.
+
+    :param passphrase: None if the CA passphrase comes from the environment.
+    """
+
+    identity: Path
+    passphrase: Path | None
+
+
 def create_cluster(
     folder: Path,
     targets: Sequence[SshTarget],
@@ -52,27 +63,12 @@ def create_cluster(
     passphrase_file: Path | None,
     application: str | None,
 ) -> None:
-    name = folder.name
-    project.validate_cluster_name(name)
-    if found := [item for item in _OF_A_CLUSTER if os.path.lexists(folder / item)]:
-        raise CliError(
-            f"{folder} already has {', '.join(found)}: choose another name, or add the hosts to "
-            "its inventory (see `strongbox help scaling`)"
-        )
-    passphrase = _take_passphrase_from_environment()
-    identity = _locate_key_file(identity or _KEYS / f"{name}.age", folder)
-    if passphrase_file or not passphrase:
-        passphrase_file = _locate_key_file(passphrase_file or _KEYS / f"{name}.passphrase", folder)
-    if identity == passphrase_file:
-        raise CliError("--identity and --passphrase-file name the same file: use two")
+    project.validate_cluster_name(folder.name)
+    _reject_existing_cluster(folder)
+    key_files = _choose_key_files(folder, identity=identity, passphrase_file=passphrase_file)
     dialog.validate_options()
     controllers = dialog.choose_controllers(targets)
-    version = kafka_archive._ZOOKEEPER_VERSION if dialog.uses_zookeeper else kafka_archive.VERSION
-    if archive is None and dialog.can_ask:
-        question = f"Kafka's archive, as a file or URL (Enter downloads {version})"
-        archive = _prompts.ask(question, "", show_default=False).strip() or None
-    source = ArchiveSource.choose(archive, sha512, version)
-    source.require_available()
+    source = _choose_archive(dialog, archive=archive, sha512=sha512)
 
     with _build_apart(folder) as (staging, undo):
         settings: dict[str, object] = {"kafka_archive": f"dist/{source.name}"}
@@ -80,46 +76,23 @@ def create_cluster(
             settings["zookeeper_archive"] = settings["kafka_archive"]
         if known_hosts:
             shutil.copyfile(known_hosts, staging / _KNOWN_HOSTS)
-            targets = [replace(item, known_hosts=staging / _KNOWN_HOSTS) for item in targets]
+            targets = [replace(target, known_hosts=staging / _KNOWN_HOSTS) for target in targets]
             settings["ssh_known_hosts_file"] = _KNOWN_HOSTS
-        surveys = {target: dialog.survey(target) for target in targets}
-        hosts = dialog.name_hosts(surveys, controllers)
-        hosts = [dialog.choose_disks(host, surveys[host.target].disks) for host in hosts]
-        dialog.confirm_weaker_settings(hosts)
-        click.echo(format_proposal(hosts))
-        hosts = _propose_tpms(hosts, surveys, dialog.can_ask)
-        if dialog.can_ask and not _prompts.confirm(
-            f"Create {name} with these hosts?", default=True
-        ):
-            raise CliError("nothing was created")
+        hosts = _survey_and_confirm_hosts(folder.name, targets, controllers, dialog)
         click.echo(f"getting {source.places[0]}")
         source.fetch_into(staging / "dist")
 
-        is_identity_new = not identity.exists()
-        notes = [
-            _provide_key_file("age identity", identity, age_identity.create_age_identity, undo)
-        ]
-        recipients = age_identity.load_age_identities(SecretSource(file=str(identity))).recipients
-        settings["custody_recipients"] = [*recipients]
-        settings["custody_identity_file"] = _shorten_home(identity)
-        if is_identity_new:
-            settings[DATES_SETTING] = dict.fromkeys(recipients, str(today_utc()))
-        if passphrase_file:
-            notes += [_provide_key_file("CA passphrase", passphrase_file, _create_passphrase, undo)]
-            settings["tls_passphrase_file"] = _shorten_home(passphrase_file)
-        project.write(staging, "premises", declaration.render_files(name, hosts, settings))
-        if entries := ssh_aliases.render_ssh_entries({it: it.resolve() for it in targets}):
-            (staging / ssh_aliases.FILE).write_text(entries, errors="surrogateescape")
+        key_settings, key_notes = _provide_keys(key_files, undo)
+        files = declaration.render_files(folder.name, hosts, settings | key_settings)
+        project.write(staging, "premises", files)
+        has_ssh_entries = _write_ssh_entries(staging, targets)
         with (staging / "group_data/all.py").open("a") as shared:
             shared.write(declaration.render_sizing(hosts))
         if application:
             _declare_application(staging / "group_data/all.py", application)
-        with chdir(staging):
-            cluster = load_cluster_for_cli(f"inventories/{name}.py")
-            if problems := archive_problems(cluster):
-                raise CliError("\n".join(problems))
-            create_missing_cas(cluster)
-    if entries:
+        _validate_and_create_cas(staging, f"inventories/{folder.name}.py")
+
+    if has_ssh_entries:
         click.echo(
             "note: the inventory relies on your SSH configuration: colleagues and CI runners need "
             f"the entries of {ssh_aliases.FILE} in their ~/.ssh/config"
@@ -128,7 +101,89 @@ def create_cluster(
     layout = declaration.describe_layout(
         len(controllers), brokers, len(hosts), dialog.uses_zookeeper
     )
-    _print_next_steps(folder, layout, notes, application, [it.name for it in hosts if it.uses_tpm])
+    tpm_hosts = [host.name for host in hosts if host.uses_tpm]
+    _print_next_steps(folder, layout, key_notes, application, tpm_hosts)
+
+
+def _reject_existing_cluster(folder: Path) -> None:
+    if found := [name for name in _OF_A_CLUSTER if os.path.lexists(folder / name)]:
+        raise CliError(
+            f"{folder} already has {', '.join(found)}: choose another name, or add the hosts to "
+            "its inventory (see `strongbox help scaling`)"
+        )
+
+
+def _choose_key_files(
+    folder: Path, *, identity: Path | None, passphrase_file: Path | None
+) -> _KeyFiles:
+    """Return the files that the options name, or else the default ones."""
+    is_passphrase_set = _take_passphrase_from_environment()
+    identity = _locate_key_file(identity or _KEYS / f"{folder.name}.age", folder)
+    if passphrase_file or not is_passphrase_set:
+        default = _KEYS / f"{folder.name}.passphrase"
+        passphrase_file = _locate_key_file(passphrase_file or default, folder)
+    if identity == passphrase_file:
+        raise CliError("--identity and --passphrase-file name the same file: use two")
+    return _KeyFiles(identity=identity, passphrase=passphrase_file)
+
+
+def _choose_archive(dialog: Dialog, *, archive: str | None, sha512: str | None) -> ArchiveSource:
+    version = kafka_archive._ZOOKEEPER_VERSION if dialog.uses_zookeeper else kafka_archive.VERSION
+    if archive is None and dialog.can_ask:
+        question = f"Kafka's archive, as a file or URL (Enter downloads {version})"
+        archive = _prompts.ask(question, "", show_default=False).strip() or None
+    source = ArchiveSource.choose(archive, sha512, version)
+    source.require_available()
+    return source
+
+
+def _survey_and_confirm_hosts(
+    name: str, targets: Sequence[SshTarget], controllers: Collection[str], dialog: Dialog
+) -> list[declaration.NewHost]:
+    """Read the hosts over SSH, and have the operator choose the disks and confirm the result."""
+    surveys = {target: dialog.survey(target) for target in targets}
+    named = dialog.name_hosts(surveys, controllers)
+    with_disks = [dialog.choose_disks(host, surveys[host.target].disks) for host in named]
+    dialog.confirm_weaker_settings(with_disks)
+    click.echo(format_proposal(with_disks))
+    hosts = _propose_tpms(with_disks, surveys, dialog.can_ask)
+    if dialog.can_ask and not _prompts.confirm(f"Create {name} with these hosts?", default=True):
+        raise CliError("nothing was created")
+    return hosts
+
+
+def _provide_keys(files: _KeyFiles, undo: ExitStack) -> tuple[dict[str, object], list[str]]:
+    """Create the key files that are missing. Return their settings, and a line about each file."""
+    identity = files.identity
+    is_identity_new = not identity.exists()
+    notes = [_provide_key_file("age identity", identity, age_identity.create_age_identity, undo)]
+    recipients = age_identity.load_age_identities(SecretSource(file=str(identity))).recipients
+    settings: dict[str, object] = {
+        "custody_recipients": [*recipients],
+        "custody_identity_file": _shorten_home(identity),
+    }
+    if is_identity_new:
+        settings[DATES_SETTING] = dict.fromkeys(recipients, str(today_utc()))
+    if files.passphrase:
+        notes.append(_provide_key_file("CA passphrase", files.passphrase, _create_passphrase, undo))
+        settings["tls_passphrase_file"] = _shorten_home(files.passphrase)
+    return settings, notes
+
+
+def _write_ssh_entries(staging: Path, targets: Sequence[SshTarget]) -> bool:
+    """Copy what the hosts need from the operator's SSH configuration; return if there was any."""
+    entries = ssh_aliases.render_ssh_entries({target: target.resolve() for target in targets})
+    if entries:
+        (staging / ssh_aliases.FILE).write_text(entries, errors="surrogateescape")
+    return bool(entries)
+
+
+def _validate_and_create_cas(staging: Path, inventory: str) -> None:
+    with chdir(staging):
+        cluster = load_cluster_for_cli(inventory)
+        if problems := archive_problems(cluster):
+            raise CliError("\n".join(problems))
+        create_missing_cas(cluster)
 
 
 def _propose_tpms(
@@ -255,4 +310,6 @@ def _print_next_steps(
         steps += ["strongbox run access", f"strongbox clients issue {application}"]
     steps.append("strongbox readiness  # what production still needs")
     click.echo(f"{folder.name} ({layout}) and its CAs are created; no host was changed. Back up:")
-    click.echo("\n".join([*(f"  {line}" for line in notes), "next:", *(f"  {it}" for it in steps)]))
+    click.echo(
+        "\n".join([*(f"  {line}" for line in notes), "next:", *(f"  {step}" for step in steps)])
+    )

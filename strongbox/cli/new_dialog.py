@@ -179,19 +179,31 @@ class Dialog:
         hostnames, network = self._choose_dns_names(surveys)
         for target, survey in surveys.items():
             hostname = hostnames[target.name]
-            address, *further = network.choose_addresses(target.name, hostname) or [""]
+            address, *other_addresses = network.choose_addresses(target.name, hostname) or [""]
             name = target.name if is_dns_name(target.name.lower().replace("_", "-")) else hostname
             is_controller = target.name in controllers
             is_broker = not is_controller or len(controllers) == len(surveys)
             hosts.append(
-                NewHost(name, target, hostname, address, is_controller, is_broker,
-                        survey.is_container, further_addresses=further, resources=survey.resources,
-                        uses_zookeeper=self.uses_zookeeper)
-            )  # fmt: skip
+                NewHost(
+                    name=name,
+                    target=target,
+                    hostname=hostname,
+                    address=address,
+                    is_controller=is_controller,
+                    is_broker=is_broker,
+                    is_container=survey.is_container,
+                    further_addresses=other_addresses,
+                    resources=survey.resources,
+                    uses_zookeeper=self.uses_zookeeper,
+                )
+            )
         _report_network(hosts, network)
-        for names in ([it.name.partition(".")[0] for it in hosts], [it.name for it in hosts]):
+        for names in (
+            [host.name.partition(".")[0] for host in hosts],
+            [host.name for host in hosts],
+        ):
             if len({*names}) == len(hosts):
-                return [replace(it, name=name) for it, name in zip(hosts, names, strict=True)]
+                return [replace(host, name=name) for host, name in zip(hosts, names, strict=True)]
         return [replace(host, name=host.hostname) for host in hosts]
 
     def _choose_dns_names(
@@ -203,20 +215,22 @@ class Dialog:
             target.name: host_names.list_candidate_names(target.name, survey.hostname, reached)
             for target, survey in surveys.items()
         } | {host: [name] for host, name in self.dns_names.items()}
-        asked = {name for names in candidates.values() for name in names}
-        network = self._look_up(surveys, asked)
+        looked_up = {name for names in candidates.values() for name in names}
+        network = self._look_up(surveys, looked_up)
         chosen: dict[str, str] = {}
         refusals = []
         for host, names in candidates.items():
             name = network.choose_name(host, names, [*chosen.values()])
             if names[0] not in (name, ""):
-                why = explain_invalid_name(names[0]) or network.explain_unresolved(host, names[0])
+                reason = explain_invalid_name(names[0]) or network.explain_unresolved(
+                    host, names[0]
+                )
                 click.echo(
-                    f"note: {why or f'{names[0]} leads elsewhere'}, so {host} is declared as "
+                    f"note: {reason or f'{names[0]} leads elsewhere'}, so {host} is declared as "
                     f"{name}, which clients must resolve too; --dns-name {host}=NAME sets another"
                 )
-            while (why := explain_invalid_name(name)) or name in chosen.values():
-                detail = f" ({why or f'another host is {name}'})" if name else ""
+            while (reason := explain_invalid_name(name)) or name in chosen.values():
+                detail = f" ({reason or f'another host is {name}'})" if name else ""
                 problem = f"{host} has no valid DNS name of its own{detail}"
                 if not self.can_ask:
                     refusals.append(f"{problem}: give it with --dns-name {host}=NAME")
@@ -225,7 +239,7 @@ class Dialog:
             chosen[host] = name
         if refusals:
             raise CliError("\n".join(refusals))
-        if not asked.issuperset(chosen.values()):
+        if not looked_up.issuperset(chosen.values()):
             network = self._look_up(surveys, chosen.values())
         return chosen, network
 
@@ -234,8 +248,14 @@ class Dialog:
     ) -> HostNetwork:
         script = host_names.render_lookup_script(names)
         return HostNetwork(
-            {it.name: survey.addresses or survey.address.split() for it, survey in surveys.items()},
-            {it.name: host_names.parse_lookups(it.run_script(script)) for it in surveys},
+            {
+                target.name: survey.addresses or survey.address.split()
+                for target, survey in surveys.items()
+            },
+            {
+                target.name: host_names.parse_lookups(target.run_script(script))
+                for target in surveys
+            },
             {host: parse_address(text) for host, text in self.addresses.items()},
         )
 
@@ -245,12 +265,14 @@ class Dialog:
             return replace(host, disks=_find_disks(host, disks, answer))
         listing = "\n".join([f"disks of {host.name}:", *map(_format_disk, disks)])
         has_unused = any(not disk.obstacle for disk in disks)
-        remedies = [f"for {it.device}, on {host.name}: {it.remedy}" for it in disks if it.remedy]
+        remedies = [
+            f"for {disk.device}, on {host.name}: {disk.remedy}" for disk in disks if disk.remedy
+        ]
         if not has_unused and host.is_container:  # it sees the disks of the machine around it
             listing = f"{host.name} has no unused disk."
         elif not has_unused:
-            lack = f"{host.name} has no unused disk: attach an empty one, then run again"
-            listing = "\n".join([listing, lack, *remedies])
+            no_disk = f"{host.name} has no unused disk: attach an empty one, then run again"
+            listing = "\n".join([listing, no_disk, *remedies])
         if not self.can_ask:
             if "volumes_unencrypted" in self.weaker:
                 return host
@@ -274,7 +296,9 @@ class Dialog:
         missing = {key: reason for key, reason in needed.items() if key not in self.weaker}
         if missing and not self.can_ask:
             raise CliError(
-                "\n".join(f"{why}: for a test, give --weaker {key}" for key, why in missing.items())
+                "\n".join(
+                    f"{reason}: for a test, give --weaker {key}" for key, reason in missing.items()
+                )
             )
         for key, reason in missing.items():
             if not _prompts.confirm(f"Only for tests: {reason}. Set {key}?"):
@@ -303,7 +327,9 @@ def _report_network(hosts: Sequence[NewHost], network: HostNetwork) -> None:
                 f"give --dns-name {key}=NAME",
                 err=True,
             )
-        if unused := [it for it in network.addresses[key] if it not in host.addresses]:
+        if unused := [
+            address for address in network.addresses[key] if address not in host.addresses
+        ]:
             click.echo(
                 f"note: {key} is declared with {host.address}, not {', '.join(unused[:5])}; "
                 "--dns-name and --address choose another network"
@@ -328,14 +354,14 @@ def _find_disks(host: NewHost, disks: Sequence[Disk], answer: str) -> list[Disk]
         return []
     chosen: list[Disk] = []
     unused = ", ".join(disk.device for disk in disks if not disk.obstacle)
-    instead = f"choose from {unused}" if unused else "attach an empty disk"
+    fix = f"choose from {unused}" if unused else "attach an empty disk"
     for name in split_names(answer) or [answer]:
         found = [disk for disk in disks if disk.has_name(name)]
         if len(found) != 1:
-            raise CliError(f"{host.name} has no single disk {name!r}: {instead}")
+            raise CliError(f"{host.name} has no single disk {name!r}: {fix}")
         (disk,) = found
         if disk.obstacle:
-            advice = f"{instead}, or, on {host.name}, {disk.remedy}" if disk.remedy else instead
+            advice = f"{fix}, or, on {host.name}, {disk.remedy}" if disk.remedy else fix
             raise CliError(
                 f"{host.name}: {name} {disk.obstacle}: {advice} (see `strongbox help volumes`)"
             )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -132,9 +132,14 @@ _WEAKER = ("volumes_unencrypted", "hardening_kernel_unprotected",
     "See `strongbox help ci`.",
 )
 @click.option("--no-input", is_flag=True, help="Ask nothing, even on a terminal.")
-@click.option("--on", "place", type=click.Choice([*project.EXAMPLES]), default="premises",
-              show_default=True,
-              help="Without hosts: selects the example inventory.")  # fmt: skip
+@click.option(
+    "--on",
+    "place",
+    type=click.Choice([*project.EXAMPLES]),
+    default="premises",
+    show_default=True,
+    help="Without hosts: selects the example inventory.",
+)
 @click.pass_context
 def new(
     context: click.Context,
@@ -168,62 +173,94 @@ def new(
       strongbox new . --ci github
     """
     folder = Path(name).resolve()
-    for option in context.command.params:
-        is_given = context.get_parameter_source(option.name or "") is ParameterSource.COMMANDLINE
-        if is_given and not hosts and option.name in options.keys() - {"no_input"}:
-            value = options[option.name or ""]
-            given = [option.opts[0], str(value[0] if isinstance(value, tuple) else value)]
-            given = given[:1] if value is True else given
-            numbers = [""] if host_count == "1" else range(1, int(host_count or 3) + 1)
-            example = shlex.join([name, *(f"HOST{number}" for number in numbers), *given])
-            raise click.UsageError(
-                f"{option.opts[0]} needs hosts that SSH can reach: name them, as in "
-                f"`strongbox new {example}`, or leave it out for an example inventory"
-            )
     count = int(host_count) if host_count else None
-    if (hosts or count) and place != "premises":
-        raise click.UsageError(f"--on {place} finds the hosts by itself: leave one of them out")
-    if hosts and count and count != len(hosts):
-        raise click.UsageError(f"--hosts {count} with {len(hosts)} named: leave --hosts out")
-    if count in (1, 3) and options["controllers"] is not None:
-        raise click.UsageError(
-            f"--hosts {count} makes every host a controller: leave out --controllers"
-        )
+    if not hosts:
+        _reject_options_that_need_hosts(context, name, count, options)
+    _reject_conflicting_layout(hosts, count, platform=place, controllers=options["controllers"])
     try:
-        rules = _check_git(folder)
+        missing_rules = _check_git(folder)
         is_update = not hosts and not count and project.has_cluster(folder)
-        if has_added := is_update and protect_line_endings(folder):
+        has_new_attributes = is_update and protect_line_endings(folder)
+        if has_new_attributes:
             click.echo("added to .gitattributes: rules that keep line endings")
         if hosts:
             _create_with_hosts(folder, hosts, count, options)
         else:
-            _create_with_examples(
-                folder, name, place, count, adds_more=bool(ci or rules or has_added)
-            )
+            has_other_changes = bool(ci or missing_rules or has_new_attributes)
+            _create_with_examples(folder, name, place, count, has_other_changes=has_other_changes)
         if not is_update:
             protect_line_endings(folder)
-        if rules:
-            git.append_rules(folder / git.IGNORE_FILE, rules)
-            added = " ".join(rule for rule in rules if not rule.startswith("#"))
-            click.echo(f"added to {git.IGNORE_FILE}: {added}")
+        if missing_rules:
+            _add_ignore_rules(folder, missing_rules)
         if ci:
             click.echo("\n".join(write_pipeline(folder, ci)))
             click.echo("to set up its runner and secrets, see `strongbox help ci`")
-        for problem in describe_pipeline_problems(folder):
-            click.echo(f"warning: {problem}", err=True)
-        git.warn_of_ignored_files(folder, list_shared_paths(folder), is_new=True)
-        if not project.names_a_package(folder):
-            click.echo(
-                "note: requirements.txt names no package, so colleagues and pipelines cannot "
-                "install strongbox from it: add its wheel or git+URL@COMMIT (see "
-                "`strongbox help upgrade-strongbox`)",
-                err=True,
-            )
+        _warn_of_folder_problems(folder)
     except OSError as error:
         raise CliError(
             f"{error.filename or folder}: {error.strerror}: choose another name, or another folder "
             "to run this in"
         ) from None
+
+
+def _reject_options_that_need_hosts(
+    context: click.Context, name: str, count: int | None, options: Mapping[str, Any]
+) -> None:
+    for option in context.command.params:
+        if option.name not in options or option.name == "no_input":
+            continue
+        if context.get_parameter_source(option.name) is ParameterSource.COMMANDLINE:
+            flag = option.opts[0]
+            example = _format_example(name, count, flag, options[option.name])
+            raise click.UsageError(
+                f"{flag} needs hosts that SSH can reach: name them, as in "
+                f"`strongbox new {example}`, or leave it out for an example inventory"
+            )
+
+
+def _format_example(name: str, count: int | None, flag: str, value: object) -> str:
+    """Return the arguments of `strongbox new` with one option, and placeholders for the hosts."""
+    numbered = [f"HOST{number}" for number in range(1, (count or 3) + 1)]
+    hosts = ["HOST"] if count == 1 else numbered
+    words = [name, *hosts, flag]
+    if isinstance(value, tuple):  # the option can be repeated
+        words.append(str(value[0]))
+    elif value is not True:
+        words.append(str(value))
+    return shlex.join(words)
+
+
+def _reject_conflicting_layout(
+    hosts: Sequence[str], count: int | None, *, platform: str, controllers: str | None
+) -> None:
+    if (hosts or count) and platform != "premises":
+        raise click.UsageError(f"--on {platform} finds the hosts by itself: leave one of them out")
+    if hosts and count and count != len(hosts):
+        raise click.UsageError(f"--hosts {count} with {len(hosts)} named: leave --hosts out")
+    if count in (1, 3) and controllers is not None:
+        raise click.UsageError(
+            f"--hosts {count} makes every host a controller: leave out --controllers"
+        )
+
+
+def _add_ignore_rules(folder: Path, rules: list[str]) -> None:
+    git.append_rules(folder / git.IGNORE_FILE, rules)
+    added = " ".join(rule for rule in rules if not rule.startswith("#"))
+    click.echo(f"added to {git.IGNORE_FILE}: {added}")
+
+
+def _warn_of_folder_problems(folder: Path) -> None:
+    """Report what would keep colleagues or a pipeline from using the folder."""
+    for problem in describe_pipeline_problems(folder):
+        click.echo(f"warning: {problem}", err=True)
+    git.warn_of_ignored_files(folder, list_shared_paths(folder), is_new=True)
+    if not project.names_a_package(folder):
+        click.echo(
+            "note: requirements.txt names no package, so colleagues and pipelines cannot "
+            "install strongbox from it: add its wheel or git+URL@COMMIT (see "
+            "`strongbox help upgrade-strongbox`)",
+            err=True,
+        )
 
 
 def _check_git(folder: Path) -> list[str]:
@@ -262,7 +299,7 @@ def _create_with_hosts(
 
 
 def _create_with_examples(
-    folder: Path, name: str, place: str, count: int | None, adds_more: bool
+    folder: Path, name: str, platform: str, count: int | None, *, has_other_changes: bool
 ) -> None:
     existed = folder.exists()
     if count and any(folder.glob("inventories/*.py")):
@@ -272,7 +309,7 @@ def _create_with_examples(
         )
     shared = declaration.make_example_hosts(count) if count in (1, 3) else []
     replaced = declaration.render_host_files(folder.name, shared) if shared else {}
-    added = project.write(folder, place, replaced)
+    added = project.write(folder, platform, replaced)
     if count == 1:
         click.echo(f"note: {NO_REDUNDANCY}")
     if not project.has_current_lock(folder):
@@ -281,11 +318,11 @@ def _create_with_examples(
             "`strongbox help upgrade-strongbox`",
             err=True,
         )
-    if not added and adds_more:
+    if not added and has_other_changes:
         return
     each = len(shared) or 3
     layout = declaration.describe_layout(each, each, count or 6)
-    layout = "EC2 instances that it finds by their tags" if place == "aws" else layout
+    layout = "EC2 instances that it finds by their tags" if platform == "aws" else layout
     if not added:
         click.echo(f"nothing to do: {folder.name} has every file")
     elif existed:

@@ -57,8 +57,8 @@ def validate_cluster_name(name: str) -> None:
 def has_cluster(folder: Path) -> bool:
     """Return whether the folder is a cluster's already. Its inventory may be anywhere."""
     config = folder / "config.py"
-    is_ours = config.is_file() and b"strongbox" in config.read_bytes()
-    return is_ours or any(folder.glob("inventories/*.py"))
+    has_strongbox_config = config.is_file() and b"strongbox" in config.read_bytes()
+    return has_strongbox_config or any(folder.glob("inventories/*.py"))
 
 
 def write(folder: Path, place: str, replaced: Mapping[str, str] | None = None) -> list[Path]:

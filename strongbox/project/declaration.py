@@ -112,16 +112,20 @@ def make_example_hosts(count: int) -> list[NewHost]:
     sizes = [100] if count == 1 else [100, 1000]
     return [
         NewHost(
-            f"kafka{number}", SshTarget.parse(f"deploy@192.0.2.{20 + number}"),
-            f"kafka{number}.kafka.example.com", f"192.0.2.{20 + number}",
-            is_controller=True, is_broker=True, is_container=False,
+            f"kafka{number}",
+            SshTarget.parse(f"deploy@192.0.2.{20 + number}"),
+            f"kafka{number}.kafka.example.com",
+            f"192.0.2.{20 + number}",
+            is_controller=True,
+            is_broker=True,
+            is_container=False,
             disks=[
                 Disk("", (f"/dev/disk/by-id/ata-DISK_SERIAL{number}{at}",), gib, "", "")
                 for at, gib in enumerate(sizes)
             ],
         )
         for number in range(1, count + 1)
-    ]  # fmt: skip
+    ]
 
 
 def describe_layout(
@@ -199,8 +203,10 @@ def render_sizing(hosts: Sequence[NewHost]) -> str:
         text += "# Other hosts have their own heap in the inventory, which takes precedence.\n"
     text += render_assignments(heaps)
     if heap := heaps.get("kafka_heap"):
-        brokers = (it.resources for it in hosts if it.is_broker and it.resources)
-        threads = _sizing.choose_broker_threads(min(brokers, key=lambda it: it.cores), heap)
+        brokers = (host.resources for host in hosts if host.is_broker and host.resources)
+        threads = _sizing.choose_broker_threads(
+            min(brokers, key=lambda resources: resources.cores), heap
+        )
         entries = "".join(f'    "{name}": {count},\n' for name, count in threads.items())
         text += (
             "# Add other broker properties here: a second kafka_config would replace this one.\n"
@@ -241,7 +247,9 @@ def _render_inventory(name: str, hosts: Sequence[NewHost]) -> Iterator[str]:
         ("brokers", "kafka_broker_id", 1),
     ):
         yield f"\n{group} = ["
-        members = (it for it in hosts if (it.is_broker if group == "brokers" else it.is_controller))
+        members = (
+            host for host in hosts if (host.is_broker if group == "brokers" else host.is_controller)
+        )
         for number, host in enumerate(members, first):
             if group == quorum.group and host.is_broker:
                 entry = f"{_render_value(host.name)}, {_render_value({key: number})}"

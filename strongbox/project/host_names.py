@@ -101,9 +101,11 @@ class HostNetwork:
                 f"{address} too: name each machine once, and connect them to a common network (in "
                 f"Vagrant, a private_network); behind NAT, give --address {host}=ADDRESS"
             )
-        resolved = [it for it in usable if it in self._resolve(host, name)]
+        resolved = [address for address in usable if address in self._resolve(host, name)]
         options = (
-            [it for it in resolved or usable if it not in _USUALLY_LOCAL] or resolved or usable
+            [address for address in resolved or usable if address not in _USUALLY_LOCAL]
+            or resolved
+            or usable
         )
         if resolved:
             return options
@@ -112,10 +114,10 @@ class HostNetwork:
 
     def explain_unresolved(self, host: str, name: str) -> str:
         """Return why a name does not lead every host to `host`; empty if it may."""
-        if missing := [it for it, found in self.lookups.items() if name not in found]:
+        if missing := [resolver for resolver, found in self.lookups.items() if name not in found]:
             return f"{name} does not resolve on {', '.join(missing)}"
         # Services listen on all addresses, so a host's own name may be a loopback address there.
-        for other in (it for it in self.lookups if it != host):
+        for other in (resolver for resolver in self.lookups if resolver != host):
             if not (found := self.lookups[other][name]):
                 return f"{name} resolves to a local address on {other}"
             for address in sorted(found):
@@ -128,23 +130,29 @@ class HostNetwork:
         return sorted(self._resolve(host, name) - {*self._list_usable(host)})
 
     def _resolve(self, host: str, name: str) -> set[str]:
-        askers = [it for it in self.lookups if it != host] or [host]
-        return {address for it in askers for address in self.lookups[it].get(name, ())}
+        resolvers = [other for other in self.lookups if other != host] or [host]
+        return {address for other in resolvers for address in self.lookups[other].get(name, ())}
 
     def _list_usable(self, host: str) -> list[str]:
         if host in self.chosen:
             return [self.chosen[host]]
-        return [it for it in self.addresses[host] if not self._find_other_owner(host, it)]
+        return [
+            address for address in self.addresses[host] if not self._find_other_owner(host, address)
+        ]
 
     def _find_other_owner(self, host: str, address: str) -> str:
-        return next((it for it, own in self.addresses.items() if it != host and address in own), "")
+        return next(
+            (other for other, own in self.addresses.items() if other != host and address in own), ""
+        )
 
     def _is_common_and_private(self, address: str) -> bool:
         """Return whether the address is private, and each of several hosts has one in its /16."""
-        if len(self.addresses) == 1 or not any(ip_address(address) in it for it in _PRIVATE):
+        if len(self.addresses) == 1 or not any(
+            ip_address(address) in private for private in _PRIVATE
+        ):
             return False
         network = ip_network(f"{address}/16", strict=False)
         return all(
-            any(ip_address(it) in network for it in self._list_usable(host))
+            any(ip_address(usable) in network for usable in self._list_usable(host))
             for host in self.addresses
         )

@@ -132,31 +132,55 @@ class HostSurvey:
 def parse_survey(name: str, output: str) -> HostSurvey:
     """Parse the output of `SURVEY_SCRIPT` from the host `name`."""
     head, _, listing = output.partition("\ndisks\n")
-    lines = [words for line in head.split("\n") if len(words := line.split(" ")) > 1]
-    hostname = next((it[1].lower() for it in lines if it[0] == "name" and len(it) == 2), "")
-    addresses = [*filter(None, (parse_address(it[1]) for it in lines if it[0] == "address"))]
-    # The bridges of containers and guests lead to no other host.
-    addresses[1:] = [it for it in addresses[1:] if ["bridge", it] not in lines]
+    lines = [line.split(" ") for line in head.split("\n") if " " in line]
+    hostname = _parse_hostname(lines)
+    addresses = _parse_addresses(lines)
     udev: dict[str, list[str]] = {}
-    for _, kernel, line in (it for it in lines if it[0] == "udev" and len(it) == 3):
-        udev.setdefault(kernel, []).append(line)
-    links = [(it[1], it[2]) for it in lines if it[0] == "link" and len(it) == 3]
-    try:
-        # lsblk prints nothing in a container without /sys/block.
-        devices = _Listing.model_validate_json(listing).blockdevices if listing.strip() else []
-    except ValidationError:
-        raise OperatorError(
-            f"{name}: its list of disks cannot be read: check `lsblk --json` there"
-        ) from None
+    for kernel_name, entry in _select_pairs(lines, "udev"):
+        udev.setdefault(kernel_name, []).append(entry)
+    devices = _parse_block_devices(name, listing)
+    disks = _list_disks(devices, _select_pairs(lines, "link"), udev)
+    is_container = ["container", "yes"] in lines
     return HostSurvey(
-        hostname if is_dns_name(hostname) else "",
-        next(iter(addresses), ""),
-        ["container", "yes"] in lines,
-        tuple(dict.fromkeys(_list_disks(devices, links, udev))),
-        tuple(dict.fromkeys(addresses)),
-        ["tpm", "yes"] in lines and ["container", "yes"] not in lines,
+        hostname=hostname,
+        address=addresses[0] if addresses else "",
+        is_container=is_container,
+        disks=tuple(dict.fromkeys(disks)),
+        addresses=tuple(dict.fromkeys(addresses)),
+        has_tpm=["tpm", "yes"] in lines and not is_container,
         resources=parse_resources(head),
     )
+
+
+def _select_pairs(lines: Sequence[list[str]], keyword: str) -> list[tuple[str, str]]:
+    """Return the values of each line that consists of `keyword` and two more words."""
+    return [(words[1], words[2]) for words in lines if words[0] == keyword and len(words) == 3]
+
+
+def _parse_hostname(lines: Sequence[list[str]]) -> str:
+    names = (words[1].lower() for words in lines if words[0] == "name" and len(words) == 2)
+    hostname = next(names, "")
+    return hostname if is_dns_name(hostname) else ""
+
+
+def _parse_addresses(lines: Sequence[list[str]]) -> list[str]:
+    """Return the addresses at which other hosts may reach the host, beginning with that of SSH."""
+    parsed = [parse_address(words[1]) for words in lines if words[0] == "address"]
+    valid = [address for address in parsed if address]
+    # The bridges of containers and guests lead to no other host.
+    others = [address for address in valid[1:] if ["bridge", address] not in lines]
+    return valid[:1] + others
+
+
+def _parse_block_devices(host: str, listing: str) -> list[_BlockDevice]:
+    if not listing.strip():  # lsblk prints nothing in a container without /sys/block
+        return []
+    try:
+        return _Listing.model_validate_json(listing).blockdevices
+    except ValidationError:
+        raise OperatorError(
+            f"{host}: its list of disks cannot be read: check `lsblk --json` there"
+        ) from None
 
 
 def is_dns_name(name: str) -> bool:
@@ -180,36 +204,66 @@ def _list_disks(
     links: Sequence[tuple[str, str]],
     udev: Mapping[str, Sequence[str]],
 ) -> Iterator[Disk]:
-    for whole in (it for it in devices if it.type != "rom"):
+    for whole in devices:
+        if whole.type == "rom":
+            continue
         shared = _list_shared_identifiers(whole, devices)
         for item in whole.walk():
-            device = f"/dev/{item.kname}"
-            found = [link for link, target in links if target == device]
+            all_links = [link for link, target in links if target == f"/dev/{item.kname}"]
             # A multipath device rightly has the identifiers that its paths share.
-            suspect = shared if item is whole or item.kname.startswith(whole.kname) else []
-            own = [
-                link
-                for link in filter(_LINK.fullmatch, found)
-                if not list_rival_devices(link, item.kname, udev)
-                and not _is_named_after(link, suspect)
-            ]
-            is_multipath = item.type == "mpath" or any(map(_OF_MULTIPATH.search, found))
-            own.sort(
-                key=lambda it: (is_multipath and _rank_multipath_link(it), _rank_link(it, found))
-            )
-            is_temporary = any(map(_TEMPORARY.search, (whole.model or "", *found)))
-            obstacle, remedy = _find_obstacle(item, whole, own)
-            yield Disk(
-                device, tuple(own), (item.size or 0) / 2**30,
-                escape_unprintable((item.model or "").strip()[:40]), obstacle,
-                "" if is_temporary else remedy, is_temporary,
-                (whole.wwn or "") if item is whole or item.type == "mpath" else "",
-            )  # fmt: skip
+            is_on_one_disk = item.kname.startswith(whole.kname)
+            ambiguous = shared if is_on_one_disk else []
+            stable_links = _select_stable_links(item, all_links, ambiguous, udev)
+            yield _describe_disk(item, whole, all_links=all_links, stable_links=stable_links)
+
+
+def _select_stable_links(
+    item: _BlockDevice,
+    links: Sequence[str],
+    ambiguous: Sequence[str],
+    udev: Mapping[str, Sequence[str]],
+) -> list[str]:
+    """Return those of a device's links that cannot move to another device, the preferred one first.
+
+    :param ambiguous: the serial number and WWN, if another disk has them too.
+    """
+    stable = [
+        link
+        for link in filter(_LINK.fullmatch, links)
+        if not list_rival_devices(link, item.kname, udev) and not _is_named_after(link, ambiguous)
+    ]
+    is_multipath = item.type == "mpath" or any(map(_OF_MULTIPATH.search, links))
+    if is_multipath:
+        return sorted(
+            stable, key=lambda link: (_rank_multipath_link(link), _rank_link(link, links))
+        )
+    return sorted(stable, key=lambda link: _rank_link(link, links))
+
+
+def _describe_disk(
+    item: _BlockDevice, whole: _BlockDevice, *, all_links: list[str], stable_links: list[str]
+) -> Disk:
+    """Describe `item`, which is the disk `whole` or a device on it."""
+    is_temporary = any(map(_TEMPORARY.search, (whole.model or "", *all_links)))
+    obstacle, remedy = _find_obstacle(item, whole, stable_links)
+    wwn = whole.wwn if item is whole or item.type == "mpath" else ""
+    return Disk(
+        device=f"/dev/{item.kname}",
+        links=tuple(stable_links),
+        gib=(item.size or 0) / 2**30,
+        model=escape_unprintable((item.model or "").strip()[:40]),
+        obstacle=obstacle,
+        remedy="" if is_temporary else remedy,
+        is_temporary=is_temporary,
+        wwn=wwn or "",
+    )
 
 
 def _list_shared_identifiers(disk: _BlockDevice, devices: Sequence[_BlockDevice]) -> list[str]:
     """Return the disk's serial number and WWN, if another disk has them too."""
-    others = {text for it in devices if it.kname != disk.kname for text in (it.serial, it.wwn)}
+    others = {
+        text for other in devices if other.kname != disk.kname for text in (other.serial, other.wwn)
+    }
     return [text.removeprefix("0x") for text in (disk.serial, disk.wwn) if text and text in others]
 
 
@@ -235,7 +289,7 @@ def _rank_link(link: str, links: Sequence[str]) -> tuple[list[bool], str]:
     """Return the sort key of one of a disk's links. The best is the smallest."""
     # A namespace that is added later would claim its controller's link too. EBS never adds one.
     of_namespace = f"{_PARTITION.sub('', link)}_"
-    is_of_controller = "/nvme-" in link and any(it.startswith(of_namespace) for it in links)
+    is_of_controller = "/nvme-" in link and any(other.startswith(of_namespace) for other in links)
     drawbacks = [
         "/azure/" not in link,
         "/by-id/" not in link,
@@ -252,9 +306,9 @@ def _find_obstacle(
     """Return why a device cannot be chosen, and how to change that. Either may be empty."""
     device = links[0] if links else f"/dev/{item.kname}"
     is_small = (item.size or 0) < SMALLEST["xfs"]
-    is_hopeless = item.ro or is_small or item.kname.startswith(("zram", "loop"))
+    is_never_usable = item.ro or is_small or item.kname.startswith(("zram", "loop"))
     wipe = _advise_wipe(item, whole, device)
-    multipath = next((it.kname for it in item.children if it.type == "mpath"), "")
+    multipath = next((child.kname for child in item.children if child.type == "mpath"), "")
     obstacles = (
         (multipath, "is one path of a multipath device", f"choose /dev/{multipath}"),
         (item.mountpoint, "is mounted", wipe),
@@ -277,22 +331,24 @@ def _find_obstacle(
             else "create an LVM volume on it, and choose that",
         ),
     )
-    obstacle, remedy = next((it[1:] for it in obstacles if it[0]), ("", ""))
-    return obstacle, "" if is_hopeless else remedy
+    for applies, obstacle, remedy in obstacles:
+        if applies:
+            return obstacle, "" if is_never_usable else remedy
+    return "", ""
 
 
 def _advise_wipe(item: _BlockDevice, whole: _BlockDevice, device: str) -> str:
     """Return how to empty a device. It has a command only if the whole disk looks like a spare."""
-    if any(_SYSTEM_MOUNT.fullmatch(it.mountpoint or "") for it in whole.walk()):
+    if any(_SYSTEM_MOUNT.fullmatch(part.mountpoint or "") for part in whole.walk()):
         return ""
     if not all(
-        it.type in ("disk", "part")
-        and (it.fstype or "") in _SPARE_CONTENT
-        and _SPARE_MOUNT.fullmatch(it.mountpoint or "")
-        for it in whole.walk()
+        part.type in ("disk", "part")
+        and (part.fstype or "") in _SPARE_CONTENT
+        and _SPARE_MOUNT.fullmatch(part.mountpoint or "")
+        for part in whole.walk()
     ):
         return "find out what it holds (`lsblk --fs`), and wipe it only if nothing needs it"
-    mounted = " ".join(f"/dev/{it.kname}" for it in item.walk() if it.mountpoint)
+    mounted = " ".join(f"/dev/{part.kname}" for part in item.walk() if part.mountpoint)
     unmount = f"sudo umount {mounted} && " if mounted else ""
     return (
         "if nothing on it is needed, remove it from /etc/fstab, and erase it with "

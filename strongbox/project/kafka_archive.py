@@ -50,28 +50,28 @@ class ArchiveSource:
         :param sha512: a digest or its file; by default the file beside a path, or the known one.
         :param version: the release to get from Apache's servers.
         """
-        urls = [f"{it}/{version}/kafka_2.13-{version}.tgz" for it in _APACHE]
-        places = [source] if source is not None else urls
+        urls = [f"{mirror}/{version}/kafka_2.13-{version}.tgz" for mirror in _APACHE]
+        locations = [source] if source is not None else urls
         try:
-            if is_url := archive_spec.is_url(places[0]):
-                archive_spec.validate_archive_source(places[0])
+            if is_url := archive_spec.is_url(locations[0]):
+                archive_spec.validate_archive_source(locations[0])
             else:
-                places = [str(Path(places[0]).expanduser().absolute())]
-            name = places[0].rpartition("/")[2]
+                locations = [str(Path(locations[0]).expanduser().absolute())]
+            name = locations[0].rpartition("/")[2]
             if not re.fullmatch(r"\w[\w.+-]*", name, re.ASCII):
                 raise ArchiveError(f"its file needs a plain name, such as {_NAME}")
-            if sha512 is None and (is_url or not Path(f"{places[0]}.sha512").exists()):
+            if sha512 is None and (is_url or not Path(f"{locations[0]}.sha512").exists()):
                 sha512 = _KNOWN_SHA512.get(name)
-                if sha512 is None and (is_url or Path(places[0]).exists()):
+                if sha512 is None and (is_url or Path(locations[0]).exists()):
                     raise ArchiveError(f"the digest of {name} is not known: give it with --sha512")
-            return cls(name, places, archive_spec.resolve_archive(places[0], sha512).sha512)
+            return cls(name, locations, archive_spec.resolve_archive(locations[0], sha512).sha512)
         except ValueError as error:
             raise OperatorError(f"Kafka's archive: {error}") from None
 
     def require_available(self) -> None:
         """Fail now if a file is damaged, or a download could not begin. Nothing is downloaded."""
         is_url = archive_spec.is_url(self.places[0])
-        self._try_places(lambda source: self.sha512 if is_url else _copy(source, lambda _: None))
+        self._try_locations(lambda source: self.sha512 if is_url else _copy(source, lambda _: None))
 
     def fetch_into(self, folder: Path) -> None:
         """Write the archive and its .sha512 file into `folder`."""
@@ -81,25 +81,25 @@ class ArchiveSource:
                 return _copy(source, file.write)
 
         folder.mkdir(exist_ok=True)
-        self._try_places(save)
+        self._try_locations(save)
         (folder / f"{self.name}.sha512").write_text(f"{self.sha512}  {self.name}\n")
 
-    def _try_places(self, read: Callable[[BinaryIO], str]) -> None:
+    def _try_locations(self, read: Callable[[BinaryIO], str]) -> None:
         """Open one place after another, until `read` returns the expected digest."""
         failures, trust = [], ""
-        for place in self.places:
+        for location in self.places:
             try:
-                with _open(place) as source:
+                with _open(location) as source:
                     digest = read(source)
             except (OSError, HTTPException, ValueError) as error:
                 reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or error
-                failures.append(f"{place}: {escape_unprintable(str(reason))}")
+                failures.append(f"{location}: {escape_unprintable(str(reason))}")
                 if isinstance(reason, ssl.SSLCertVerificationError):
                     trust = f"{_advise_root_certificates(sys.platform)}; or "
                 continue
             if digest == self.sha512:
                 return
-            failures.append(f"{place} has SHA-512 {digest[:16]}…, expected {self.sha512[:16]}…")
+            failures.append(f"{location} has SHA-512 {digest[:16]}…, expected {self.sha512[:16]}…")
         raise OperatorError(
             f"{'; '.join(failures)}: {trust}get the archive and its .sha512 file another way, and "
             "name it with --archive"
@@ -116,8 +116,8 @@ def _advise_root_certificates(platform: str) -> str:
     return f"{install}; for a company's proxy or mirror, set SSL_CERT_FILE to its CA certificate"
 
 
-def _open(place: str) -> BinaryIO:
-    return urlopen(place, timeout=_TIMEOUT_S) if "://" in place else Path(place).open("rb")
+def _open(location: str) -> BinaryIO:
+    return urlopen(location, timeout=_TIMEOUT_S) if "://" in location else Path(location).open("rb")
 
 
 def _copy(source: BinaryIO, write: Callable[[bytes], object]) -> str:

@@ -31,17 +31,19 @@ def write_pipeline(folder: Path, service: str) -> Iterator[str]:
 def describe_pipeline_problems(folder: Path) -> Iterator[str]:
     """Yield a line for each reason why the folder's pipeline, if any, needs attention."""
     paths = (folder / name for name in ("ci/run", *PIPELINES.values()))
-    texts = {str(it.relative_to(folder)): it.read_bytes() for it in paths if it.is_file()}
-    ours = {name: text for name, text in texts.items() if b"strongbox help ci" in text}
-    if outdated := [name for name, text in ours.items() if _VERSION not in text]:
-        services = "|".join([it for it, name in PIPELINES.items() if name in ours] or PIPELINES)
+    texts = {str(path.relative_to(folder)): path.read_bytes() for path in paths if path.is_file()}
+    generated = {name: text for name, text in texts.items() if b"strongbox help ci" in text}
+    if outdated := [name for name, text in generated.items() if _VERSION not in text]:
+        services = "|".join(
+            [service for service, name in PIPELINES.items() if name in generated] or PIPELINES
+        )
         yield (
             "the pipeline is of an earlier release, which can bypass approvals and let "
             f"certificates expire unnoticed: delete {' and '.join(outdated)}, run `strongbox new . "
             f'--ci {services}`, and follow "Update a pipeline" in `strongbox help ci`'
         )
     root = git.find_work_tree(folder)
-    if ours.keys() - {"ci/run"} and root and root != folder.resolve():
+    if generated.keys() - {"ci/run"} and root and root != folder.resolve():
         yield (
             f"CI services look for a pipeline only in the repository's root, {root}: give "
             f"{folder.name} a repository of its own"

@@ -108,9 +108,11 @@ class SshTarget:
         with TemporaryDirectory() as folder:
             (file := Path(folder, "known_hosts")).touch()
             options = (
-                "StrictHostKeyChecking=accept-new", f'UserKnownHostsFile="{file}"',
-                "GlobalKnownHostsFile=none", "PreferredAuthentications=none",
-            )  # fmt: skip
+                "StrictHostKeyChecking=accept-new",
+                f'UserKnownHostsFile="{file}"',
+                "GlobalKnownHostsFile=none",
+                "PreferredAuthentications=none",
+            )
             output = self._run_ssh(options, "")
             lines = file.read_text().splitlines()
         if not lines:
@@ -170,10 +172,14 @@ class SshTarget:
                 # may need the terminal.
                 return run_until_exit(
                     ["ssh", "-F", file, *words, *self._list_destination_words(), "sh"],
-                    executable=shutil.which("ssh"), env=make_proxy_environment(file),
-                    stdin=stdin.encode(), stderr=subprocess.STDOUT, timeout=_LIMIT_S,
-                    max_bytes=_MAX_BYTES, start_new_session=is_hangup_ignored(),
-                ).stdout.decode(errors="replace")  # fmt: skip
+                    executable=shutil.which("ssh"),
+                    env=make_proxy_environment(file),
+                    stdin=stdin.encode(),
+                    stderr=subprocess.STDOUT,
+                    timeout=_LIMIT_S,
+                    max_bytes=_MAX_BYTES,
+                    start_new_session=is_hangup_ignored(),
+                ).stdout.decode(errors="replace")
         except OutputLimitError:
             return "it prints more than 1 MiB"
         except subprocess.TimeoutExpired:
