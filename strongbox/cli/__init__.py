@@ -100,8 +100,8 @@ class _Package(ModuleType):
 sys.modules[__name__].__class__ = _Package
 
 
-def _print_version(context: click.Context, _: click.Parameter, asked: bool) -> None:
-    if asked and not context.resilient_parsing:
+def _print_version(context: click.Context, _: click.Parameter, is_requested: bool) -> None:
+    if is_requested and not context.resilient_parsing:
         from strongbox import version
 
         click.echo(f"strongbox, version {version.get_running_version()}")

@@ -30,10 +30,14 @@ class ClusterFolder:
     def of(cls, inventory: str) -> ClusterFolder:
         """Find the folder by the config.py beside the inventory or one level above it."""
         path = Path(os.path.abspath(inventory))  # noqa: PTH100  # a link belongs to where it is
-        here = Path.cwd()
-        folders = (it for it in path.parents[:2] if it == here or (it / "config.py").is_file())
-        folder = next(folders, here)
-        if folder.samefile(here):
+        current = Path.cwd()
+        folders = (
+            parent
+            for parent in path.parents[:2]
+            if parent == current or (parent / "config.py").is_file()
+        )
+        folder = next(folders, current)
+        if folder.samefile(current):
             return cls(inventory)
         # pyinfra caches files by path, and both folders may use the same relative one.
         return cls(str(path), folder)
@@ -61,8 +65,8 @@ class ClusterFolder:
                 with chdir(self.other or "."):
                     yield
             except OperatorError as error:
-                place = f"in {self.other}: " if self.other else ""
-                lines = (f"{place}{line}" for line in str(error).splitlines())
+                prefix = f"in {self.other}: " if self.other else ""
+                lines = (f"{prefix}{line}" for line in str(error).splitlines())
                 raise CliError("\n".join(lines)) from None
 
     def load(self) -> Cluster:

@@ -85,7 +85,11 @@ def list_command_help(main: click.Command) -> list[HelpEntry]:
 
 def _make_help_entry(context: click.Context) -> HelpEntry:
     command = context.command
-    options = (it.get_help_record(context) for it in command.params if isinstance(it, click.Option))
+    options = (
+        parameter.get_help_record(context)
+        for parameter in command.params
+        if isinstance(parameter, click.Option)
+    )
     return HelpEntry(
         context.command_path,
         inspect.cleandoc(command.help or ""),
@@ -128,7 +132,7 @@ def _render_chapter(entries: list[HelpEntry], kind: str) -> str:
         rows.append(f"| [`{entry.name}`](#{anchor}) | {escape_table_cell(entry.summary)} |")
     return (
         "\n\n".join(
-            ["\n".join(rows), *(part for it in entries for part in _render_entry_section(it))]
+            ["\n".join(rows), *(part for entry in entries for part in _render_entry_section(entry))]
         )
         + "\n"
     )

@@ -45,11 +45,19 @@ class _DriftCommand(InventoryFirstCommand):
 @click.command(cls=_DriftCommand)
 @inventory_argument
 @click.argument("deploy", required=False)
-@click.option("--skip-hosts", multiple=True, metavar="HOST,...",
-              help="Hosts that are down. Without drift on the others, exit with 1.")  # fmt: skip
+@click.option(
+    "--skip-hosts",
+    multiple=True,
+    metavar="HOST,...",
+    help="Hosts that are down. Without drift on the others, exit with 1.",
+)
 @json_option
-@click.option("-q", "--quiet", is_flag=True,
-              help="Print nothing if there is no drift and no undeclared setting.")  # fmt: skip
+@click.option(
+    "-q",
+    "--quiet",
+    is_flag=True,
+    help="Print nothing if there is no drift and no undeclared setting.",
+)
 def drift(
     inventory: str, deploy: str | None, skip_hosts: Sequence[str], as_json: bool, quiet: bool
 ) -> None:
@@ -86,8 +94,8 @@ def drift(
     if not drifts:
         click.echo(messages, err=True, nl=False)
         if not quiet:
-            but = ", but see the dynamic settings above" if warnings else ""
-            click.echo(f"in sync: every host is as declared{but}")
+            caveat = ", but see the dynamic settings above" if warnings else ""
+            click.echo(f"in sync: every host is as declared{caveat}")
         sys.exit(EXIT_OK)
     click.echo(dry_run_output, nl=False)
     for change in drifts:
@@ -99,8 +107,9 @@ def drift(
 
 @click.command(cls=InventoryFirstCommand)
 @inventory_argument
-@click.option("--confirm", default="",
-              help="Name of the cluster, to confirm that its brokers may crash.")  # fmt: skip
+@click.option(
+    "--confirm", default="", help="Name of the cluster, to confirm that its brokers may crash."
+)
 def prove(inventory: str, confirm: str) -> None:
     """Crash brokers to test that no data leaks (staging only).
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -86,9 +86,13 @@ class _Passage:
 
 @click.command("help")
 @click.argument("words", nargs=-1, metavar="[PAGE | WORD...]")
-@click.option("-s", "--search", "searches", is_flag=True,
-              help="Search, even if a page has that name; exit with 0 if something "
-              "is found.")  # fmt: skip
+@click.option(
+    "-s",
+    "--search",
+    "searches",
+    is_flag=True,
+    help="Search, even if a page has that name; exit with 0 if something is found.",
+)
 def show_manual(words: Sequence[str], searches: bool) -> None:
     """Show or search the manual.
 
@@ -139,7 +143,9 @@ def _resolve_page_name(words: Sequence[str], names: Sequence[str]) -> str:
     name = re.sub(r"[ _]", "-", "-".join(words).lower())
     name = name.removeprefix("docs/").removesuffix(".md").removesuffix("/")
     others = (page for page, text in PAGE_ALIASES.items() if name in text.split())
-    return next((it for it in (name, f"examples/{name}", *others) if it in names), name)
+    return next(
+        (candidate for candidate in (name, f"examples/{name}", *others) if candidate in names), name
+    )
 
 
 def _read_text(path: Path) -> str:
@@ -198,6 +204,17 @@ def _list_keywords(heading: _Passage, title: str, index: str) -> str:
     return " ".join(words)
 
 
+@dataclass(frozen=True)
+class _Match:
+    section: Sequence[_Passage]
+    score: float
+    has_all_words: bool
+
+    @property
+    def page(self) -> str:
+        return self.section[0].page
+
+
 def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
     """Return the sections that best match `words`, as text grouped by page.
 
@@ -214,34 +231,57 @@ def _search_pages(pages: Mapping[str, Path], words: Sequence[str]) -> str:
         for name, path in pages.items()
         for section in _split_into_sections(name, _read_text(path))
     ]
-    passages = [item for section in sections for item in section]
-    literal = {*manual_search.filter_by_words(passages, words, lambda item: item.text)}
-    scores = manual_search.score_sections(
-        [
-            (
-                _list_keywords(heading, titles[heading.page], index),
-                heading.text,
-                " ".join(item.text for item in text),
-            )
-            for heading, *text in sections
-        ],
-        " ".join(words),
-    )
+    passages = [passage for section in sections for passage in section]
+    literal = {*manual_search.filter_by_words(passages, words, lambda passage: passage.text)}
+    texts = [_list_searched_texts(section, titles, index) for section in sections]
+    scores = manual_search.score_sections(texts, " ".join(words))
+    matches = _rank_sections(sections, scores, literal)
+    return _format_matches(matches, titles, words, literal)
+
+
+def _list_searched_texts(
+    section: Sequence[_Passage], titles: Mapping[str, str], index: str
+) -> tuple[str, str, str]:
+    """Return a section's keywords, heading and body."""
+    heading, *body = section
+    keywords = _list_keywords(heading, titles[heading.page], index)
+    return keywords, heading.text, " ".join(passage.text for passage in body)
+
+
+def _rank_sections(
+    sections: Sequence[Sequence[_Passage]],
+    scores: Iterable[tuple[float, float]],
+    literal: Set[_Passage],
+) -> list[_Match]:
+    """Return the sections that match, the best first.
+
+    :param scores: for each section, the share of the words that it has, and its relevance.
+    :param literal: the passages that have all words as they were typed.
+    """
     matches = []
     for section, (share, relevance) in zip(sections, scores, strict=True):
         weight = _GENERAL_PAGE_WEIGHT if section[0].page in _GENERAL_PAGES else 1
         if not literal.isdisjoint(section):
-            matches.append((weight * relevance * 1.25, True, section))
+            matches.append(_Match(section, weight * relevance * 1.25, has_all_words=True))
         elif relevance:
-            matches.append((weight * relevance, share == 1, section))
-    matches.sort(key=lambda match: -match[0])
+            matches.append(_Match(section, weight * relevance, has_all_words=share == 1))
+    return sorted(matches, key=lambda match: -match.score)
+
+
+def _format_matches(
+    matches: Sequence[_Match],
+    titles: Mapping[str, str],
+    words: Sequence[str],
+    literal: Set[_Passage],
+) -> str:
+    """Quote the best sections, and name the other pages that have a section with all words."""
     quoted: dict[str, list[str]] = {}
-    for _, _, section in matches[:_SECTIONS]:
-        quoted.setdefault(section[0].page, []).extend(_quote_section(section, words, literal))
+    for match in matches[:_SECTIONS]:
+        quoted.setdefault(match.page, []).extend(_quote_section(match.section, words, literal))
     lines = []
     for page, quotes in quoted.items():
         lines += [f"{page}: {titles[page]}", *(f"    {quote}" for quote in quotes)]
-    complete = dict.fromkeys(section[0].page for _, has_all, section in matches if has_all)
+    complete = dict.fromkeys(match.page for match in matches if match.has_all_words)
     if others := [page for page in complete if page not in quoted]:
         lines.append(f"also in: {', '.join(others)}")
     return "\n".join(lines)
@@ -251,13 +291,17 @@ def _quote_section(
     section: Sequence[_Passage], words: Sequence[str], literal: Set[_Passage]
 ) -> Iterator[str]:
     """Yield a section's heading, and an excerpt of the passage with the most of `words`."""
-    wanted = {*manual_search.list_stems(" ".join(words))}
+    stems = {*manual_search.list_stems(" ".join(words))}
 
     def find_words(item: _Passage) -> list[str]:
-        return [it for it in item.text.split() if wanted.intersection(manual_search.list_stems(it))]
+        return [
+            token
+            for token in item.text.split()
+            if stems.intersection(manual_search.list_stems(token))
+        ]
 
     def rate(item: _Passage) -> tuple[bool, int]:
-        return item in literal, len(wanted.intersection(manual_search.list_stems(item.text)))
+        return item in literal, len(stems.intersection(manual_search.list_stems(item.text)))
 
     heading, *text = section
     yield heading.text

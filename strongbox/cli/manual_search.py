@@ -45,7 +45,7 @@ def filter_by_words(items: Sequence[T], words: Sequence[str], text: Callable[[T]
     If nothing matches, abbreviations may match inside longer words too.
     """
     patterns = [*map(compile_search_pattern, words)]
-    return [item for item in items if all(it.search(text(item)) for it in patterns)] or [
+    return [item for item in items if all(pattern.search(text(item)) for pattern in patterns)] or [
         item for item in items if all(word.lower() in text(item).lower() for word in words)
     ]
 
@@ -103,11 +103,11 @@ def _join_stems(text: str) -> str:
 
 def _list_synonyms(word: str, query: str) -> set[str]:
     """Return the synonyms of `word`, and of each phrase of `query` that contains it."""
-    stems, asked = _join_stems(word), _join_stems(query)
+    stems, query_stems = _join_stems(word), _join_stems(query)
     synonyms: set[str] = set()
     for line in SYNONYMS.strip().splitlines():
         group = line.split(", ")
-        if any(stems in phrase and phrase in asked for phrase in map(_join_stems, group)):
+        if any(stems in phrase and phrase in query_stems for phrase in map(_join_stems, group)):
             synonyms.update(group)
     return synonyms
 
@@ -129,7 +129,9 @@ def score_sections(
             err=True,
         )
         return [(0, 0)] * len(sections)
-    words = sorted({it for it in _WORD.findall(query.lower()) if not _FILLER_WORDS.fullmatch(it)})
+    words = sorted(
+        {word for word in _WORD.findall(query.lower()) if not _FILLER_WORDS.fullmatch(word)}
+    )
     found: list[list[float]] = [[] for _ in sections]
     with closing(database):
         for number, table in enumerate(_FIELD_WEIGHTS):

@@ -62,11 +62,17 @@ def messages() -> None:
 @messages.command()
 @inventory_option
 @click.argument("name")
-@click.option("--out", show_default="where it was issued", type=click.Path(path_type=Path),
-              help="Directory that contains the bundle NAME.")  # fmt: skip
-@click.option("--location", default="",
-              help="Path of the bundle on the client's machine, if the bundle is "
-              "not here.")  # fmt: skip
+@click.option(
+    "--out",
+    show_default="where it was issued",
+    type=click.Path(path_type=Path),
+    help="Directory that contains the bundle NAME.",
+)
+@click.option(
+    "--location",
+    default="",
+    help="Path of the bundle on the client's machine, if the bundle is not here.",
+)
 def settings(inventory: str, name: str, out: Path | None, location: str) -> None:
     """Print messages.properties for the application NAME.
 
@@ -88,9 +94,9 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
         )
     # The entry for the CLIENT listener comes first.
     issued = (
-        it
-        for it in issued_client_certs.load_issued_cert_records(cluster.ca_folder)
-        if it.principal == name
+        record
+        for record in issued_client_certs.load_issued_cert_records(cluster.ca_folder)
+        if record.principal == name
     )
     identity = next(issued, None)
     saved_options = identity.told if identity and not out else RecordedBundleOptions()
@@ -133,9 +139,13 @@ def warn_of_unsigned_roots_and_keys(found: TrustAnchor) -> None:
 
 @messages.command()
 @inventory_option
-@click.option("--role", default="arn:aws:iam::ACCOUNT:role/{name}", show_default=True,
-              help="IAM role of each application. {name} is replaced by the application's name, "
-              "and ACCOUNT by the account of the key.")  # fmt: skip
+@click.option(
+    "--role",
+    default="arn:aws:iam::ACCOUNT:role/{name}",
+    show_default=True,
+    help="IAM role of each application. {name} is replaced by the application's name, "
+    "and ACCOUNT by the account of the key.",
+)
 def policy(inventory: str, role: str) -> None:
     """Print the KMS or Vault permissions for writers and readers.
 
@@ -163,9 +173,9 @@ def policy(inventory: str, role: str) -> None:
         members = ",\n".join(f'"{arn}": {text}' for arn, text in texts.items())
         click.echo(f"{{{members}}}" if len(texts) > 1 else next(iter(texts.values())))
     namespace = declared_topics.vault_namespace.strip("/")
-    where = f", in the namespace {namespace}" if namespace else ""
+    in_namespace = f", in the namespace {namespace}" if namespace else ""
     for name, text in policies.items():
-        click.echo(f"# Vault policy for {name}{where}\n{text}", nl=False)
+        click.echo(f"# Vault policy for {name}{in_namespace}\n{text}", nl=False)
 
 
 _client_option = click.option(
@@ -207,11 +217,18 @@ def keys(inventory: str, topics: Sequence[str], client: Path, as_json: bool = Fa
 @click.argument("key")
 @click.argument("version", type=click.IntRange(min=1), default=None, required=False)
 @_client_option
-@click.option("--token-file", default="~/.vault-token", show_default=True,
-              help="File with the Vault token, as `vault login` writes it.")  # fmt: skip
-@click.option("--erase", default="", metavar="KEY",
-              help="Repeat KEY to disable it even though records still need it. They become "
-              "unreadable.")  # fmt: skip
+@click.option(
+    "--token-file",
+    default="~/.vault-token",
+    show_default=True,
+    help="File with the Vault token, as `vault login` writes it.",
+)
+@click.option(
+    "--erase",
+    default="",
+    metavar="KEY",
+    help="Repeat KEY to disable it even though records still need it. They become unreadable.",
+)
 @click.option("--dry", is_flag=True, help="Only show what would be done.")
 def disable(
     inventory: str,
@@ -266,7 +283,7 @@ def disable(
 
 
 def _run_topic_scanner(
-    module: str, inventory: str, client: Path, settings: MessagesSettings, **asked: object
+    module: str, inventory: str, client: Path, settings: MessagesSettings, **arguments: object
 ) -> NoReturn:
     """Run the topic-scanning `module` in a subprocess with the message settings, and exit with its
     code.
@@ -275,7 +292,7 @@ def _run_topic_scanner(
     declared = settings.model_dump_json(exclude_defaults=True)
     issue = rewrite_commands("strongbox clients issue -i INVENTORY --operator admin")
     files = {client: f"create it with `{issue}`"}
-    run_module_and_exit(module, files, declared=declared, client=str(client), **asked)
+    run_module_and_exit(module, files, declared=declared, client=str(client), **arguments)
 
 
 def run_module_and_exit(module: str, files: Mapping[Path, str], **asked: object) -> NoReturn:

@@ -134,9 +134,14 @@ def _can_describe_all_topics(admin: AdminClient) -> bool:
     if AclOperation.DESCRIBE not in (cluster.result().authorized_operations or ()):
         return False  # it could not list the DENY ACLs
     denials = AclBindingFilter(
-        ResourceType.TOPIC, None, ResourcePatternType.ANY, None, None,  # type: ignore[arg-type]
-        AclOperation.ANY, AclPermissionType.DENY,
-    )  # fmt: skip
+        ResourceType.TOPIC,
+        None,  # type: ignore[arg-type]
+        ResourcePatternType.ANY,
+        None,  # type: ignore[arg-type]
+        None,  # type: ignore[arg-type]
+        AclOperation.ANY,
+        AclPermissionType.DENY,
+    )
     denied = admin.describe_acls(denials, request_timeout=TIMEOUT).result()
     names = {str(uuid4()), *(rule.name for rule in denied)} - {"*"}
     futures = admin.describe_topics(TopicCollection([*names]), request_timeout=TIMEOUT)

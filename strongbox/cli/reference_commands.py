@@ -95,7 +95,7 @@ def commands(markdown: bool, as_json: bool, words: Sequence[str]) -> None:
     matches = manual_search.filter_by_words(entries, words, lambda entry: entry.search_text)
     if not matches:
         raise _no_match_error("command", words)
-    _print_rows(("command", "purpose"), [(it.name, it.summary) for it in matches], as_json)
+    _print_rows(("command", "purpose"), [(entry.name, entry.summary) for entry in matches], as_json)
 
 
 def _print_rows(heads: Sequence[str], rows: Sequence[Sequence[str]], as_json: bool) -> None:

@@ -49,7 +49,9 @@ class SettingRow:
     @property
     def former_and_current_names(self) -> list[tuple[str, str]]:
         """Pairs of former and current name, for this setting and for its values."""
-        values = ((f"{self.key}: {it.former}", f"{self.key}: {it.to}") for it in self.values)
+        values = (
+            (f"{self.key}: {value.former}", f"{self.key}: {value.to}") for value in self.values
+        )
         return [*((name, self.key) for name in self.former), *values]
 
     @property
@@ -130,13 +132,13 @@ def _make_setting_row(keys: Sequence[str], field: FieldInfo) -> SettingRow:
     inner, path = _unwrap_annotation(field.annotation), keys[0]
     if get_origin(inner) is dict:
         inner, path = _unwrap_annotation(get_args(inner)[1]), f"{path}.NAME"
-    nested = [
-        _make_setting_row(
-            [f"{path}.{item.title or name}" for name in current_and_former_keys(attribute, item)],
-            item,
-        )
-        for attribute, item in (inner.model_fields.items() if _is_settings_class(inner) else ())
-    ]
+    nested = []
+    if _is_settings_class(inner):
+        for attribute, item in inner.model_fields.items():
+            names = current_and_former_keys(attribute, item)
+            nested.append(
+                _make_setting_row([f"{path}.{item.title or name}" for name in names], item)
+            )
     meaning = " ".join((field.description or "").split())
     kind, default = _describe_type(field.annotation, renamed), _describe_default(field, renamed)
     return SettingRow(keys[0], kind, default, meaning, keys[1:], renamed, nested)
@@ -146,7 +148,9 @@ def list_role_settings(role: type[RoleSettings]) -> Iterator[SettingRow]:
     for name, field in role.model_fields.items():
         key = role.full_key(name)
         others = (other for other in ROLES if other is not role)
-        if not key.startswith(role.prefix) and any(key in it.field_names_by_key() for it in others):
+        if not key.startswith(role.prefix) and any(
+            key in other.field_names_by_key() for other in others
+        ):
             continue
         yield _make_setting_row([*map(role.full_key, current_and_former_keys(name, field))], field)
 
