@@ -147,6 +147,29 @@ def test_renewal_is_suspended_unless_the_listed_certificate_stays_valid(recorded
     ended(revoke("orders", "--serial", "a1"), 0, "delivery of orders is suspended")
 
 
+def test_newest_certificate_from_the_future_is_refused(recorded, revoke):
+    folder, issuer = (
+        recorded.authorities.folder,
+        recorded.authorities.generations[CaName.CLIENTS][0],
+    )
+    spec = client(CLUSTER, "orders")
+    postdated = recorded.keyring.issue_certificate(spec, issuer, 30 * DAY, NOW + 3 * DAY)
+    record = replace(_get_record(recorded), certificate=postdated.certificate)
+    issued_client_certs.save_issued_cert_record(folder, record)
+    ended(revoke("orders", "--superseded"), 1, "dated in the future: correct this machine's clock")
+    assert not revoked_certificates.load_revoked_certificates(folder)
+
+
+def test_unwritable_trust_anchor_does_not_delay_a_revocation(recorded, revoke):
+    folder = recorded.authorities.folder
+    anchor = TrustedRecords.locate(folder, None).anchor
+    shutil.rmtree(anchor / "revoked-clients", ignore_errors=True)
+    anchor.mkdir(parents=True, exist_ok=True)
+    (anchor / "revoked-clients").touch()
+    ended(revoke("orders", "--serial", "a1"), 1, "the trust anchor lacks the revocation")
+    assert _ENTRY in (folder / revoked_certificates.FILE).read_text()
+
+
 def test_ca_rotation_does_not_wait_for_a_revoked_certificate(recorded, monkeypatch):
     monkeypatch.setattr(operations, "fetch_keystores_uncached", recorded.look)
     recorded.succeed(RotationStage.OFFERED)
