@@ -220,18 +220,18 @@ def _next_phase_after_drain(of: AdoptionStatus, now: Phase, may_close: bool) -> 
     if now < Phase.ALONE:
         return Phase.ALONE
     if of.refused:
-        return "\n    ".join([
+        problem = (
             "the next run enforces ACLs, and these are missing: declare them in access_acls, and "
-            "run deploys/access.py",
-            *of.refused,
-        ])  # fmt: skip
+            "run deploys/access.py"
+        )
+        return "\n    ".join([problem, *of.refused])
     if of.strange:
-        return "\n    ".join([
+        problem = (
             "these ACLs and SCRAM users are not declared, and anyone could have created them: "
             'declare them, or remove them (set access_complete = ["acls"] and kafka_users_complete '
-            "= True, and run deploys/access.py and deploys/site.py)",
-            *of.strange,
-        ])  # fmt: skip
+            "= True, and run deploys/access.py and deploys/site.py)"
+        )
+        return "\n    ".join([problem, *of.strange])
     return Phase.CLOSED if may_close else _format_confirmation_request("closes the plaintext ports")
 
 

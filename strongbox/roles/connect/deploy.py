@@ -15,9 +15,9 @@ restart_all, reload_certificates = CONNECT.restart_all, CONNECT.reload_certifica
 
 def roll_workers(workers: Workers, stores_due: OfHost) -> None:
     """Start stopped Connect workers, then restart outdated ones. Call on every host."""
-    for name, seen in CONNECT.observe_all(workers).items():
+    for name, observed in CONNECT.observe_all(workers).items():
         node = workers[name]
-        if node.skipped and is_host_in_limit(name) and CONNECT.needs_restart(seen, node):
+        if node.skipped and is_host_in_limit(name) and CONNECT.needs_restart(observed, node):
             raise OperationError(
                 f"{name}: this run would restart it, but a worker restarts only while all others "
                 f"are healthy, and {', '.join(node.skipped)} is skipped: postpone the change that "

@@ -47,5 +47,5 @@ CONNECT: ServiceLifecycle[ConnectHost, ObservedWorker] = ServiceLifecycle(
     ready=make_readiness_check,
     refuses=_find_restart_refusal,
     leader=lambda _: None,  # which worker leads is of no consequence for a restart
-    has_declared_port=lambda seen, node: seen.port in (None, node.worker.port),
+    has_declared_port=lambda observed, node: observed.port in (None, node.worker.port),
 )

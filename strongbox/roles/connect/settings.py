@@ -190,6 +190,6 @@ def problems(hosts: Mapping[str, ConnectSettings]) -> list[str]:
     """Return one message per setting that must be equal on all workers, but differs."""
     shared = ["port", "operators", "viewers", "rebalance_delay_s", "config"]
     return [
-        f"connect_{field} differs between {who}: set it once for the group connect"
-        for field, who in find_differing_settings(hosts, shared).items()
+        f"connect_{field} differs between {host_names}: set it once for the group connect"
+        for field, host_names in find_differing_settings(hosts, shared).items()
     ]

@@ -164,8 +164,8 @@ def make_leader_restart_step(controllers: Controllers) -> Callable[[], Commands]
 
     Return None on all other hosts.
     """
-    seen = CONTROLLER.observe_all(controllers)
-    if host.name != find_active_controller(controllers) or seen[host.name].port is None:
+    observed = CONTROLLER.observe_all(controllers)
+    if host.name != find_active_controller(controllers) or observed[host.name].port is None:
         return None
     return partial(CONTROLLER.start_and_wait, controllers[host.name], "restart")
 
@@ -216,7 +216,7 @@ def start_stopped(
 
 
 def _find_restarts_needing_skipped(
-    seen: Mapping[str, ObservedController], controllers: Controllers
+    observed: Mapping[str, ObservedController], controllers: Controllers
 ) -> list[str]:
     """Return a message if a controller must restart, and no majority would be left without it and
     the skipped ones.
@@ -229,30 +229,30 @@ def _find_restarts_needing_skipped(
         f"{name}: this run would restart it, but without it and the skipped {', '.join(skipped)} "
         "the controllers have no majority: postpone the change that needs the restart, or bring "
         "the skipped host back"
-        for name in filter(is_host_in_limit, sorted(seen))
-        if CONTROLLER.needs_restart(seen[name], controllers[name])
+        for name in filter(is_host_in_limit, sorted(observed))
+        if CONTROLLER.needs_restart(observed[name], controllers[name])
     ]
 
 
 def _find_unsafe_changes(
-    seen: Mapping[str, ObservedController], controllers: Controllers
+    observed_by_host: Mapping[str, ObservedController], controllers: Controllers
 ) -> list[str]:
     """Return a message for each unsafe change to existing controllers: a new ID, listener name or
     port, or a voter that is no longer declared.
     """
     problems = []
     node = next(iter(controllers.values()))
-    quorum = None if node.quorum.with_others else first_quorum_status(seen.values())
-    if quorum and (
-        remedy := restart_safety.advise_on_undeclared_voters(
+    quorum = None if node.quorum.with_others else first_quorum_status(observed_by_host.values())
+    if quorum:
+        remedy = restart_safety.advise_on_undeclared_voters(
             quorum, node.declared, node.quorum.can_remove_controllers
         )
-    ):
-        problems.append(f"{restart_safety.QuorumRefusalReason.STRANGER.value}: {remedy}")
-    problems += _find_restarts_needing_skipped(seen, controllers)
+        if remedy:
+            problems.append(f"{restart_safety.QuorumRefusalReason.STRANGER.value}: {remedy}")
+    problems += _find_restarts_needing_skipped(observed_by_host, controllers)
     port_changes: dict[tuple[int, int], list[str]] = {}
-    for name in filter(is_host_in_limit, sorted(seen)):
-        observed, settings = seen[name], controllers[name].settings
+    for name in filter(is_host_in_limit, sorted(observed_by_host)):
+        observed, settings = observed_by_host[name], controllers[name].settings
         if observed.node_id not in (None, settings.id):
             problems.append(
                 f"{name}: controller_id is {settings.id}, but its data folder belongs to "
@@ -267,7 +267,7 @@ def _find_unsafe_changes(
             )
         if observed.port not in (None, settings.port):
             port_changes.setdefault((settings.port, observed.port), []).append(name)
-    if any(observed.running for observed in seen.values()):
+    if any(observed.running for observed in observed_by_host.values()):
         problems += [
             f"{', '.join(names)}: controller_port cannot change from {present} to {declared} while "
             "controllers are running, as they could not reach each other: set it back to "

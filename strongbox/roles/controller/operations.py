@@ -172,7 +172,9 @@ def is_running_enabled_or_has_data(seen: ObservedController) -> bool:
 def remove_controller_config(node: ControllerHost) -> Commands:
     """Delete the controller's configuration file, without stopping its process."""
     if (
-        CONTROLLER.observe_fresh_if_change_due(node, lambda seen: seen.port is not None).port
+        CONTROLLER.observe_fresh_if_change_due(
+            node, lambda observed: observed.port is not None
+        ).port
         is None
     ):
         host.noop("it has no configuration")
@@ -275,14 +277,14 @@ def set_min_isr(controllers: Controllers) -> Commands:
     node = controllers[host.name]
     desired = int(node.of_cluster[MIN_ISR])
 
-    def differs(seen: ObservedController) -> bool:
-        return bool(seen.quorum and seen.quorum.min_isr not in (None, desired))
+    def differs(observed: ObservedController) -> bool:
+        return bool(observed.quorum and observed.quorum.min_isr not in (None, desired))
 
-    seen = CONTROLLER.observe_fresh_if_change_due(node, differs)
-    if not differs(seen):
+    observed = CONTROLLER.observe_fresh_if_change_due(node, differs)
+    if not differs(observed):
         host.noop(f"{MIN_ISR} is as declared")
         return
-    is_raised = bool(seen.quorum and (seen.quorum.min_isr or 0) < desired)
+    is_raised = bool(observed.quorum and (observed.quorum.min_isr or 0) < desired)
     if is_raised and node.skipped.keys() - node.declared:
         if should_print_changes():
             warning = f"{MIN_ISR} is not raised to {desired} while a broker is skipped"
@@ -300,19 +302,21 @@ def report_controller_dynamic_settings(node: ControllerHost) -> Commands:
     """
 
     def describe() -> DynamicFindings:
-        seen = CONTROLLER.observe_host_state(host.name, {host.name: node})
-        if seen.dynamic_problem:
-            return DynamicFindings([], [describe_unread(host.name, seen.dynamic_problem)])
-        if not seen.dynamic:
+        observed = CONTROLLER.observe_host_state(host.name, {host.name: node})
+        if observed.dynamic_problem:
+            return DynamicFindings([], [describe_unread(host.name, observed.dynamic_problem)])
+        if not observed.dynamic:
             return DynamicFindings([], [])
-        (file,) = (it for it in render_controller_files(node) if it.path == node.properties)
+        (file,) = (
+            managed for managed in render_controller_files(node) if managed.path == node.properties
+        )
         assert isinstance(file, ManagedFile)
         declared = parse_java_properties(file.content.decode())
         lines = (
             describe_controller_setting(
                 name, value, node.settings.id, node.quorum.client.own, declared
             )
-            for name, value, _ in sorted(seen.dynamic, key=lambda item: item.name)
+            for name, value, _ in sorted(observed.dynamic, key=lambda item: item.name)
         )
         return DynamicFindings([], [*filter(None, lines)])
 
@@ -327,13 +331,15 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
     """
     node = controllers[host.name]
 
-    def find_departed(seen: ObservedController) -> list[int]:
+    def find_departed(observed: ObservedController) -> list[int]:
         return restart_safety.find_departed_controllers(
-            seen.quorum, node.declared, node.settings.old_controller_ids
+            observed.quorum, node.declared, node.settings.old_controller_ids
         )
 
-    seen = CONTROLLER.observe_fresh_if_change_due(node, lambda seen: bool(find_departed(seen)))
-    if departed := find_departed(seen):
+    observed = CONTROLLER.observe_fresh_if_change_due(
+        node, lambda observed: bool(find_departed(observed))
+    )
+    if departed := find_departed(observed):
         report_change(f"unregister controller {', '.join(map(str, departed))}")
         yield _change_quorum(
             host_call(unregister_departed, node.quorum.client, departed), *departed
@@ -341,9 +347,9 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
     # A skipped host may still have the older release.
     if (
         state.is_executing
-        and seen.quorum
+        and observed.quorum
         and not node.skipped
-        and (command := restart_safety.finalise_upgrade_command(seen.quorum))
+        and (command := restart_safety.finalise_upgrade_command(observed.quorum))
     ):
         add_next_step(
             "metadata.version is not finalised, so the cluster still works as with an older Kafka. "
@@ -364,5 +370,5 @@ CONTROLLER: ServiceLifecycle[ControllerHost, ObservedController] = ServiceLifecy
     refuses=_find_stop_refusal,
     leader=find_active_controller,
     prepare=_format_controller_storage,
-    has_declared_port=lambda seen, node: seen.port in (None, node.settings.port),
+    has_declared_port=lambda observed, node: observed.port in (None, node.settings.port),
 )

@@ -185,8 +185,8 @@ def finalise_upgrade_command(known: ObservedQuorum) -> str:
 
     It is empty if no supported line that they can read has a higher level.
     """
-    readable = (it for it in list_lines() if it.metadata_level <= known.newest)
-    line = max(readable, key=lambda it: it.metadata_level, default=None)
+    readable = (candidate for candidate in list_lines() if candidate.metadata_level <= known.newest)
+    line = max(readable, key=lambda candidate: candidate.metadata_level, default=None)
     if not line or not 0 < known.level < line.metadata_level:
         return ""
     return f"sudo kafka-cli features upgrade --release-version {line.name}"

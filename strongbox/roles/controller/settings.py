@@ -111,8 +111,8 @@ def problems(hosts: Mapping[str, ControllerSettings]) -> list[str]:
             + (". An existing quorum cannot shrink below three" if len(hosts) == 2 else "")
         )
     messages += [
-        f"controller_{field} differs between {who}: set it once for the group controllers"
-        for field, who in find_differing_settings(
+        f"controller_{field} differs between {host_names}: set it once for the group controllers"
+        for field, host_names in find_differing_settings(
             hosts, ["port", "listener", "key_exchange"]
         ).items()
     ]

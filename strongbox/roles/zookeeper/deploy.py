@@ -71,12 +71,14 @@ def _observe_ensemble(
     ensemble: Ensemble, closed: OfHost = lambda _: False
 ) -> tuple[Mapping[str, ObservedZookeeper], Mapping[str, restart_safety.ServerState]]:
     """Return each server's probe result and its state in the quorum, as of planning."""
-    seen = ZOOKEEPER.observe_all(ensemble, closed)
-    return seen, once_per_run("ensemble's states", lambda: derive_server_states(seen, ensemble))
+    observed = ZOOKEEPER.observe_all(ensemble, closed)
+    return observed, once_per_run(
+        "ensemble's states", lambda: derive_server_states(observed, ensemble)
+    )
 
 
 def _check_changes_are_safe(
-    seen: Mapping[str, ObservedZookeeper],
+    observed: Mapping[str, ObservedZookeeper],
     states: Mapping[str, restart_safety.ServerState],
     ensemble: Ensemble,
 ) -> None:
@@ -86,7 +88,7 @@ def _check_changes_are_safe(
     """
     declared = {name: node.settings for name, node in ensemble.items()}
     skipped = list_skipped_servers(ensemble)
-    problems = unsafe_changes.find_unsafe_ensemble_changes(seen, declared, states, skipped)
+    problems = unsafe_changes.find_unsafe_ensemble_changes(observed, declared, states, skipped)
     everyone = count_skipped_servers_as_down(states, ensemble)
     larger = restart_safety.find_undeclared_server_refusal(
         everyone, ", ".join(sorted(states)), "changed"
@@ -105,8 +107,8 @@ def _check_changes_are_safe(
     elif not problems and all(item.role in restart_safety.SERVING for item in states.values()):
         outdated = [
             name
-            for name in seen
-            if is_host_in_limit(name) and ZOOKEEPER.needs_restart(seen[name], ensemble[name])
+            for name in observed
+            if is_host_in_limit(name) and ZOOKEEPER.needs_restart(observed[name], ensemble[name])
         ]
         if any(restart_safety.find_quorum_risk_of_stopping(everyone, name) for name in outdated):
             problems = poll_until_no_problem(

@@ -28,10 +28,10 @@ def derive_server_states(
     }
 
 
-def _derive_server_state(seen: ObservedZookeeper, outdated: bool) -> restart_safety.ServerState:
-    if not seen.running:
+def _derive_server_state(observed: ObservedZookeeper, outdated: bool) -> restart_safety.ServerState:
+    if not observed.running:
         return restart_safety.DOWN
-    return replace(restart_safety.parse_server_state(seen.answer), as_declared=not outdated)
+    return replace(restart_safety.parse_server_state(observed.answer), as_declared=not outdated)
 
 
 def list_skipped_servers(ensemble: Ensemble) -> dict[int, str]:
@@ -78,10 +78,12 @@ ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle
     ready=readiness_check_command,
     refuses=lambda name, ensemble: "".join(find_zookeeper_stop_blockers([name], ensemble)),
     leader=_find_leader_host,
-    to_start=lambda seen, outdated: restart_safety.choose_start_action(
-        _derive_server_state(seen, outdated), seen.enabled
+    to_start=lambda observed, outdated: restart_safety.choose_start_action(
+        _derive_server_state(observed, outdated), observed.enabled
     ),
-    has_declared_port=lambda seen, node: seen.client_port in (None, node.settings.client_port),
+    has_declared_port=lambda observed, node: (
+        observed.client_port in (None, node.settings.client_port)
+    ),
     renews=False,
     without_data="the remaining servers",
 )

@@ -43,8 +43,8 @@ def restart_as_requested(ensemble: Ensemble, is_requested: bool) -> None:
     """
     if not _can_spare_a_server(ensemble):
         return
-    seen = ZOOKEEPER.observe_all(ensemble)
-    due = [name for name in ensemble if is_requested or _MARK in seen[name].started_with]
+    observed = ZOOKEEPER.observe_all(ensemble)
+    due = [name for name in ensemble if is_requested or _MARK in observed[name].started_with]
     if is_requested:  # again, as a server may have restarted while it still trusted the old CA
         request_restarts(ensemble)
     for turn in loop_with_barriers(range(len(due)), lambda _: "ZooKeeper is ready"):

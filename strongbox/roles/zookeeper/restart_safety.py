@@ -229,7 +229,9 @@ def _advise_on_standalone_server(states: Mapping[str, ServerState]) -> str:
 
 def _format_server_roles(states: Mapping[str, ServerState]) -> str:
     of_quorum = (ServerMode.LEADER, ServerMode.FOLLOWER)
-    behind = [name for name, it in states.items() if it.role in of_quorum and not it.synced]
+    behind = [
+        name for name, server in states.items() if server.role in of_quorum and not server.synced
+    ]
     return ", ".join(
         f"{name} is {state.role.value}{' but not synced' if name in behind else ''}"
         for name, state in sorted(states.items())
@@ -332,36 +334,59 @@ def select_zookeepers_to_start_last(
     stopped = sorted(name for name, state in states.items() if state.role is ServerMode.DOWN)
     if not stopped:
         return []
-    if alone := _advise_on_standalone_server(states):
-        return NodeRefusal(", ".join(stopped), EnsembleRefusalReason.RUNS_ALONE, alone, "started")
-    # A leader may have lost its majority, and not have noticed yet.
+    if advice := _advise_on_standalone_server(states):
+        return NodeRefusal(", ".join(stopped), EnsembleRefusalReason.RUNS_ALONE, advice, "started")
+    if _has_leader_with_majority(states, declared):
+        return []
+    with_data = {name for name in states if has_data.get(name)}
+    if not with_data and brokers_have_data:
+        return _make_empty_ensemble_refusal(stopped)
+    if refusal := _find_missing_data_refusal(states, with_data, declared):
+        return refusal
+    if not with_data:  # a new ensemble, whose servers all start together
+        return []
+    return [name for name in stopped if name not in with_data]
+
+
+def _has_leader_with_majority(states: Mapping[str, ServerState], declared: int) -> bool:
+    """Return whether there is a leader, and the servers that do not serve are no majority.
+
+    A leader may have lost its majority, and not have noticed yet.
+    """
     has_leader = any(state.role is ServerMode.LEADER for state in states.values())
     not_serving = sum(state.role not in SERVING for state in states.values())
-    if has_leader and not_serving < majority_size(declared):
-        return []
-    with_data = [name for name in states if has_data.get(name)]
-    empty = sorted(name for name in states if not has_data.get(name))
-    if not with_data and brokers_have_data:
-        return NodeRefusal(
-            ", ".join(stopped),
-            EnsembleRefusalReason.ENSEMBLE_EMPTY,
-            "a new ensemble would know none of their topics; restore ZooKeeper's data folders from "
-            "a backup or mount their volumes. To start from scratch, empty the brokers' data "
-            "folders too",
-            "started",
-        )
-    left_out = declared > len(states)
-    if empty and (with_data or left_out) and len(with_data) < majority_size(declared):
-        have = (
-            f"only {', '.join(sorted(with_data))} still has data"
-            if with_data
-            else "no server in this run has data"
-        )
-        return NodeRefusal(
-            ", ".join(empty),
-            EnsembleRefusalReason.DATA_MISSING,
-            f"{have}, so starting them all would create an empty ensemble; restore the data "
-            "folders from a backup or mount their volumes",
-            "started",
-        )
-    return [name for name in stopped if with_data and not has_data.get(name)]
+    return has_leader and not_serving < majority_size(declared)
+
+
+def _make_empty_ensemble_refusal(stopped: list[str]) -> NodeRefusal:
+    """Return the refusal to start a new ensemble for brokers that have partitions."""
+    return NodeRefusal(
+        ", ".join(stopped),
+        EnsembleRefusalReason.ENSEMBLE_EMPTY,
+        "a new ensemble would know none of their topics; restore ZooKeeper's data folders from "
+        "a backup or mount their volumes. To start from scratch, empty the brokers' data "
+        "folders too",
+        "started",
+    )
+
+
+def _find_missing_data_refusal(
+    states: Mapping[str, ServerState], with_data: Set[str], declared: int
+) -> NodeRefusal | None:
+    """Return a refusal if empty servers could outvote servers that have, or may have, data."""
+    empty = sorted(states.keys() - with_data)
+    if not empty or len(with_data) >= majority_size(declared):
+        return None
+    if with_data:
+        cause = f"only {', '.join(sorted(with_data))} still has data"
+    elif declared > len(states):  # the servers outside this run may have data
+        cause = "no server in this run has data"
+    else:
+        return None
+    return NodeRefusal(
+        ", ".join(empty),
+        EnsembleRefusalReason.DATA_MISSING,
+        f"{cause}, so starting them all would create an empty ensemble; restore the data "
+        "folders from a backup or mount their volumes",
+        "started",
+    )

@@ -129,8 +129,8 @@ def problems(
             f"failures than {len(hosts) - 1} would, so use an odd number"
         )
     messages += [
-        f"zookeeper_{field} differs between {who}: set it once for the group zookeepers"
-        for field, who in find_differing_settings(hosts, _ENSEMBLE_WIDE).items()
+        f"zookeeper_{field} differs between {host_names}: set it once for the group zookeepers"
+        for field, host_names in find_differing_settings(hosts, _ENSEMBLE_WIDE).items()
     ]
     messages += [
         f"{host}: common_addresses is empty: the other ZooKeeper servers verify a connection's "

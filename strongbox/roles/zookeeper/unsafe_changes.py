@@ -52,11 +52,11 @@ def find_unsafe_ensemble_changes(
 
 
 def _find_changed_ports(
-    seen: Mapping[str, ObservedZookeeper], declared: Mapping[str, ZookeeperSettings]
+    observed_by_host: Mapping[str, ObservedZookeeper], declared: Mapping[str, ZookeeperSettings]
 ) -> list[str]:
     """Return one message per changed port, naming the servers whose zoo.cfg has the old value."""
     changed: dict[tuple[str, int, int], set[str]] = {}
-    for name, observed in seen.items():
+    for name, observed in observed_by_host.items():
         pairs = [("client_port", observed.client_port)]
         for peer in observed.peers.values():
             pairs += [("quorum_port", peer.quorum_port), ("election_port", peer.election_port)]
@@ -73,7 +73,7 @@ def _find_changed_ports(
 
 
 def _find_removed_members(
-    seen: Mapping[str, ObservedZookeeper],
+    observed: Mapping[str, ObservedZookeeper],
     differing: Mapping[str, ObservedZookeeper],
     declared: Mapping[str, ZookeeperSettings],
     skipped: Collection[int],
@@ -89,7 +89,7 @@ def _find_removed_members(
     )
     # A server whose ID was changed in place gets its own message in `find_unsafe_ensemble_changes`.
     present_ids = {item.id for item in declared.values()} | {
-        item.id for item in seen.values() if item.has_data
+        item.id for item in observed.values() if item.has_data
     }
     messages = []
     for number, peer in sorted(configured_peers.items()):

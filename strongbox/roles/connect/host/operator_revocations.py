@@ -44,7 +44,9 @@ def revoke_operator(file: RevocationFile, dry: bool) -> bool:
             descriptor = os.open(written, os.O_RDONLY)
             os.fsync(descriptor)
             os.close(descriptor)
-    is_configured = any(it.startswith("strongbox.operators=") for it in read_file_lines(properties))
+    is_configured = any(
+        entry.startswith("strongbox.operators=") for entry in read_file_lines(properties)
+    )
     return is_configured and (marker.exists() or not marker.parent.is_dir())
 
 

@@ -89,8 +89,8 @@ def is_rejected_by_rest_api(server: str, identity: list[str]) -> bool:
     return status == _FORBIDDEN
 
 
-def _describe_http_failure(status: int, said: object) -> str:
-    return extract_rest_error_message(said)[:200] or f"HTTP status {status}"
+def _describe_http_failure(status: int, body: object) -> str:
+    return extract_rest_error_message(body)[:200] or f"HTTP status {status}"
 
 
 def read_enforced_rest_access_list(marker: str, path: str) -> list[str] | None:
