@@ -22,6 +22,7 @@ from strongbox.protocol.kafka_api import (
     TOPIC,
     UNKNOWN_TOPIC,
     UNREGISTER_BROKER,
+    ClusterMetadata,
     ConfigEntry,
     LogDir,
     ProtocolError,
@@ -44,7 +45,7 @@ Settings = Mapping[str, str | None]
 _TIMEOUT_MS = 20_000
 _FULL_CONFIGS_PER_CALL = 4000  # topics, whose settings take a third of what a host may send
 _PARTITIONS_PER_REQUEST = 1000  # a controller rejects a request with more than 10,000 changes
-_INVALID_CONFIG, _NOT_MOVING, _NOT_THERE_YET, _NOT_REGISTERED = 40, 85, 9, 102
+_INVALID_CONFIG, _NOT_MOVING, _REPLICA_NOT_AVAILABLE, _NOT_REGISTERED = 40, 85, 9, 102
 _CORDONED = "cordoned.log.dirs"
 # These decide whether acknowledged messages can be lost, and are declared for all brokers alike.
 DURABILITY_SETTINGS = {"min.insync.replicas", "unclean.leader.election.enable"}
@@ -179,7 +180,7 @@ class ObservedAssignment:
         """The capacity and rack of each live broker. An unreported capacity counts as the
         average.
         """
-        sizes = {id_: sum(it.total for it in self.folders[id_]) for id_ in self.addresses}
+        sizes = {id_: sum(log_dir.total for log_dir in self.folders[id_]) for id_ in self.addresses}
         reported = [*filter(None, sizes.values())]
         average = sum(reported) // len(reported) if reported else 1
         return {
@@ -203,29 +204,12 @@ def fetch_assignment(relay: BrokerRelay) -> ObservedAssignment:
 
     :raises ProtocolError: if the brokers could not report them.
     """
-    by_server = relay.send_requests({server: [metadata_request([])] for server in relay.servers})
-    responses = by_server.values()
-    answers = [parse_metadata(item[0]) for item in responses if not isinstance(item, str)]
-    if not answers:
-        raise _make_no_response_error(responses)
-    # One that has just started may know less than the others.
-    best_metadata = max(answers, key=lambda item: len(item.brokers))
-    addresses = best_metadata.brokers
-    preferred = (addresses[id_] for id_ in relay.forwarders if id_ in addresses)
-    controller = next(
-        (server for server in preferred if isinstance(by_server.get(server), list)),
-        addresses.get(best_metadata.controller),
-    )
-    if controller is None:
-        raise ProtocolError(
-            "there is no active controller: check that the KRaft controllers or ZooKeeper are "
-            "running, then run again"
-        )
+    cluster, controller = _discover_brokers(relay)
     # Read reassignments first: one that finished in between would seem to have too many replicas.
     moving, leaving = list_reassignments(relay.transport_to(controller))
     full_metadata = parse_metadata(relay.transport_to(controller)(metadata_request()))
-    dirs_by_server = relay.fetch_log_dirs(addresses.values())
-    disks = {id_: dirs_by_server[server] for id_, server in addresses.items()}
+    dirs_by_server = relay.fetch_log_dirs(cluster.brokers.values())
+    disks = {id_: dirs_by_server[server] for id_, server in cluster.brokers.items()}
     sizes = largest_replica_sizes(
         folder.partitions for log_dirs in disks.values() for folder in log_dirs
     )
@@ -235,21 +219,21 @@ def fetch_assignment(relay: BrokerRelay) -> ObservedAssignment:
             "started, then run again"
         )
     partitions, leaders, test_topics = {}, {}, {}
-    for item in full_metadata.partitions:
-        if item.topic.startswith(REACH_TOPIC_PREFIX):
-            test_topics[item.topic] = {*item.replicas} <= addresses.keys()
+    for state in full_metadata.partitions:
+        if state.topic.startswith(REACH_TOPIC_PREFIX):
+            test_topics[state.topic] = {*state.replicas} <= cluster.brokers.keys()
             continue
-        name = TopicPartition(item.topic, item.number)
+        name = TopicPartition(state.topic, state.number)
         removing = leaving.get(name, ())
-        replicas = tuple(broker for broker in item.replicas if broker not in removing)
+        replicas = tuple(broker for broker in state.replicas if broker not in removing)
         partitions[name] = ReplicaSet(replicas, sizes.get(name, 0))
-        if item.leader >= 0:
-            leaders[name] = item.leader
+        if state.leader >= 0:
+            leaders[name] = state.leader
     moving = {name: new for name, new in moving.items() if name in partitions}  # skip deleted ones
     return ObservedAssignment(
-        addresses=addresses,
+        addresses=cluster.brokers,
         controller=controller,
-        racks=best_metadata.racks,
+        racks=cluster.racks,
         folders=disks,
         partitions=partitions,
         leaders=leaders,
@@ -257,6 +241,32 @@ def fetch_assignment(relay: BrokerRelay) -> ObservedAssignment:
         leaving=leaving,
         tries=test_topics,
     )
+
+
+def _discover_brokers(relay: BrokerRelay) -> tuple[ClusterMetadata, str]:
+    """Return the metadata of the live brokers, and the address of the one for admin requests.
+
+    :raises ProtocolError: if no broker responds, or there is no active controller.
+    """
+    by_server = relay.send_requests({server: [metadata_request([])] for server in relay.servers})
+    metadata_by_server = {
+        server: parse_metadata(responses[0])
+        for server, responses in by_server.items()
+        if not isinstance(responses, str)
+    }
+    if not metadata_by_server:
+        raise _make_no_response_error(by_server.values())
+    # One that has just started may know less than the others.
+    cluster = max(metadata_by_server.values(), key=lambda metadata: len(metadata.brokers))
+    for id_ in relay.forwarders:
+        if cluster.brokers.get(id_) in metadata_by_server:
+            return cluster, cluster.brokers[id_]
+    if cluster.controller not in cluster.brokers:
+        raise ProtocolError(
+            "there is no active controller: check that the KRaft controllers or ZooKeeper are "
+            "running, then run again"
+        )
+    return cluster, cluster.brokers[cluster.controller]
 
 
 def largest_replica_sizes(
@@ -314,9 +324,9 @@ def alter_replica_log_dirs(
     :raises ProtocolError: if a broker refuses one.
     """
     frames = {}
-    for broker, places in goal.items():
+    for broker, target_dirs in goal.items():
         by_path: dict[str, list[TopicPartition]] = {}
-        for name, path in places.items():
+        for name, path in target_dirs.items():
             by_path.setdefault(path, []).append(name)
         frames[seen.addresses[broker]] = [
             ALTER_REPLICA_LOG_DIRS.encode_request([(path, topics)])
@@ -326,7 +336,9 @@ def alter_replica_log_dirs(
     for answer in relay.send_requests_or_raise(frames):
         for topic in ALTER_REPLICA_LOG_DIRS.parse_response(answer)["topics"]:
             for item in topic["partitions"]:
-                _raise_unless_tolerated(item, f"{topic['name']}-{item['number']}", _NOT_THERE_YET)
+                _raise_unless_tolerated(
+                    item, f"{topic['name']}-{item['number']}", _REPLICA_NOT_AVAILABLE
+                )
 
 
 def elect_preferred_leaders(ask: Transport, names: Iterable[TopicPartition]) -> None:
@@ -368,13 +380,13 @@ def alter_topic_configs(ask: Transport, changes: Mapping[str, Settings]) -> None
 
 
 def _alter_broker_configs(
-    relay: BrokerRelay, seen: ObservedAssignment, changes: Mapping[int, Settings], *passing: int
+    relay: BrokerRelay, observed: ObservedAssignment, changes: Mapping[int, Settings], *passing: int
 ) -> None:
     """Change the dynamic settings of live brokers, with one request to each broker."""
     frames = {
-        seen.addresses[id_]: [alter_configs_request(BROKER, {str(id_): settings})]
+        observed.addresses[id_]: [alter_configs_request(BROKER, {str(id_): settings})]
         for id_, settings in changes.items()
-        if id_ in seen.addresses
+        if id_ in observed.addresses
     }
     for answer in relay.send_requests_or_raise(frames):
         for item in ALTER_CONFIGS.parse_response(answer)["items"]:
@@ -382,12 +394,12 @@ def _alter_broker_configs(
 
 
 def _find_brokers_with_setting(
-    relay: BrokerRelay, seen: ObservedAssignment, setting: str
+    relay: BrokerRelay, observed: ObservedAssignment, setting: str
 ) -> list[int]:
     """Return the IDs of the brokers on which this setting is set dynamically."""
     frames = {
         server: [describe_configs_request(BROKER, str(id_), setting=setting)]
-        for id_, server in seen.addresses.items()
+        for id_, server in observed.addresses.items()
     }
     return [
         int(name)
@@ -441,10 +453,11 @@ def set_replication_throttle(
         )
     rates = dict.fromkeys(_RATES, str(bytes_a_second))
     _alter_broker_configs(relay, seen, dict.fromkeys(seen.addresses, rates))
-    alter_topic_configs(relay.transport_to(seen.controller), {
-        topic: {_THROTTLED_REPLICAS: _format_throttled_replicas(replicas)} for topic,
-        replicas in topics.items()
-    })  # fmt: skip
+    throttles = {
+        topic: {_THROTTLED_REPLICAS: _format_throttled_replicas(replicas)}
+        for topic, replicas in topics.items()
+    }
+    alter_topic_configs(relay.transport_to(seen.controller), throttles)
 
 
 def _format_throttled_replicas(replicas: Sequence[str]) -> str:
@@ -465,46 +478,63 @@ def find_topic_configs_to_preserve(
     """
     if not topics:
         return {}
-    any_topic = describe_configs_request(TOPIC, min(topics), synonyms=True)
-    answers = relay.send_requests_or_raise(
-        {server: [any_topic] for server in seen.addresses.values()}
-    )
-    unset = ("log.flush.interval.ms", _NO_INTERVAL)
-    defaults = [
-        {
-            it.name: None if it.of_broker == unset else it.of_broker
-            for it in parse_config_entries(answer)
-        }
-        for answer in answers
-    ]
-    common = set.intersection(*({*some} for some in defaults)) - _NOT_PRESERVED
-    differing = {name for name in common if len({some[name] for some in defaults}) > 1}
+    differing = _find_differing_defaults(relay, seen, sample_topic=min(topics))
     if not differing:
         return {}
-    by_leader: dict[int, set[str]] = {}
-    for name, id_ in seen.leaders.items():
-        if name.topic in topics:
-            by_leader.setdefault(id_, set()).add(name.topic)
-    responses = (
-        response
-        for id_, names in by_leader.items()
-        for part in split_into_requests(sorted(names), most=_FULL_CONFIGS_PER_CALL)
-        for response in relay.send_requests_or_raise({
-            seen.addresses[id_]: [
-                describe_configs_request(TOPIC, *some) for some in split_into_requests(part)
-            ]
-        })
-    )  # fmt: skip
     overrides: dict[str, dict[str, str | None]] = {}
-    for topic, settings in _parse_config_responses(responses):
+    for topic, entries in _parse_config_responses(_fetch_configs_from_leaders(relay, seen, topics)):
         topic_overrides = overrides.setdefault(topic, {})
-        for item in settings:
-            ends_flushing = (item.name, item.value) == ("flush.ms", _NO_INTERVAL)
-            if item.name in differing and item.source != OF_TOPIC and not ends_flushing:
-                topic_overrides[item.name] = (
-                    item.value if topic_overrides.get(item.name, item.value) == item.value else None
-                )
+        for entry in entries:
+            is_inherited = entry.source != OF_TOPIC
+            ends_flushing = (entry.name, entry.value) == ("flush.ms", _NO_INTERVAL)
+            if entry.name in differing and is_inherited and not ends_flushing:
+                do_leaders_agree = topic_overrides.get(entry.name, entry.value) == entry.value
+                topic_overrides[entry.name] = entry.value if do_leaders_agree else None
     return {topic: settings for topic, settings in overrides.items() if settings}
+
+
+def _find_differing_defaults(
+    relay: BrokerRelay, observed: ObservedAssignment, sample_topic: str
+) -> set[str]:
+    """Return the topic settings, of those to be preserved, whose default differs between brokers.
+
+    :param sample_topic: any topic. Each broker lists its defaults with that topic's settings.
+    """
+    request = describe_configs_request(TOPIC, sample_topic, synonyms=True)
+    responses = relay.send_requests_or_raise(
+        {server: [request] for server in observed.addresses.values()}
+    )
+    unset = ("log.flush.interval.ms", _NO_INTERVAL)
+    defaults_of_brokers = [
+        {
+            entry.name: None if entry.of_broker == unset else entry.of_broker
+            for entry in parse_config_entries(response)
+        }
+        for response in responses
+    ]
+    known_to_all = set.intersection(*({*defaults} for defaults in defaults_of_brokers))
+    return {
+        name
+        for name in known_to_all - _NOT_PRESERVED
+        if len({defaults[name] for defaults in defaults_of_brokers}) > 1
+    }
+
+
+def _fetch_configs_from_leaders(
+    relay: BrokerRelay, observed: ObservedAssignment, topics: Collection[str]
+) -> Iterator[bytes]:
+    """Yield DescribeConfigs responses for the topics, from each broker that leads a partition."""
+    topics_by_leader: dict[int, set[str]] = {}
+    for name, leader in observed.leaders.items():
+        if name.topic in topics:
+            topics_by_leader.setdefault(leader, set()).add(name.topic)
+    for leader, led_topics in topics_by_leader.items():
+        for topics_of_call in split_into_requests(sorted(led_topics), most=_FULL_CONFIGS_PER_CALL):
+            requests = [
+                describe_configs_request(TOPIC, *batch)
+                for batch in split_into_requests(topics_of_call)
+            ]
+            yield from relay.send_requests_or_raise({observed.addresses[leader]: requests})
 
 
 @dataclass(frozen=True)

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from functools import partial
-from itertools import chain
 from typing import Any, TypeVar
 
 import gevent
@@ -49,8 +47,32 @@ T = TypeVar("T")
 _PAUSE_S, _PROGRESS_INTERVAL_S = 1.0, 30.0
 # Long enough for a broker restart or a controller failover.
 _PATIENCE_S = 300.0
-_LEAVES_S = 60.0  # until the cluster notices that a broker was stopped
+_STOP_DETECTION_S = 60.0  # until the cluster notices that a broker was stopped
 FAILURE_DETECTION_S = 30.0  # until the cluster notices that a broker has crashed
+
+
+class _Patience:
+    """Limits how long requests may keep failing.
+
+    The time counts from the first failure, which may itself take minutes if the connection was
+    lost.
+    """
+
+    def __init__(self, limit_s: float = _PATIENCE_S) -> None:
+        self._limit_s = limit_s
+        self._deadline = 0.0
+        self.failures = 0  # since the last success
+
+    def record_success(self) -> None:
+        self.failures = 0
+
+    def record_failure(self, error: ProtocolError) -> None:
+        """Count a failure, and raise its error if the time is up."""
+        self.failures += 1
+        if self.failures == 1:
+            self._deadline = time.monotonic() + self._limit_s
+        elif time.monotonic() >= self._deadline:
+            raise error
 
 
 def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
@@ -59,13 +81,16 @@ def retry_broker_request(act: Callable[[], T], for_s: float = _PATIENCE_S) -> T:
     :raises ProtocolError: if it still fails *for_s* seconds after the first failure, which may
         itself take minutes if the connection was lost.
     """
+    patience = _Patience(for_s)
     with track_wait_status("the brokers to answer") as wait:
-        for _ in chain([None], poll(for_s, _PAUSE_S, gevent.sleep)):
+        while True:
             try:
                 return act()
             except ProtocolError as error:
-                last_error, wait.condition = error, f"the brokers to answer: {error}"
-        raise last_error
+                wait.condition = f"the brokers to answer: {error}"
+                patience.record_failure(error)
+            if patience.failures > 1:  # the first failure is retried at once
+                gevent.sleep(_PAUSE_S)
 
 
 def execute_reassignment(
@@ -107,39 +132,39 @@ def execute_reassignment(
     retry_broker_request(clean_up)
 
 
-def _plan_moves_for_new_partitions(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAssessment:
+def _plan_moves_for_new_partitions(relay: BrokerRelay, desired: DesiredPlacement) -> MoveAssessment:
     """Plan moves for partitions that still have a replica on a broker being drained, or have
     replicas only on brokers that hold extra copies, which do not count towards the replication
     factor.
 
     Topics created during the run can land there if Kafka cannot cordon brokers.
     """
-    observed, off, beside = fetch_assignment(relay), {*wanted.off}, {*wanted.beside}
+    observed, off, beside = fetch_assignment(relay), {*desired.off}, {*desired.beside}
     late = {
         name
         for name, item in observed.partitions.items()
         if not off.isdisjoint(item.replicas) or {*item.replicas} <= beside
     }
-    goal = wanted.compute_target_replicas(observed) if late else {}
+    goal = desired.compute_target_replicas(observed) if late else {}
     goal = {name: goal[name] for name in late & goal.keys()}
-    return MoveAssessment(wanted, observed, goal, LeftoverThrottles((), (), ()))
+    return MoveAssessment(desired, observed, goal, LeftoverThrottles((), (), ()))
 
 
-def _run_reassignments(relay: BrokerRelay, found: MoveAssessment, host: Any) -> Iterator[str]:
+def _run_reassignments(relay: BrokerRelay, assessment: MoveAssessment, host: Any) -> Iterator[str]:
     """Reassign the partitions a few at a time, yielding progress, then elect preferred leaders."""
-    desired, observed, pending = found.wanted, found.seen, dict(found.goal)
+    desired, observed, pending = assessment.wanted, assessment.seen, dict(assessment.goal)
     partitions, controller = observed.partitions, observed.controller
     moving: Mapping[TopicPartition, Sequence[int]] = observed.moving
-    total = sum(found.incoming_bytes_by_broker.values()) or 1
+    total = sum(assessment.incoming_bytes_by_broker.values()) or 1
     progress = Progress(time.monotonic())
-    deadline = math.inf  # set by the first of consecutive failures
+    patience = _Patience()
     while pending or moving:
         wait_note = ""
         try:
             ask = relay.transport_to(controller)
             moving, _ = list_reassignments(ask)
             batch = select_next_reassignments(
-                pending, partitions, moving, desired.rate, found.written, observed.leaders
+                pending, partitions, moving, desired.rate, assessment.written, observed.leaders
             )
             # An unlock waits until its broker is in sync, which new replicas would keep preventing.
             if batch and may_urgent_run_be_active(host):
@@ -149,14 +174,13 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment, host: Any) -> 
                 del pending[name]
             moving = moving or dict.fromkeys(batch, ())
             _check_moves_can_finish(ask, desired, moving)
-            deadline = math.inf
+            patience.record_success()
         except ProtocolError as error:
-            deadline = min(deadline, time.monotonic() + _PATIENCE_S)
-            if time.monotonic() > deadline:
-                raise
+            patience.record_failure(error)
             wait_note = f"; waiting: {error}"
             controller = _find_controller_address(relay) or controller
-        if progress.is_report_due(now := time.monotonic()):
+        now = time.monotonic()
+        if progress.is_report_due(now):
             rest = sum_bytes_by_broker(
                 observed, [*find_added_replicas(pending, partitions).items(), *moving.items()]
             )
@@ -168,13 +192,13 @@ def _run_reassignments(relay: BrokerRelay, found: MoveAssessment, host: Any) -> 
         gevent.sleep(_PAUSE_S)
     retry_broker_request(
         lambda: admin_client.elect_preferred_leaders(
-            relay.transport_to(_find_controller_address(relay) or controller), found.goal
+            relay.transport_to(_find_controller_address(relay) or controller), assessment.goal
         )
     )
 
 
 def _check_moves_can_finish(
-    ask: Transport, wanted: DesiredPlacement, moving: Mapping[TopicPartition, Sequence[int]]
+    ask: Transport, desired: DesiredPlacement, moving: Mapping[TopicPartition, Sequence[int]]
 ) -> None:
     """Raise ProtocolError if a receiving broker has stopped, or a moving partition has no
     leader.
@@ -183,11 +207,11 @@ def _check_moves_can_finish(
         ask(metadata_request(sorted({name.topic for name in moving})))
     )
     receivers = {id_ for broker_ids in moving.values() for id_ in broker_ids}
-    if stopped := receivers - cluster_metadata.brokers.keys() - {*wanted.off}:
+    if stopped := receivers - cluster_metadata.brokers.keys() - {*desired.off}:
         if_lost = ". If the broker is lost, --data move_off=HOST decommissions it"
         raise ProtocolError(
-            f"{wanted.format_broker_names(stopped)} stopped while it was receiving partitions: "
-            f"start it and run again{'' if wanted.old else if_lost}"
+            f"{desired.format_broker_names(stopped)} stopped while it was receiving partitions: "
+            f"start it and run again{'' if desired.old else if_lost}"
         )
     offline = {
         TopicPartition(item.topic, item.number)
@@ -198,13 +222,13 @@ def _check_moves_can_finish(
         raise ProtocolError(f"{abbreviate(leaderless)}: {NO_LEADER}")
 
 
-def _wait_for_log_dir_moves(relay: BrokerRelay, found: MoveAssessment) -> Iterator[str]:
+def _wait_for_log_dir_moves(relay: BrokerRelay, assessment: MoveAssessment) -> Iterator[str]:
     """Wait for the replicas that move between a broker's disks, yielding progress messages."""
     last_progress = last_report = time.monotonic()
-    for id_ in found.target_log_dirs:
-        left = find_moves_between_log_dirs(found, id_)
+    for id_ in assessment.target_log_dirs:
+        left = find_moves_between_log_dirs(assessment, id_)
         while left:
-            ask = relay.transport_to(found.seen.addresses[id_])
+            ask = relay.transport_to(assessment.seen.addresses[id_])
             dirs = retry_broker_request(
                 lambda ask=ask: parse_log_dirs(ask(describe_log_dirs_request()))  # type: ignore[misc]
             )
@@ -218,7 +242,7 @@ def _wait_for_log_dir_moves(relay: BrokerRelay, found: MoveAssessment) -> Iterat
                 last_progress = time.monotonic()
             elif left and time.monotonic() > last_progress + _PATIENCE_S:
                 raise ProtocolError(
-                    f"{found.wanted.format_broker_names([id_])} stopped copying "
+                    f"{assessment.wanted.format_broker_names([id_])} stopped copying "
                     f"{abbreviate(sorted(left))} to {', '.join(sorted({*left.values()}))}: check "
                     "that broker's server.log, check the target disk for errors and free space, "
                     "then run again"
@@ -241,22 +265,24 @@ def finish_broker_decommission(relay: BrokerRelay, wanted: DesiredPlacement) -> 
     them.
     """
     with track_wait_status("the stopped brokers to leave the cluster"):
-        for _ in poll(_LEAVES_S, _PAUSE_S, gevent.sleep):
+        for _ in poll(_STOP_DETECTION_S, _PAUSE_S, gevent.sleep):
             observed = retry_broker_request(partial(fetch_assignment, relay))
-            if not (runs := {*observed.addresses} & {*wanted.off}):
+            running = {*observed.addresses} & {*wanted.off}
+            if not running:
                 break
         else:
             raise ProtocolError(
-                f"{wanted.format_broker_names(runs)}: Kafka is still running, and this run "
+                f"{wanted.format_broker_names(running)}: Kafka is still running, and this run "
                 "could not stop it: stop and disable it there (sudo systemctl disable --now "
                 "kafka), and run again"
             )
-    if (late := retry_broker_request(partial(_plan_moves_for_new_partitions, relay, wanted))).goal:
-        yield from execute_reassignment(relay, late)
-    for id_ in wanted.off if wanted.registers else ():
-        retry_broker_request(
-            partial(admin_client.unregister_broker, relay.transport_to(observed.controller), id_)
-        )
+    late_moves = retry_broker_request(partial(_plan_moves_for_new_partitions, relay, wanted))
+    if late_moves.goal:
+        yield from execute_reassignment(relay, late_moves)
+    if wanted.registers:
+        to_controller = relay.transport_to(observed.controller)
+        for id_ in wanted.off:
+            retry_broker_request(partial(admin_client.unregister_broker, to_controller, id_))
     hint = "" if wanted.old else ": remove it from the inventory"
     yield f"{wanted.format_broker_names(wanted.off)} has left the cluster{hint}"
 
@@ -268,18 +294,20 @@ def cancel_moves_and_clear_throttles(relay: BrokerRelay) -> Iterator[str]:
     def try_cancel() -> None:
         current = fetch_assignment(relay)
         ask = relay.transport_to(current.controller)
-        if some := list_reassignments(ask)[0]:
-            admin_client.alter_reassignments(ask, dict.fromkeys(some))
+        moving, _ = list_reassignments(ask)
+        if moving:
+            admin_client.alter_reassignments(ask, dict.fromkeys(moving))
             raise ProtocolError(
                 "Kafka has not cancelled the reassignments after several minutes: check the active "
                 "controller's log, then run again"
             )
         # A move between disks is cancelled by assigning the replica to its current directory.
-        admin_client.alter_replica_log_dirs(relay, current, {
-            id_: {TopicPartition(*key): item.path for item in some for key in item.partitions}
-            for id_, some in current.folders.items()
-            if any(item.comes for item in some)
-        })  # fmt: skip
+        current_dirs = {
+            id_: {TopicPartition(*key): item.path for item in log_dirs for key in item.partitions}
+            for id_, log_dirs in current.folders.items()
+            if any(item.comes for item in log_dirs)
+        }
+        admin_client.alter_replica_log_dirs(relay, current, current_dirs)
         leftovers = admin_client.find_leftover_throttles(relay, initial)
         admin_client.clear_replication_throttle(relay, initial, leftovers)
         admin_client.set_brokers_cordoned(relay, initial, leftovers.closed, closed=False)

@@ -178,9 +178,12 @@ class _PlacementPlanner:
             for broker in replicas:
                 self._adjust_broker_load(broker, name, 1)
         self.racks = {item.rack for item in brokers.values()}
-        wanted = {name: (copies or {}).get(name, len(it)) for name, it in self.replicas.items()}
-        self.whole = sum(self.size[name] * count for name, count in wanted.items()) or 1
-        self.copies = sum(wanted.values()) or 1
+        replica_counts = {
+            name: (copies or {}).get(name, len(assigned))
+            for name, assigned in self.replicas.items()
+        }
+        self.whole = sum(self.size[name] * count for name, count in replica_counts.items()) or 1
+        self.copies = sum(replica_counts.values()) or 1
         capacity = sum(item.capacity for item in brokers.values())
         self.share = {id_: item.capacity / capacity for id_, item in brokers.items()}
 
@@ -423,7 +426,11 @@ class _PlacementPlanner:
                     unsettled[name.topic].append(name)
         self.moved_topics.clear()
         for names in unsettled.values():
-            while sum(try_leader(it, to, _SPREADS) for it in names for to in self.replicas[it][1:]):
+            while sum(
+                try_leader(partition, to, _SPREADS)
+                for partition in names
+                for to in self.replicas[partition][1:]
+            ):
                 pass
         shares = {id_: share * len(self.replicas) for id_, share in self.share.items()}
         balance = _Balance(leading, shares, 1)
@@ -465,9 +472,12 @@ class _Balance:
         """
         moved = 0
         for limit in skew_limits:
-            for is_direct in (True,) if limit == _SPREADS else (True, False):
+            passes = (True,) if limit == _SPREADS else (True, False)
+            for is_direct in passes:
                 resume = cache(move)
-                while any(next(resume(*it, limit), False) for it in self._list_pairs(is_direct)):
+                while any(
+                    next(resume(*pair, limit), False) for pair in self._list_pairs(is_direct)
+                ):
                     moved += 1
         return moved
 

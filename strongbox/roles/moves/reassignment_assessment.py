@@ -31,7 +31,7 @@ from strongbox.roles.moves.plan import (
 MIB, GIB = 1 << 20, 1 << 30
 _SAMPLE_S = 5.0
 _MIN_FREE_FRACTION = 0.1  # of a broker's disks
-_SHOWN = 10
+_MAX_BROKERS_SHOWN = 10
 NO_LEADER = (
     "all brokers with an in-sync replica are down: start one of them, or accept the loss of the "
     "records (kafka-cli topics --delete)"
@@ -181,25 +181,23 @@ class MoveAssessment:
                 }
                 outgoing = {name for name, replicas in self.goal.items() if id_ not in replicas}
                 by_broker[id_] = plan_log_dirs(disks, incoming, outgoing)
-        return {id_: places for id_, places in by_broker.items() if places}
+        return {id_: targets for id_, targets in by_broker.items() if targets}
 
     @property
     def min_copy_duration_s(self) -> float:
         """The minimum time in seconds that the copying takes at the throttled rate."""
-        sent, rate = Counter[int](), self.wanted.rate
-        for name, new in self.added_replicas.items():
-            sent[self.seen.leaders.get(name, 0)] += len(new) * self.seen.partitions[name].size
-        # New writes use up part of the throttled rate.
-        partition_times = (
-            len(self.added_replicas[name]) * self.seen.partitions[name].size
-            / max(1, rate - len(self.added_replicas[name]) * write_rate)
-            for name, write_rate in self.written.items()
-        )  # fmt: skip
-        return max(
-            max([*self.incoming_bytes_by_broker.values(), *sent.values(), 0]) / rate,
-            *partition_times,
-            0,
-        )
+        rate, partitions = self.wanted.rate, self.seen.partitions
+        sent = Counter[int]()
+        for name, brokers in self.added_replicas.items():
+            sent[self.seen.leaders.get(name, 0)] += len(brokers) * partitions[name].size
+        most_bytes = max([*self.incoming_bytes_by_broker.values(), *sent.values(), 0])
+        durations = [most_bytes / rate]
+        for name, write_rate in self.written.items():
+            new_replicas = len(self.added_replicas[name])
+            # New writes use up part of the throttled rate.
+            copy_rate = max(1, rate - new_replicas * write_rate)
+            durations.append(new_replicas * partitions[name].size / copy_rate)
+        return max(durations)
 
     @property
     def has_pending_moves(self) -> bool:
@@ -251,121 +249,201 @@ def assess_reassignment(relay: BrokerRelay, wanted: DesiredPlacement) -> MoveAss
         pinned_topics |= newly_pinned
 
 
-def _sample_write_rates(relay: BrokerRelay, found: MoveAssessment) -> dict[TopicPartition, float]:
+def _sample_write_rates(
+    relay: BrokerRelay, assessment: MoveAssessment
+) -> dict[TopicPartition, float]:
     """Measure the growth, in bytes per second, of each partition to be copied.
 
     A partition whose old segments are deleted during the sample may seem not to grow.
     """
     began = time.monotonic()
     gevent.sleep(_SAMPLE_S)
-    log_dirs = relay.fetch_log_dirs(found.seen.addresses.values())
+    log_dirs = relay.fetch_log_dirs(assessment.seen.addresses.values())
     sizes = largest_replica_sizes(
         folder.partitions for dirs in log_dirs.values() for folder in dirs
     )
     seconds = time.monotonic() - began
     return {
-        name: max(0, sizes.get(name, 0) - found.seen.partitions[name].size) / seconds
-        for name in found.added_replicas
+        name: max(0, sizes.get(name, 0) - assessment.seen.partitions[name].size) / seconds
+        for name in assessment.added_replicas
     }
 
 
 def find_reassignment_problems(found: MoveAssessment) -> list[str]:
     """Return the reasons, each with its fix, why the planned reassignment must not start."""
-    wanted, observed = found.wanted, found.seen
-    off = {*wanted.off}
-    if down := wanted.names.keys() - observed.addresses.keys() - off:
-        start, give_up = "start it (deploys/unlock.py)", "decommission it with --data move_off=HOST"
-        if wanted.old:
-            give_up = "remove it from the inventory"
-        if old := down & {*wanted.old}:
-            down, start, give_up = old, "start it", "remove it from kafka_joins"
-        return [
-            f"{wanted.format_broker_names(down)}: Kafka is not running: {start} or, if the broker "
-            f"is lost, {give_up}"
-        ]
-    stay, counts = (
-        len(observed.addresses.keys() - off - {*wanted.beside}),
-        wanted.target_replication_factors(observed),
+    desired, observed = found.wanted, found.seen
+    # The plan means nothing with one of these problems, so only the first is reported.
+    broker_problem = (
+        _describe_stopped_brokers(desired, observed)
+        or _describe_too_few_brokers(desired, observed)
+        or _describe_undeclared_brokers(desired, observed)
     )
-    if large := sorted({name.topic for name, count in counts.items() if count > stay}):
-        fix = "keep more brokers, or declare fewer replicas in access_topics"
-        if stay == 1:  # access_topics refuses one replica while there are several brokers
-            fix = "keep more brokers, as shrinking a cluster to one broker is not supported"
-        elif any(name.startswith("__") for name in large):
-            fix = "keep more brokers, as Kafka's internal topics keep their replication factor"
-        return [
-            f"{abbreviate(large)}: {stay} brokers would be left for {max(counts.values())} "
-            f"replicas: {fix}"
-        ]
-    if undeclared := observed.addresses.keys() - wanted.names.keys():
-        declare = "declare it and, to remove it from the cluster, name it in --data move_off=HOST"
-        if wanted.old:
-            brokers_ = ", ".join(
-                f"{id_}: {observed.addresses[id_]!r}" for id_ in sorted(undeclared)
-            )
-            declare = f"add {brokers_} to 'brokers' in kafka_joins"
-        return [
-            f"{wanted.format_broker_names(undeclared)} is in the cluster, but not in the "
-            f"inventory: {declare}"
-        ]
-    lines = []
-    if (closed := {*found.left.closed} - off) and not wanted.old:
-        lines.append(
-            f"{wanted.format_broker_names(closed)}: is cordoned (cordoned.log.dirs) and gets no "
-            "partitions: use --data move_off=HOST to remove it, or --data move_cancel=True to keep "
-            "it"
-        )
-    if leaderless := sorted({*found.added_replicas, *observed.moving} - observed.leaders.keys()):
-        lines.append(f"{abbreviate(leaderless)}: {NO_LEADER}")
-    # The leader sends every write to each new replica.
-    sent = {name: rate * len(found.added_replicas[name]) for name, rate in found.written.items()}
-    if slow := sorted(name for name, rate in sent.items() if rate >= wanted.rate):
-        needed = max(sent[name] for name in slow)
-        lines.append(
-            f"{abbreviate(slow)}: the new replicas must take {needed / MIB:.1f} MiB/s of writes, "
-            "and would never catch up at this throttle: use --data "
-            f"move_throughput_mib={round(2 * needed / MIB) + 1}"
-        )
-    removed = [
-        (name, [id_ for id_ in observed.partitions[name].replicas if id_ not in new])
-        for name, new in found.goal.items()
+    if broker_problem:
+        return [broker_problem]
+    problems = [
+        _describe_cordoned_brokers(found),
+        _describe_leaderless_partitions(found),
+        _describe_too_low_throttle(found),
+        *_describe_lack_of_disk_space(found),
+        *_describe_unpreservable_settings(found),
     ]
-    outgoing_bytes = sum_bytes_by_broker(observed, removed)
-    for id_, size in sorted(found.incoming_bytes_by_broker.items()):
-        total = sum(item.total for item in observed.folders.get(id_, ()))
-        free = sum(item.free for item in observed.folders.get(id_, ()))
-        size -= sum(
-            copied
-            for item in observed.folders.get(id_, ())
-            for key, copied in item.partitions.items()
-            if id_ in observed.moving.get(TopicPartition(*key), ())
-        )
-        # An outgoing replica frees its space only once it is fully copied. Old Kafka releases
-        # report no disk size.
-        if (
-            total
-            and free - size < _MIN_FREE_FRACTION * total
-            and (size > outgoing_bytes[id_] or size > free)
-        ):
-            lines.append(
-                f"{wanted.format_broker_names([id_])}: too little disk space: it would receive "
-                f"{_format_size(size)}, and {_format_size(free)} of {_format_size(total)} are "
-                "free: give it larger disks, or add a broker"
+    return [problem for problem in problems if problem]
+
+
+def _describe_stopped_brokers(desired: DesiredPlacement, observed: ObservedAssignment) -> str:
+    """Return the problem if a declared broker is down and is not being drained; else ""."""
+    stopped = desired.names.keys() - observed.addresses.keys() - {*desired.off}
+    if not stopped:
+        return ""
+    start = "start it (deploys/unlock.py)"
+    if stopped_original := stopped & {*desired.old}:
+        stopped = stopped_original
+        start = "start it"
+        give_up = "remove it from kafka_joins"
+    elif desired.old:
+        give_up = "remove it from the inventory"
+    else:
+        give_up = "decommission it with --data move_off=HOST"
+    return (
+        f"{desired.format_broker_names(stopped)}: Kafka is not running: {start} or, if the broker "
+        f"is lost, {give_up}"
+    )
+
+
+def _describe_too_few_brokers(desired: DesiredPlacement, observed: ObservedAssignment) -> str:
+    """Return the problem if a topic would have more replicas than brokers; else ""."""
+    remaining = len(observed.addresses.keys() - {*desired.off} - {*desired.beside})
+    factors = desired.target_replication_factors(observed)
+    topics = sorted({name.topic for name, factor in factors.items() if factor > remaining})
+    if not topics:
+        return ""
+    if remaining == 1:  # access_topics refuses one replica while there are several brokers
+        fix = "keep more brokers, as shrinking a cluster to one broker is not supported"
+    elif any(topic.startswith("__") for topic in topics):
+        fix = "keep more brokers, as Kafka's internal topics keep their replication factor"
+    else:
+        fix = "keep more brokers, or declare fewer replicas in access_topics"
+    return (
+        f"{abbreviate(topics)}: {remaining} brokers would be left for {max(factors.values())} "
+        f"replicas: {fix}"
+    )
+
+
+def _describe_undeclared_brokers(desired: DesiredPlacement, observed: ObservedAssignment) -> str:
+    """Return the problem if a live broker is not in the inventory; else ""."""
+    undeclared = observed.addresses.keys() - desired.names.keys()
+    if not undeclared:
+        return ""
+    if desired.old:
+        entries = ", ".join(f"{id_}: {observed.addresses[id_]!r}" for id_ in sorted(undeclared))
+        fix = f"add {entries} to 'brokers' in kafka_joins"
+    else:
+        fix = "declare it and, to remove it from the cluster, name it in --data move_off=HOST"
+    return (
+        f"{desired.format_broker_names(undeclared)} is in the cluster, but not in the "
+        f"inventory: {fix}"
+    )
+
+
+def _describe_cordoned_brokers(assessment: MoveAssessment) -> str:
+    """Return the problem if an earlier run cordoned a broker that this one keeps; else ""."""
+    desired = assessment.wanted
+    cordoned = {*assessment.left.closed} - {*desired.off}
+    if not cordoned or desired.old:
+        return ""
+    return (
+        f"{desired.format_broker_names(cordoned)}: is cordoned (cordoned.log.dirs) and gets no "
+        "partitions: use --data move_off=HOST to remove it, or --data move_cancel=True to keep it"
+    )
+
+
+def _describe_leaderless_partitions(assessment: MoveAssessment) -> str:
+    """Return the problem if a partition to be copied has no leader; else ""."""
+    observed = assessment.seen
+    to_copy = {*assessment.added_replicas, *observed.moving}
+    leaderless = sorted(to_copy - observed.leaders.keys())
+    return f"{abbreviate(leaderless)}: {NO_LEADER}" if leaderless else ""
+
+
+def _describe_too_low_throttle(assessment: MoveAssessment) -> str:
+    """Return the problem if new writes alone would use up the throttled rate; else ""."""
+    # The leader sends every write to each new replica.
+    send_rates = {
+        name: write_rate * len(assessment.added_replicas[name])
+        for name, write_rate in assessment.written.items()
+    }
+    too_busy = sorted(name for name, rate in send_rates.items() if rate >= assessment.wanted.rate)
+    if not too_busy:
+        return ""
+    needed = max(send_rates[name] for name in too_busy)
+    return (
+        f"{abbreviate(too_busy)}: the new replicas must take {needed / MIB:.1f} MiB/s of writes, "
+        "and would never catch up at this throttle: use --data "
+        f"move_throughput_mib={round(2 * needed / MIB) + 1}"
+    )
+
+
+def _describe_lack_of_disk_space(assessment: MoveAssessment) -> list[str]:
+    """Return a problem for each broker whose disks the reassignment would fill."""
+    observed = assessment.seen
+    outgoing_bytes = _sum_outgoing_bytes(assessment)
+    problems = []
+    for id_, incoming in sorted(assessment.incoming_bytes_by_broker.items()):
+        log_dirs = observed.folders.get(id_, ())
+        total = sum(log_dir.total for log_dir in log_dirs)
+        if not total:  # old Kafka releases report no disk size
+            continue
+        free = sum(log_dir.free for log_dir in log_dirs)
+        to_receive = incoming - _sum_already_copied_bytes(observed, id_)
+        gets_too_full = free - to_receive < _MIN_FREE_FRACTION * total
+        grows = to_receive > outgoing_bytes[id_]
+        # An outgoing replica frees its space only once it is fully copied.
+        overflows = to_receive > free
+        if gets_too_full and (grows or overflows):
+            problems.append(
+                f"{assessment.wanted.format_broker_names([id_])}: too little disk space: it would "
+                f"receive {_format_size(to_receive)}, and {_format_size(free)} of "
+                f"{_format_size(total)} are free: give it larger disks, or add a broker"
             )
-    lines += [
+    return problems
+
+
+def _sum_outgoing_bytes(assessment: MoveAssessment) -> Counter[int]:
+    """Return the total size of the replicas that each broker gives up."""
+    observed = assessment.seen
+    removed_replicas = [
+        (name, [id_ for id_ in observed.partitions[name].replicas if id_ not in target])
+        for name, target in assessment.goal.items()
+    ]
+    return sum_bytes_by_broker(observed, removed_replicas)
+
+
+def _sum_already_copied_bytes(observed: ObservedAssignment, broker: int) -> int:
+    """Return the bytes that a broker has so far received in the reassignments in progress."""
+    return sum(
+        size
+        for log_dir in observed.folders.get(broker, ())
+        for key, size in log_dir.partitions.items()
+        if broker in observed.moving.get(TopicPartition(*key), ())
+    )
+
+
+def _describe_unpreservable_settings(assessment: MoveAssessment) -> list[str]:
+    """Return the problems of topics whose inherited settings no override can preserve."""
+    ambiguous = [
         f"{topic}: its brokers have different defaults for {name}: declare the right value in "
         "access_topics, and run deploys/access.py"
-        for topic, settings in found.settings.items()
+        for topic, settings in assessment.settings.items()
         for name, value in settings.items()
         if value is None
     ]
-    lines += [
+    undeclared = [
         f"access_topics: the new brokers of {topic} have other defaults, and access_complete would "
         f"remove the overrides that preserve its settings: declare {dict(settings)} for it"
-        for topic, settings in found.settings.items()
-        if topic in wanted.complete
+        for topic, settings in assessment.settings.items()
+        if topic in assessment.wanted.complete
     ]
-    return lines
+    return ambiguous + undeclared
 
 
 def format_reassignment_plan(found: MoveAssessment) -> list[str]:
@@ -406,24 +484,28 @@ def find_moves_between_log_dirs(found: MoveAssessment, broker: int) -> dict[Topi
     }
 
 
-def _format_broker_load_changes(found: MoveAssessment) -> list[str]:
+def _format_broker_load_changes(assessment: MoveAssessment) -> list[str]:
     """Return a line with partitions and bytes before and after for the brokers that change most."""
-    observed = found.seen
+    observed = assessment.seen
     before = [(name, item.replicas) for name, item in observed.partitions.items()]
-    after = [(name, found.goal.get(name, replicas)) for name, replicas in before]
-    count = [
-        Counter(id_ for _, replicas in assignment for id_ in replicas)
-        for assignment in (before, after)
+    after = [(name, assessment.goal.get(name, replicas)) for name, replicas in before]
+    count_before = Counter(id_ for _, replicas in before for id_ in replicas)
+    count_after = Counter(id_ for _, replicas in after for id_ in replicas)
+    size_before = sum_bytes_by_broker(observed, before)
+    size_after = sum_bytes_by_broker(observed, after)
+    changed = [
+        id_ for id_ in {*count_before, *count_after} if count_before[id_] != count_after[id_]
     ]
-    size = [sum_bytes_by_broker(observed, assignment) for assignment in (before, after)]
-    changed = [id_ for id_ in {*count[0], *count[1]} if count[0][id_] != count[1][id_]]
-    changed.sort(key=lambda id_: (-abs(size[0][id_] - size[1][id_]), id_))
-    more = [f"and {len(changed) - _SHOWN} more brokers"] if len(changed) > _SHOWN else []
-    return [
-        f"{found.wanted.format_broker_names([id_])}: {format_partition_count(count[0][id_])} with "
-        f"{_format_size(size[0][id_])}, then {count[1][id_]} with {_format_size(size[1][id_])}"
-        for id_ in changed[:_SHOWN]
-    ] + more
+    changed.sort(key=lambda id_: (-abs(size_before[id_] - size_after[id_]), id_))
+    lines = [
+        f"{assessment.wanted.format_broker_names([id_])}: "
+        f"{format_partition_count(count_before[id_])} with {_format_size(size_before[id_])}, "
+        f"then {count_after[id_]} with {_format_size(size_after[id_])}"
+        for id_ in changed[:_MAX_BROKERS_SHOWN]
+    ]
+    if len(changed) > _MAX_BROKERS_SHOWN:
+        lines.append(f"and {len(changed) - _MAX_BROKERS_SHOWN} more brokers")
+    return lines
 
 
 def format_partition_count(number: int) -> str:
