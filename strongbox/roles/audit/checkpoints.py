@@ -92,11 +92,13 @@ def parse_checkpoints(text: str) -> list[Checkpoint]:
     """Return the checkpoints anywhere in a text."""
     return [
         Checkpoint(
-            log, int(sequence), int(datetime.datetime.fromisoformat(f"{at}Z").timestamp()) * 1000,
-            digest,
+            log=log,
+            sequence=int(sequence),
+            time=int(datetime.datetime.fromisoformat(f"{at}Z").timestamp()) * 1000,
+            digest=digest,
         )
         for log, sequence, at, digest in _CHECKPOINT.findall(text)
-    ]  # fmt: skip
+    ]
 
 
 def checkpoints_by_log(checkpoints: Iterable[Checkpoint]) -> dict[str, tuple[int, str]]:

@@ -26,10 +26,12 @@ def list_siem_assets(name: str, host: AuditHost, key_protection: str) -> Iterato
     )
     if settings.identity:  # otherwise its certificate is in one of the host's keystores
         asset = make_cert_inventory_entry(
-            files.load_siem_client_certificate(host), "SIEM client certificate",
-            "mTLS to the SIEM",
-            files.siem_client_key_and_cert_path(host), key_protection,
-        )  # fmt: skip
+            files.load_siem_client_certificate(host),
+            name="SIEM client certificate",
+            purpose="mTLS to the SIEM",
+            place=files.siem_client_key_and_cert_path(host),
+            protection=key_protection,
+        )
         rotation = (
             "put a new key and certificate into the file that audit_identity names, then run "
             "`pyinfra INVENTORY deploys/site.py`"

@@ -168,8 +168,12 @@ def is_loss_accepted(loss: EventLoss, accepted: Iterable[str]) -> bool:
 
 
 def _describe_lost_events(loss: EventLoss) -> str:
-    whose = f" of {loss.principal}" if loss.principal else ""
-    return f"events{whose} were lost" if loss.is_gap else f"events{whose} were counted, not listed,"
+    of_principal = f" of {loss.principal}" if loss.principal else ""
+    return (
+        f"events{of_principal} were lost"
+        if loss.is_gap
+        else f"events{of_principal} were counted, not listed,"
+    )
 
 
 def _format_event_loss(loss: EventLoss, count: str) -> str:

@@ -6,8 +6,8 @@ import math
 import re
 import shlex
 import time
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from pyinfra import inventory, logger
 
@@ -50,7 +50,9 @@ from strongbox.roles.audit.operations import make_forwarder_probe
 from strongbox.roles.audit.remote_chain import verify_readable_part
 
 LATE_S = 300
-_ARRIVES_S, _FOUND_S, _ASKS_S = 30, 60, 2
+_DELIVERY_TIMEOUT_S = 30
+_SEARCH_TIMEOUT_S = 60
+_SEARCH_PAUSE_S = 2
 _DAY_S = 86_400
 #: How far back chains are checked, unless the last report is older.
 CHAIN_DAYS = 7
@@ -98,7 +100,10 @@ def _find_last_search(checkpoints: Sequence[Checkpoint], written: Sequence[str])
 def postpone_loss_search(checkpoints: Sequence[Checkpoint], written: Sequence[str]) -> list[str]:
     """Return the baseline of `audit.written` after a failed probe, as the checkpoints move on."""
     since = _find_last_search(checkpoints, written) or compute_period_start(LOSS_DAYS, 0)
-    return [*(it for it in written if not _SEARCHED.fullmatch(it)), _format_search_time(since)]
+    return [
+        *(line for line in written if not _SEARCHED.fullmatch(line)),
+        _format_search_time(since),
+    ]
 
 
 def _format_search_time(time_ms: int) -> str:
@@ -122,14 +127,14 @@ def verify_recent_chains(
             if folder
         }
 
-    running = {it.service: it.records for it in host.services if not it.is_idle}
+    running = {service.service: service.records for service in host.services if not service.is_idle}
     chains = verify({"host": host.host_log_folder, **running})
     compared = {server.compared_as for log in chains.values() for server in log.servers}
     is_partial = any(log.unread for log in chains.values())
     if is_partial or all(item.log in compared for item in checkpoints):
         return chains
     # The previous report may have a checkpoint of a service that no longer runs here.
-    idle = {it.service: it.records for it in host.services if it.is_idle}
+    idle = {service.service: service.records for service in host.services if service.is_idle}
     left = verify({**idle, **host.former_records})
     return chains | {
         unit: log for unit, log in left.items() if log.servers or log.strange or log.unread
@@ -161,56 +166,99 @@ def check_log_written(
         with old volumes has a gap, as the journal stayed on the old root disk.
     :param is_reset: this verification has reset the host's checkpoints, and recorded why.
     """
-    further = [item.service for item in host.further if not item.is_idle]
-    silent = ([host.service] if seen.silent else []) + [
-        it for it in further if it in seen.further_silent
+    status = seen
+    findings = _find_forwarder_problems(status, name, host)
+    findings += [
+        f"{unit} has written no audit event since it started, or for two periods "
+        f"(audit_period_s): see journalctl -u {unit}, and check that the volume has space"
+        for unit in _select_services(host, is_main=status.silent, others=status.further_silent)
     ]
-    stopped = [host.service] if seen.is_stopped else []
-    stopped += [it for it in further if it in seen.further_stopped]
-    findings = []
-    if not require_fact(
-        get_cached_or_query(make_forwarder_probe(host), name), "the audit forwarder's state"
-    ):
-        findings.append("host-audit.service is not running as declared: run deploys/site.py")
-    elif seen.unlogged:
-        findings.append(seen.unlogged)
-    for unit in silent:
-        findings.append(
-            f"{unit} has written no audit event since it started, or for two periods "
-            f"(audit_period_s): see journalctl -u {unit}, and check that the volume has space"
-        )
-    exempt, baseline = [], []
-    earlier, still_open = _parse_open_losses(accepted, host), {}
+    unknowns = [
+        f"{unit} is not running, so it writes no audit events"
+        for unit in _select_services(host, is_main=status.is_stopped, others=status.further_stopped)
+    ]
+    losses = _assess_losses(status, name, host, accepted, is_reset=is_reset)
+    findings += losses.findings
+    text = f"a test event was logged, and no log reports {'another' if losses.exempt else 'a'} loss"
+    result = CheckResult(findings, PassEvidence(status.logs, text), unknowns, losses.exempt)
+    baseline = losses.format_baseline(status.searched_ms)
+    return replace(result, baseline=baseline) if baseline or accepted else result
+
+
+def _find_forwarder_problems(status: AuditLogStatus, name: str, host: AuditHost) -> list[str]:
+    """Return a finding if the forwarder is stopped or outdated, or did not log the test event."""
+    probe = make_forwarder_probe(host)
+    is_current = require_fact(get_cached_or_query(probe, name), "the audit forwarder's state")
+    if not is_current:
+        return ["host-audit.service is not running as declared: run deploys/site.py"]
+    return [status.unlogged] if status.unlogged else []
+
+
+def _select_services(host: AuditHost, *, is_main: bool, others: Collection[str]) -> list[str]:
+    """Return the declared services that a host's reply names, except idle ones.
+
+    :param is_main: whether the reply names the host's main service.
+    :param others: the additional services that it names.
+    """
+    units = [host.service] if is_main else []
+    for additional in host.further:
+        if not additional.is_idle and additional.service in others:
+            units.append(additional.service)
+    return units
+
+
+@dataclass
+class _LossAssessment:
+    """The losses of audit events on one host, sorted into open and exempt ones.
+
+    :param accepted: the identifiers of the losses that a reset has accepted.
+    :param open_losses: the time at which each open loss ended, by its line.
+    """
+
+    findings: list[str] = field(default_factory=list)
+    exempt: list[str] = field(default_factory=list)
+    accepted: list[str] = field(default_factory=list)
+    open_losses: dict[str, int] = field(default_factory=dict)
+
+    def format_baseline(self, searched_ms: int) -> list[str]:
+        """Return the lines that the next verification inherits."""
+        oldest_first = sorted((end, line) for line, end in self.open_losses.items())
+        baseline = [*self.accepted]
+        baseline += [f"open loss {end}: {line}" for end, line in oldest_first[-_MOST_OPEN_LOSSES:]]
+        if searched_ms:
+            baseline.append(_format_search_time(searched_ms))
+        return baseline
+
+
+def _assess_losses(
+    status: AuditLogStatus, name: str, host: AuditHost, baseline: Sequence[str], *, is_reset: bool
+) -> _LossAssessment:
+    """Assess the losses that the logs report now, then those that only the baseline still has."""
+    assessment = _LossAssessment()
+    earlier = _parse_open_losses(baseline, host)
     recent_ms = (time.time() - LOSS_DAYS * _DAY_S) * 1000
-    for loss in seen.losses:
+    for loss in status.losses:
         line = event_format.describe_event_loss(loss)
         earlier.pop(line, None)
+        is_resettable = JOURNAL_GAP in loss.reason or loss.end < recent_ms
         if host.replaces and loss.is_on_old_host:
-            exempt.append(f"volumes_host = {host.replaces!r}: {line}")
-        elif event_format.is_loss_accepted(loss, accepted) or (
-            is_reset and (JOURNAL_GAP in loss.reason or loss.end < recent_ms)
-        ):
-            exempt.append(f"audit_reset has accepted: {line}")
-            baseline.append(event_format.identify_event_loss(loss))
+            assessment.exempt.append(f"volumes_host = {host.replaces!r}: {line}")
+        elif event_format.is_loss_accepted(loss, baseline) or (is_reset and is_resettable):
+            assessment.exempt.append(f"audit_reset has accepted: {line}")
+            assessment.accepted.append(event_format.identify_event_loss(loss))
         else:
-            findings.append(f"{line}: see `strongbox help audit`")
-            still_open[line] = loss.end
-    if is_reset:
-        exempt += (f"audit_reset has accepted: {line}" for line in earlier)
-    else:
-        findings += (
-            f"{line}, as reported earlier: once you know the cause, accept it with "
-            f"`strongbox run verify --audit-reset {shlex.quote(name)} --audit-reset-reason REASON`"
-            for line in earlier
-        )
-        still_open |= earlier
-    newest = sorted((end, line) for line, end in still_open.items())[-_MOST_OPEN_LOSSES:]
-    baseline += (f"open loss {end}: {line}" for end, line in newest)
-    baseline += [_format_search_time(seen.searched_ms)] if seen.searched_ms else []
-    unknowns = [f"{unit} is not running, so it writes no audit events" for unit in stopped]
-    text = f"a test event was logged, and no log reports {'another' if exempt else 'a'} loss"
-    result = CheckResult(findings, PassEvidence(seen.logs, text), unknowns, exempt)
-    return replace(result, baseline=baseline) if baseline or accepted else result
+            assessment.findings.append(f"{line}: see `strongbox help audit`")
+            assessment.open_losses[line] = loss.end
+    for line, end in earlier.items():
+        if is_reset:
+            assessment.exempt.append(f"audit_reset has accepted: {line}")
+        else:
+            assessment.findings.append(
+                f"{line}, as reported earlier: once you know the cause, accept it with `strongbox "
+                f"run verify --audit-reset {shlex.quote(name)} --audit-reset-reason REASON`"
+            )
+            assessment.open_losses[line] = end
+    return assessment
 
 
 def _parse_open_losses(baseline: Sequence[str], host: AuditHost) -> dict[str, int]:
@@ -237,26 +285,26 @@ def check_against_baseline(
     name: str, host: AuditHost, chains: Chains, baseline: ChainBaseline
 ) -> CheckResult:
     """Check the hash chains against their baseline. The result has the next one."""
-    found, unmatched = _compare(chains, baseline, host), []
+    comparison, unmatched = _compare(chains, baseline, host), []
     # One reading compares one checkpoint of each log.
     newest = {item.log: item for item in baseline.checkpoints}
     for item in (item for item in baseline.checkpoints if item != newest[item.log]):
         again = verify_recent_chains(name, host, [item], baseline.failing_since)
         other = _compare(again, replace(baseline, checkpoints=[item]), host)
-        found.findings += [line for line in other.findings if line not in found.findings]
-        found.unknowns += [line for line in other.unknowns if line not in found.unknowns]
-        unmatched += [item] if found.findings or found.unknowns else []
-    following = replace(baseline, checkpoints=[*unmatched, *found.checkpoints.values()])
-    if found.findings:
+        comparison.findings += [line for line in other.findings if line not in comparison.findings]
+        comparison.unknowns += [line for line in other.unknowns if line not in comparison.unknowns]
+        unmatched += [item] if comparison.findings or comparison.unknowns else []
+    following = replace(baseline, checkpoints=[*unmatched, *comparison.checkpoints.values()])
+    if comparison.findings:
         start = _compute_read_start(baseline.checkpoints, baseline.failing_since)
         kept = [*following.checkpoints]
         if baseline.failing_since is None:
             # Rewriting the events after a checkpoint must not pass for repairing a break in them.
-            kept += (it for it in found.ends if it not in kept)
+            kept += (checkpoint for checkpoint in comparison.ends if checkpoint not in kept)
         following = replace(following, checkpoints=kept, failing_since=start)
-    elif not found.unknowns:
-        following = replace(following, failing_since=None, accepted=found.defects)
-    return replace(found.as_result(), baseline=following.as_lines())
+    elif not comparison.unknowns:
+        following = replace(following, failing_since=None, accepted=comparison.defects)
+    return replace(comparison.as_result(), baseline=following.as_lines())
 
 
 def reset_baseline(name: str, host: AuditHost, before: CheckResult) -> CheckResult:
@@ -279,8 +327,8 @@ def reset_baseline(name: str, host: AuditHost, before: CheckResult) -> CheckResu
     operator = current_operator_deploy_tag().partition(":")[0] or "unknown"
     record = f"{AUDIT_RESET_PREFIX}{operator}: {host.settings.reset_reason.strip()}"
     dismissed = "; ".join([*before.wrong, *before.unclear]) or "no finding"
-    seen = f"{result.seen}. The reset dismissed: {dismissed}"
-    return replace(result, seen=seen, off=[record, *result.off])
+    evidence = f"{result.seen}. The reset dismissed: {dismissed}"
+    return replace(result, seen=evidence, off=[record, *result.off])
 
 
 def check_delivery_lag(seen: AuditLogStatus, host: AuditHost) -> CheckResult:
@@ -297,7 +345,11 @@ def check_test_event_arrives(name: str, host: AuditHost) -> CheckResult:
     """Log a test event on the host, and check that it reaches the SIEM."""
     mark, siem = random_test_line_marker(), host.settings.siem
     probe = fact_cache.make_probe_query(
-        probe_test_event_delivery, CONFIG, mark, _ARRIVES_S, blank="no test event was logged"
+        probe_test_event_delivery,
+        CONFIG,
+        mark,
+        _DELIVERY_TIMEOUT_S,
+        blank="no test event was logged",
     )
     if problem := require_fact(
         get_cached_or_query(probe, name), "the delivery status of the test event"
@@ -323,7 +375,7 @@ def _search_siem_for_test_event(command: Sequence[str], mark: str) -> list[str]:
         raise InspectionError(f"audit_found {problem}")
     argv = tuple(word.replace("{id}", mark) for word in command)
     last_error = ""
-    for _ in poll(_FOUND_S, _ASKS_S):
+    for _ in poll(_SEARCH_TIMEOUT_S, _SEARCH_PAUSE_S):
         try:
             if mark.encode() in run_secret_command(argv, "audit_found"):
                 return []
@@ -357,16 +409,17 @@ def check_retention(
     text = f"the logs go back to {reach}; {days} days are declared"
     for line in forecasts:
         logger.warning(f"{host.hostname}: {line}")
-    unread = {it for log in (chains or {}).values() if not log.servers for it in log.unread}
+    unread = {reason for log in (chains or {}).values() if not log.servers for reason in log.unread}
     return CheckResult([], PassEvidence(seen.files, "; ".join([text, *forecasts])), sorted(unread))
 
 
-def _forecast_early_deletion(seen: AuditLogStatus, host: AuditHost) -> list[str]:
+def _forecast_early_deletion(status: AuditLogStatus, host: AuditHost) -> list[str]:
     """Return a line for each log that grows too fast for the retention period, with the fix."""
-    if not seen.growth:
+    if not status.growth:
         return []
-    units = [it for it in ("host", *(it.service for it in host.services)) if it in seen.growth]
-    return [*filter(None, (_forecast_log(unit, seen.growth[unit], host) for unit in units))]
+    logs = ["host", *(service.service for service in host.services)]
+    units = [unit for unit in logs if unit in status.growth]
+    return [*filter(None, (_forecast_log(unit, status.growth[unit], host) for unit in units))]
 
 
 def _forecast_log(unit: str, growth: LogGrowth, host: AuditHost) -> str:

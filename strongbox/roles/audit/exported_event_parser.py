@@ -95,7 +95,8 @@ def _find_events_in_json_documents(text: str) -> Iterator[AuditEvent | None]:
     decoder, blank, at = json.JSONDecoder(), re.compile(r"\s*"), 0
     while (found := blank.match(text, at)) and found.end() < len(text):
         value, at = decoder.raw_decode(text, found.end())
-        for item in value if isinstance(value, list) else [value]:
+        items = value if isinstance(value, list) else [value]
+        for item in items:
             yield from _events_or_none_placeholder(_find_events_in_json_value(item))
 
 

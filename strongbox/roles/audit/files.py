@@ -35,8 +35,8 @@ _UNITS = [f"{UNIT}.service", f"{UNIT}-keep.service", f"{UNIT}-keep.timer"]
 #: The retention job of each further service on a shared host.
 FURTHER_RETENTION_UNIT = f"/etc/systemd/system/{UNIT}-keep@.service"
 PATHS = (*PROGRAMS.values(), CONFIG, *(f"/etc/systemd/system/{name}" for name in _UNITS))
-_HERE = Path(__file__).parent
-_TEMPLATES = load_role_templates(_HERE / "templates")
+_ROLE_DIR = Path(__file__).parent
+_TEMPLATES = load_role_templates(_ROLE_DIR / "templates")
 
 
 @dataclass(frozen=True)
@@ -183,7 +183,9 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
     }
     template_vars |= {"program": PROGRAMS["siem_forwarder"], "keeper": PROGRAMS["retention"]}
     managed = [
-        ManagedFile(path, bundle_program(_HERE / f"host/{name}.py").encode(), "root", "root", "644")
+        ManagedFile(
+            path, bundle_program(_ROLE_DIR / f"host/{name}.py").encode(), "root", "root", "644"
+        )
         for name, path in PROGRAMS.items()
     ]
     identity = f"{forwarder_keystore_path(host.root)}.pem"
@@ -208,9 +210,14 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
         }
         root = f"{Path(host.root).parent}/%i"
         texts[FURTHER_RETENTION_UNIT] = _TEMPLATES.get_template(f"{UNIT}-keep.service.j2").render(
-            template_vars, service="%i", root=root, records=f"{root}/audit", further=(),
-            told=host.told and f"{root}/metrics", keeper_config=_retention_config_path("%i"),
-        )  # fmt: skip
+            template_vars,
+            service="%i",
+            root=root,
+            records=f"{root}/audit",
+            further=(),
+            told=host.told and f"{root}/metrics",
+            keeper_config=_retention_config_path("%i"),
+        )
     return managed + [
         ManagedFile(path, text.encode(), "root", "root", "644") for path, text in texts.items()
     ]
@@ -220,7 +227,7 @@ def _render_config(host: AuditHost, identity: str, services: Sequence[AuditedSer
     """Return the configuration for the logs of some services. The host's own log goes with its
     main service.
     """
-    first, *further = services
+    first, *additional = services
     kind, _, address = host.settings.siem.partition("://")
     name, _, port = address.partition(":")
     folders = {item.service: item.records for item in services if item.records}
@@ -229,7 +236,7 @@ def _render_config(host: AuditHost, identity: str, services: Sequence[AuditedSer
     data = {
         "host": host.hostname,
         "unit": first.service,
-        **({"further_units": [item.service for item in further]} if further else {}),
+        **({"further_units": [item.service for item in additional]} if additional else {}),
         "receiver": {"kind": kind, "host": name, "port": int(port)} if kind else None,
         "trusted": TRUSTED if host.settings.siem_authority else "",
         "identity": identity,

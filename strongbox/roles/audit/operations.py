@@ -36,15 +36,12 @@ def ensure_forwarder_running(node: AuditHost) -> Commands:
     """
     files = render_audit_files(node)
     # During planning, the new files have not been written yet.
-    is_new = any(
-        step.write for step in plan_path_changes(files, get_path_states([it.path for it in files]))
+    states = get_path_states([file.path for file in files])
+    has_new_content = any(step.write for step in plan_path_changes(files, states))
+    is_current = read_cached_or_recheck(
+        make_forwarder_probe(node), "the audit forwarder's state", lambda current: not current
     )
-    if (
-        read_cached_or_recheck(
-            make_forwarder_probe(node), "the audit forwarder's state", lambda runs: not runs
-        )
-        and not is_new
-    ):
+    if is_current and not has_new_content:
         host.noop("the audit forwarder is running")
         return
     siem = node.settings.siem

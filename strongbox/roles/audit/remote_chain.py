@@ -50,9 +50,13 @@ class _PartialReadError(HostCallError):
 
 
 def verify_remote_chain(
-    host: Any, folder: str, checkpoints: Checkpoints, since: int = 0,
-    limit_s: int = WHOLE_LOG_LIMIT_S, began: float | None = None,
-) -> ChainReport:  # fmt: skip
+    host: Any,
+    folder: str,
+    checkpoints: Checkpoints,
+    since: int = 0,
+    limit_s: int = WHOLE_LOG_LIMIT_S,
+    began: float | None = None,
+) -> ChainReport:
     """Fetch the log in a folder of a pyinfra host, and verify its hash chain.
 
     :param since: the time, in milliseconds since 1970, to read back to.
@@ -104,9 +108,13 @@ def verify_paged_chain(
 
 
 def verify_readable_part(
-    host: Any, folder: str, checkpoints: Checkpoints, since: int = 0,
-    limit_s: int = WHOLE_LOG_LIMIT_S, began: float | None = None,
-) -> ChainReport:  # fmt: skip
+    host: Any,
+    folder: str,
+    checkpoints: Checkpoints,
+    since: int = 0,
+    limit_s: int = WHOLE_LOG_LIMIT_S,
+    began: float | None = None,
+) -> ChainReport:
     """Like `verify_remote_chain`, but return a failure in `ChainReport.unread`."""
     try:
         return verify_remote_chain(host, folder, checkpoints, since, limit_s, began)

@@ -51,8 +51,9 @@ class AuditHostRole(HostRole):
     def start(self) -> None:
         if not self.is_idle:
             deploy.start_forwarder(self.host)
-        for line in self.find_impersonation_risk() if self.may_share_ca_with_brokers else ():
-            logger.warning(f"{self.name}: {line}")
+        if self.may_share_ca_with_brokers:
+            for line in self.find_impersonation_risk():
+                logger.warning(f"{self.name}: {line}")
 
     @property
     def may_share_ca_with_brokers(self) -> bool:

@@ -240,20 +240,22 @@ def _add_to_summary(server: ChainSummary, event: AuditEvent, checkpoints: Checkp
     return link
 
 
-def _compare_with_checkpoint(so_far: str, link: _Link, sequence: int, expected: str) -> str:
+def _compare_with_checkpoint(
+    previous_result: str, link: _Link, sequence: int, expected: str
+) -> str:
     """Compare one more audit event with a checkpoint (a hash saved earlier), and return the updated
-    verdict *so_far*.
+    verdict, or else *previous_result*.
 
     The verdict says whether the log matches the checkpoint, differs from it, ends before it or
     begins after it. Only the checkpoint's own event matches: anyone who knows its hash can write an
     event that names it as the predecessor.
     """
-    if so_far == MATCHES or (link.sequence, link.digest) == (sequence, expected):
+    if previous_result == MATCHES or (link.sequence, link.digest) == (sequence, expected):
         return MATCHES
     if link.sequence == sequence or (link.sequence == sequence + 1 and link.previous != expected):
         return DIFFERS
     side = ENDS_BEFORE if link.sequence < sequence else BEGINS_AFTER
-    return side if so_far in ("", side) else DIFFERS
+    return side if previous_result in ("", side) else DIFFERS
 
 
 def _check_link_to_predecessor(

@@ -41,7 +41,7 @@ from strongbox.roles.audit.host.sudo_events import Runs, is_sudo_entry, sudo_ent
 #: The facilities auth and authpriv, see syslog(3).
 _SECURITY = ("4", "10")
 _KEYS = "strongbox-key"  # the key service's SyslogIdentifier
-_QUIET_S, _TOGETHER_S, _TIDIES_S, _PAUSE_S = 2, 60, 300, 5
+_QUIET_S, _TOGETHER_S, _RETENTION_INTERVAL_S, _PAUSE_S = 2, 60, 300, 5
 _MOST_HELD = 2000
 # Hourly budgets for each user except root. The sudo budget holds more than 10,000 commands.
 _BUDGET_BYTES, _BUDGET_MS = {"messages": 100_000, "sudo": 5_000_000}, 3_600_000
@@ -215,7 +215,7 @@ def copy_journal_to_audit_log(config: Mapping[str, Any]) -> None:
     """
     folder, gib = config["folders"]["host"], config["keep"]["gib"] / 10
     rules = [compile_redaction_rule(rule) for rule in config["rules"]]
-    chain, tidied, reason = None, -math.inf, ""
+    chain, last_retention, reason = None, -math.inf, ""
     while True:
         try:
             chain = chain or HashChainWriter(folder, config["host"], gib)
@@ -228,8 +228,8 @@ def copy_journal_to_audit_log(config: Mapping[str, Any]) -> None:
                 if records:
                     chain.append(records, cursor)
                     reason = ""
-                if time.monotonic() - tidied > _TIDIES_S:
-                    tidied = time.monotonic()
+                if time.monotonic() - last_retention > _RETENTION_INTERVAL_S:
+                    last_retention = time.monotonic()
                     apply_log_retention(config, folder, HOST_PART, gib)
         except Exception as error:  # nothing else would notice that this thread has ended
             if repr(error) != reason:

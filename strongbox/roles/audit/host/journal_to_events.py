@@ -87,23 +87,29 @@ def compile_redaction_rule(rule: str) -> re.Pattern[str]:
 
 def redact_journal_text(said: str, rules: Rules) -> str:
     """Mask the text that each redaction rule matches, except the rule's first group."""
+    text = said
     for rule in rules:
-        said = rule.sub(
-            lambda found: (found[1] or "" if found.re.groups else "") + "********", said
-        )
-    return said
+        text = rule.sub(_mask_match, text)
+    return text
+
+
+def _mask_match(match: re.Match[str]) -> str:
+    kept_prefix = match[1] if match.re.groups else None
+    return f"{kept_prefix or ''}********"
 
 
 def redact_escape_and_truncate(said: str, most: int = LONGEST_NAME, rules: Rules = ()) -> str:
     """Redact a text, escape unprintable characters, and only then truncate it to *most* bytes of
     JSON.
     """
-    said = redact_journal_text(said[: most + 1000], rules)
-    said = "".join(it if it.isprintable() else it.encode("unicode_escape").decode() for it in said)
-    cut = said[:most]
+    redacted = redact_journal_text(said[: most + 1000], rules)
+    escaped = "".join(
+        char if char.isprintable() else char.encode("unicode_escape").decode() for char in redacted
+    )
+    cut = escaped[:most]
     while (excess := len(json.dumps(cut, ensure_ascii=False).encode()) - 2 - most) > 0:
         cut = cut[: -max(1, excess // 4)]
-    return said if cut == said else f"{cut}…"
+    return escaped if cut == escaped else f"{cut}…"
 
 
 def sender_uid(entry: Entry) -> int:

@@ -104,9 +104,12 @@ def search_last_activity(
     """
     begins: dict[str, int] = {}
     found = search_audit_logs(
-        folders, vars(wanted), RESULT_BYTES,
-        lambda events: _keep_service_events(events, begins), select_last_events,
-        lambda lines, possible: _find_last_lines(lines, possible, wanted),
-    )  # fmt: skip
+        folders,
+        vars(wanted),
+        most=RESULT_BYTES,
+        read=lambda events: _keep_service_events(events, begins),
+        select=select_last_events,
+        narrow=lambda lines, possible: _find_last_lines(lines, possible, wanted),
+    )
     lines = "".join(f"{line}\n" for line in found.lines).encode()
     return lines, replace(found, lines=[], begins=begins)

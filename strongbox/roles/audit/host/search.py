@@ -72,8 +72,8 @@ class EventFilter:
         """
         # Operators work under the cluster's principals, so their losses concern every name.
         is_anyones = loss.is_gap or not loss.principal or loss.principal.endswith("@cluster")
-        is_whose = is_anyones or _matches_any_name(self.who, [loss.principal])
-        return self.since <= loss.end and loss.start <= self.until and is_whose
+        matches_principal = is_anyones or _matches_any_name(self.who, [loss.principal])
+        return self.since <= loss.end and loss.start <= self.until and matches_principal
 
 
 def _matches_any_name(pattern: str, found: Iterable[str]) -> bool:
@@ -334,9 +334,12 @@ def filter_events(
         while len(matching) > most or size > most_bytes:
             size -= matching.popleft()[1]
     return AuditSearchResult(
-        [text for text, _ in matching], count - len(matching), [*losses.values()], invalid_lines,
+        lines=[text for text, _ in matching],
+        left_out=count - len(matching),
+        losses=[*losses.values()],
+        strange=invalid_lines,
         is_too_large=len(matching) < min(count, most),
-    )  # fmt: skip
+    )
 
 
 def _merge_losses(earlier: EventLoss, later: EventLoss) -> EventLoss:

@@ -40,7 +40,7 @@ _RESEND_WINDOW_S, _RESPONSE_TIMEOUT_S, _IDLE_POLL_S, _CLOSES_S = 10, 30, 1, 2
 _PARTIAL_CHAIN = 0x80000  # has no name in Python 3.9
 _FIRST_PAUSE_S, _LONGEST_PAUSE_S = 1, 60
 _MOST, _WINDOW = 500, 128
-_PLACES_SIZE = 4096
+_OFFSETS_FILE_BYTES = 4096
 # What a slow receiver's kernel may have acknowledged before it is read: tcp_rmem since Linux 6.16.
 _RECEIVE_BUFFER_BYTES = 32 << 20
 _LONGEST_HEAD = 64
@@ -72,10 +72,10 @@ class RelpSession:
         self._send(b"open", b"relp_version=0\nrelp_software=strongbox\ncommands=syslog", None)
         list(self._await_acks(0))
 
-    def _send(self, command: bytes, data: bytes, place: LogOffset | None) -> None:
+    def _send(self, command: bytes, data: bytes, offset: LogOffset | None) -> None:
         self.number = self.number % 999_999_999 + 1
         self.connection.sendall(b"%d %s %d %s\n" % (self.number, command, len(data), data))
-        self.open.append(place)
+        self.open.append(offset)
 
     def _await_acks(self, most: int) -> Iterator[LogOffset]:
         """Read responses until at most *most* are outstanding, and yield the acknowledged
@@ -92,9 +92,9 @@ class RelpSession:
                     f"the receiver rejected an event: {data[:200].decode(errors='replace')}; see "
                     "the log of the SIEM in audit_siem"
                 )
-            place = self.open.popleft()
-            if place:
-                yield place
+            offset = self.open.popleft()
+            if offset:
+                yield offset
 
     def _read_response(self) -> tuple[bytes, bytes]:
         while True:
@@ -114,8 +114,8 @@ class RelpSession:
 
     def send_events(self, batch: Batch) -> Iterator[LogOffset]:
         """Send a batch of events, and yield the offset of each as it is acknowledged."""
-        for place, line in batch:
-            self._send(b"syslog", format_syslog_message(line, self.host), place)
+        for offset, line in batch:
+            self._send(b"syslog", format_syslog_message(line, self.host), offset)
             if len(self.open) >= _WINDOW:
                 yield from self._await_acks(_WINDOW // 2)
         yield from self._await_acks(0)
@@ -154,7 +154,7 @@ class SyslogSession:
             self.connection.sendall(b"%d %s" % (len(data), data))
             self._sent_bytes += len(data)
         if batch:
-            ends = {place[0]: place for place, _ in batch}
+            ends = {offset[0]: offset for offset, _ in batch}
             self.young.append((time.monotonic(), self._sent_bytes, [*ends.values()]))
         self.connection.settimeout(0)
         with suppress(ssl.SSLWantReadError):
@@ -171,13 +171,13 @@ class SyslogSession:
 
 def receive_or_raise(connection: ssl.SSLSocket) -> bytes:
     """Read from the connection to the SIEM; raise `SiemProtocolError` if it was closed."""
-    got = connection.recv(1 << 16)
-    if not got:
+    received = connection.recv(1 << 16)
+    if not received:
         raise SiemProtocolError(
             "the receiver hung up: check that the SIEM in audit_siem is running and trusts this "
             "host's client certificate"
         )
-    return got
+    return received
 
 
 @contextmanager
@@ -235,7 +235,7 @@ class AuditForwarder:
         text = json.dumps({"arrived": self.arrived, "reason": reason[:1000]}).encode()
         descriptor = os.open(self.file, os.O_WRONLY | os.O_CREAT, 0o640)
         try:
-            os.pwrite(descriptor, text.ljust(_PLACES_SIZE), 0)
+            os.pwrite(descriptor, text.ljust(_OFFSETS_FILE_BYTES), 0)
         finally:
             os.close(descriptor)
 

@@ -44,16 +44,16 @@ Runs = dict[tuple[str, str, str], tuple[str, str]]
 class _CommandGroup(NamedTuple):
     """The attributes that the sudo commands of one audit event share.
 
-    :param doubt: ``unverified`` or ``ambiguous`` if the journal line could be forged; otherwise
-        empty.
+    :param uncertainty: ``unverified`` or ``ambiguous`` if the journal line could be forged;
+        otherwise empty.
     """
 
-    who: str
+    caller: str
     uid: int
     session: str
     target: str
     refusal: str
-    doubt: str
+    uncertainty: str
     run: tuple[str, str] | None
 
 
@@ -104,16 +104,20 @@ def sudo_entries_to_events(
             run = (redact_escape_and_truncate(found[1]), redact_escape_and_truncate(found[2]))
             if session:
                 runs[login] = run
-        doubt = "" if entry_field_as_text(entry, "_EXE") else "unverified"
+        uncertainty = "" if entry_field_as_text(entry, "_EXE") else "unverified"
         # sudo does not escape the working directory or arguments, which can imitate its fields.
         # Every candidate is kept, so the real command is among them.
         if len(commands) > 1 or not named:
-            target, refusal, doubt = "", refusal if named else "", "ambiguous"
+            target, refusal, uncertainty = "", refusal if named else "", "ambiguous"
         group = _CommandGroup(
-            caller, sender_uid(entry), session, redact_escape_and_truncate(target.strip()),
-            redact_escape_and_truncate(refusal, rules=rules),
-            doubt, run,
-        )  # fmt: skip
+            caller=caller,
+            uid=sender_uid(entry),
+            session=session,
+            target=redact_escape_and_truncate(target.strip()),
+            refusal=redact_escape_and_truncate(refusal, rules=rules),
+            uncertainty=uncertainty,
+            run=run,
+        )
         groups.setdefault(group, []).extend(
             (entry, redact_escape_and_truncate(command, _LONGEST_COMMAND, [_SECRET_OPTION, *rules]))
             for command in commands or [""]
@@ -190,10 +194,10 @@ def _build_sudo_event(group: _CommandGroup, ran: list[tuple[Entry, str]]) -> dic
     if group.target:
         process["user"] = {"name": group.target}
         summary += f" as {group.target}"
-    if group.doubt:
-        sudo_event["unmapped"]["doubt"] = group.doubt
-        summary += f" ({group.doubt})"
-    sudo_event["actor"] = {"user": {"name": group.who}, "session": {"uid": group.session}}
+    if group.uncertainty:
+        sudo_event["unmapped"]["uncertainty"] = group.uncertainty
+        summary += f" ({group.uncertainty})"
+    sudo_event["actor"] = {"user": {"name": group.caller}, "session": {"uid": group.session}}
     sudo_event["process"] = process
     sudo_event["message"] = f"{group.refusal}: {summary}" if group.refusal else summary
     if len(ran) > 1:

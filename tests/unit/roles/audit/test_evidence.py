@@ -93,8 +93,8 @@ def test_log_trimmed_within_a_day_of_the_retention_period_passes(monkeypatch):
 
 
 def test_siem_delivery_is_checked_with_the_audit_found_command(monkeypatch):
-    monkeypatch.setattr(evidence, "_FOUND_S", 0.1)
-    monkeypatch.setattr(evidence, "_ASKS_S", 0.1)
+    monkeypatch.setattr(evidence, "_SEARCH_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(evidence, "_SEARCH_PAUSE_S", 0.1)
     assert judged(monkeypatch, **SIEM, found=("echo", "found {id}")) == {}
     (line,) = judged(monkeypatch, **SIEM, found=("test", "{id}"))["audit.arrives"]
     assert line.startswith("the test event verify-") and "audit_found does not find it" in line
