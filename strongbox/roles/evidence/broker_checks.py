@@ -70,9 +70,13 @@ def make_broker_query(declared: ExpectedHost) -> BrokerQuery | None:
             broker.hostname, broker.port, store.keystore, store.password, [*requests[:2]]
         )
     return BrokerQuery(
-        broker.hostname, broker.port, store.keystore, store.password, [*requests],
-        "" if is_kafka_3 else record_size_limit.PROPERTY,
-    )  # fmt: skip
+        broker.hostname,
+        broker.port,
+        store.keystore,
+        store.password,
+        frames=[*requests],
+        topic_property="" if is_kafka_3 else record_size_limit.PROPERTY,
+    )
 
 
 def make_znode_query(declared: ExpectedHost) -> ZnodeQuery | None:
@@ -88,31 +92,31 @@ def make_znode_query(declared: ExpectedHost) -> ZnodeQuery | None:
 
 
 def _get_service_response_or_raise(
-    reply: T | Unreadable | None, who: str, server: tuple[str, int]
+    reply: T | Unreadable | None, service: str, server: tuple[str, int]
 ) -> T:
-    """Return the response that Kafka or ZooKeeper (*who*) gave to the host's probe; raise
+    """Return the response that Kafka or ZooKeeper (*service*) gave to the host's probe; raise
     `InspectionError` if there was none.
     """
     if isinstance(reply, Unreadable):
         raise InspectionError(
-            f"{who} at {server[0]}:{server[1]} did not answer: {reply.error}; check that it is "
+            f"{service} at {server[0]}:{server[1]} did not answer: {reply.error}; check that it is "
             "running and reachable from the broker's host"
         )
     return require_readable(reply)
 
 
 def _parse_broker_response(
-    declared: ExpectedHost, seen: HostState, question: int, read: Callable[[bytes], T]
+    declared: ExpectedHost, state: HostState, index: int, read: Callable[[bytes], T]
 ) -> T:
     """Decode one of the broker's responses to the verification's config and ACL requests.
 
-    :param question: the request's index in `make_broker_query`.
+    :param index: the request's index in `make_broker_query`.
     :param read: parses the response's bytes.
     """
     broker = _get_expected_broker(declared)
-    answers = _get_service_response_or_raise(seen.kafka, "kafka", (broker.hostname, broker.port))
+    answers = _get_service_response_or_raise(state.kafka, "kafka", (broker.hostname, broker.port))
     try:
-        return read(answers[question])
+        return read(answers[index])
     except ProtocolError as error:
         raise InspectionError(str(error)) from None
 

@@ -179,10 +179,10 @@ def _run_canary_and_crash_steps(
         answers += evaluate.evaluate_check(
             NETWORK, name, partial(_check_no_canary_in_capture, captures[name])
         )
-    turns = predict_restart_sequence(
+    restart_sequence = predict_restart_sequence(
         TurnCandidate(name, leads=item.leads()) for name, item in brokers.items()
     )
-    for (name,) in turns:
+    for (name,) in restart_sequence:
         broker = brokers[name]
         logger.info(f"--> {name}: testing ptrace attach, out of memory and crash")
         answers += evaluate.evaluate_check(
@@ -276,18 +276,18 @@ def _capture_canary_traffic(
     return {name: greenlet.get() for name, greenlet in captures.items()}
 
 
-def _check_no_canary_in_capture(said: Capture | InspectionError) -> CheckResult:
+def _check_no_canary_in_capture(capture: Capture | InspectionError) -> CheckResult:
     """Check that a host's packet capture is complete and has no plaintext canary."""
-    if isinstance(said, InspectionError):
-        raise said
-    if not said.complete:
+    if isinstance(capture, InspectionError):
+        raise capture
+    if not capture.complete:
         raise InspectionError(
             "the packet that ends the capture did not arrive: allow UDP to port 9 between the "
             "hosts, then run again"
         )
-    findings = [f"{said.canary} packets contain messages in plaintext"] if said.canary else []
-    captured = f"{said.packets} packets captured, including a plaintext control packet"
-    return CheckResult(findings, PassEvidence(said.packets, captured))
+    findings = [f"{capture.canary} packets contain messages in plaintext"] if capture.canary else []
+    captured = f"{capture.packets} packets captured, including a plaintext control packet"
+    return CheckResult(findings, PassEvidence(capture.packets, captured))
 
 
 def _check_ptrace_denied(name: str, *users: str) -> CheckResult:
@@ -363,10 +363,12 @@ def _search_host_for_leaks(
         # Pass a duration, because the journal and files have the times of the host's own clock.
         ago = int(time.monotonic() - began) + 1
         file_search = _run_step(
-            name, "search the journal and files for canary messages",
-            host_call(search_files, folders, ago, secret), "see `journalctl -e` there",
-            _SEARCH_S,
-        )  # fmt: skip
+            name,
+            "search the journal and files for canary messages",
+            host_call(search_files, folders, ago, secret),
+            hint="see `journalctl -e` there",
+            limit_s=_SEARCH_S,
+        )
         return CheckResult(
             [f"canary found in {path}" for path in file_search.holding],
             PassEvidence(

@@ -150,11 +150,14 @@ class _CbomComponents:
             "securedBy": {"mechanism": key.protection},
         }
         ref = self._add_component(
-            f"key/{key.id}", key.name, "related-crypto-material", details,
+            f"key/{key.id}",
+            key.name,
+            "related-crypto-material",
+            details,
             kind=key.kind,
             creation_date="recorded" if key.created else "declared" if created else "unknown",
             cryptoperiod_until=self._periods.last_valid_day(key),
-        )  # fmt: skip
+        )
         self._add_occurrence(ref, key, location)
         return ref
 

@@ -47,7 +47,8 @@ def check_key_age(it: CheckInput) -> CheckResult:
 def check_earlier_reports(it: CheckInput) -> CheckResult:
     found = it.inherit(it.reports)
     findings = [
-        f"{it.reports / name} was not used: {why}" for name, why in found.state.invalid.items()
+        f"{it.reports / name} was not used: {reason}"
+        for name, reason in found.state.invalid.items()
     ]
     if not found.state.source:
         return CheckResult(findings, "there is no earlier report, so nothing was inherited")

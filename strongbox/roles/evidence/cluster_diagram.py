@@ -98,21 +98,21 @@ def build_cluster_diagram(summary: ProtectionSummary) -> _Diagram:
 def _place_listener(host: ExpectedHost, listener: Listener) -> tuple[str, str, bool]:
     """Return the unit that owns a port, its label, and whether it links two boxes."""
     if listener.protocol == "zookeeper":
-        place = "zookeeper", "metadata", True
+        position = "zookeeper", "metadata", True
     elif listener.protocol == "quorum":
-        place = "zookeeper", "quorum", False
+        position = "zookeeper", "quorum", False
     elif listener.name == "CONNECT" and listener.protocol == "https":
-        place = _WORKER, "REST API", False
+        position = _WORKER, "REST API", False
     elif listener.protocol == "https":
-        place = host.unit, listener.name or "metrics", False
+        position = host.unit, listener.name or "metrics", False
     elif listener.authority == "clients":
-        place = _BROKER, listener.name, True
+        position = _BROKER, listener.name, True
     elif host.broker and listener.port == host.broker.port:
-        place = _BROKER, "replication", False
+        position = _BROKER, "replication", False
     else:
-        place = _CONTROLLER, "metadata, quorum", True
-    has_service = any(it.unit == place[0] for it in host.services)
-    return place if has_service else (host.unit, f"port {listener.port}", False)
+        position = _CONTROLLER, "metadata, quorum", True
+    has_service = any(it.unit == position[0] for it in host.services)
+    return position if has_service else (host.unit, f"port {listener.port}", False)
 
 
 def _build_service(summary: ProtectionSummary, unit: str, hosts: Sequence[str]) -> _Service:

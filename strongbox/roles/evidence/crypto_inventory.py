@@ -180,14 +180,19 @@ class CryptoInventory:
         return _group_hosts_by_row(
             (
                 ProtocolRow(
-                    it.name, it.purpose, it.place, it.suites, tuple(g.name for g in it.groups),
-                    it.key_exchange or "unknown", _label_observed_or_declared(it),
+                    name=asset.name,
+                    purpose=asset.purpose,
+                    place=asset.place,
+                    suites=asset.suites,
+                    groups=tuple(group.name for group in asset.groups),
+                    key_exchange=asset.key_exchange or "unknown",
+                    source=_label_observed_or_declared(asset),
                 ),
                 host,
             )
-            for it, host in self.entries
-            if isinstance(it, ProtocolAsset)
-        )  # fmt: skip
+            for asset, host in self.entries
+            if isinstance(asset, ProtocolAsset)
+        )
 
     @property
     def quantum_vulnerable_assets(self) -> dict[str, str]:

@@ -162,14 +162,14 @@ def _evaluate_and_report(
     observations = {name: _inspect_host_cached(name, hosts, uninspected) for name in sorted(hosts)}
     now = datetime.datetime.now(datetime.UTC)
     answers = [*evaluate.evaluate_all_checks(hosts, observations, now), *proven]
-    place, signing = Path(folder) / cluster, next(iter(hosts.values())).signing
-    inherited = get_inheritance(place, signing)
+    cluster_dir, signing = Path(folder) / cluster, next(iter(hosts.values())).signing
+    inherited = get_inheritance(cluster_dir, signing)
     report = VerificationReport.from_results(
         cluster, hosts, observations, answers, now, left_out, inherited.first_listed
     )
     report = replace(report, inherited=inherited.state)
     if signing and signing.key:
-        previous = find_previous_report(place, report.folder_name, inherited.state.invalid)
+        previous = find_previous_report(cluster_dir, report.folder_name, inherited.state.invalid)
         report = replace(report, is_signed=True, previous=previous)
     try:
         report_dir = store_report(report, folder, signing)
@@ -253,7 +253,10 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
     declared, of = hosts[name], inventory.get_host(name)
     try:
         host_state = fetch_host_state(of, declared)
-        further = {it.unit: fetch_host_state(of, it, is_main=False) for it in declared.further}
+        additional_states = {
+            service.unit: fetch_host_state(of, service, is_main=False)
+            for service in declared.further
+        }
     except InspectionError as error:
         # On a host without Python the roles' probes return defaults meant for planning, which are
         # no evidence.
@@ -270,4 +273,4 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
         wire = fetch_port_scans(of, declared, evaluate.list_ports_to_scan(hosts, name))
     except InspectionError as error:
         return HostInspection(answers=answers, problem=str(error), assets=assets)
-    return HostInspection(host_state, wire, answers, assets=assets, further=further)
+    return HostInspection(host_state, wire, answers, assets=assets, further=additional_states)

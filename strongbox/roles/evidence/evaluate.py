@@ -57,7 +57,8 @@ def list_ports_to_scan(declared: Mapping[str, ExpectedHost], asking: str) -> lis
     position = names.index(asking)
     result, nearer = [], 0  # nearer: hosts of the same service that come earlier for this port
     others = (*names[position + 1 :], *names[:position])
-    for name in (asking,) if declared[asking].is_only_host else others:
+    scanned_hosts = (asking,) if declared[asking].is_only_host else others
+    for name in scanned_hosts:
         roots = {**declared[name].company_roots, **declared[name].external_roots}
         for port in declared[name].listeners:
             only_13, refusals = port.protocols == ("TLSv1.3",), nearer < REJECTION_TESTERS
@@ -169,15 +170,17 @@ def _evaluate_state_checks(
         return item.judge(service, states[service.unit])
 
     for item in CHECKS:
-        judges = {it.unit: partial(judge, item, it) for it in declared.services if item.where(it)}
+        checks_by_unit = {
+            it.unit: partial(judge, item, it) for it in declared.services if item.where(it)
+        }
         if not declared.further or item in _OF_WHOLE_HOST:
             yield from _evaluate_applicable_checks(
                 [item], declared, observed.host, observed.problem
             )
-        elif judges and observed.host is None:
+        elif checks_by_unit and observed.host is None:
             yield CheckAnswer(item.check, declared.name, CheckOutcome.UNKNOWN, (observed.problem,))
-        elif judges:
-            combined = partial(evaluate_for_each_service, judges)
+        elif checks_by_unit:
+            combined = partial(evaluate_for_each_service, checks_by_unit)
             yield from evaluate_check(item.check, declared.name, combined)
 
 

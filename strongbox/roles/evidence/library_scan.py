@@ -84,11 +84,11 @@ class LibraryScanner:
         scan = self._scan_once(jars)
         if scan.found or scan.error or (sample := self._scan_once([_SAMPLE])).found:
             return scan
-        blind = (
+        coverage_problem = (
             f"{SETTING}: {self.command[0]!r} finds nothing in log4j-core 2.14.1, a vulnerable "
             "sample: make it report vulnerabilities, and update its database"
         )
-        return replace(scan, error=sample.error or blind)
+        return replace(scan, error=sample.error or coverage_problem)
 
     def _scan_once(self, jars: Sequence[Jar]) -> LibraryScan:
         if (key := repr(jars)) not in self._scans:

@@ -315,8 +315,11 @@ def _list_missing_jvm_flags(arguments: Sequence[str], flags: Sequence[str]) -> l
     ]
 
 
-_DUMPS = ("-XX:-HeapDumpOnOutOfMemoryError", "-XX:+ExitOnOutOfMemoryError",
-          "-XX:-CreateCoredumpOnCrash")  # fmt: skip
+_DUMPS = (
+    "-XX:-HeapDumpOnOutOfMemoryError",
+    "-XX:+ExitOnOutOfMemoryError",
+    "-XX:-CreateCoredumpOnCrash",
+)
 _ATTACH = ("-XX:+DisableAttachMechanism", "-XX:-UsePerfData")
 _JVM_ACCESS_OPTIONS = re.compile(
     r"-Dcom\.sun\.management\.jmxremote.*|-agentlib:.*|-agentpath:.*|-javaagent:.*|-Xrun.*|-Xdebug"

@@ -98,24 +98,39 @@ TLS = Protection(
 # PCI 1.2.5 is about undeclared ports, which nobody has tested for TLS.
 _IN_TRANSIT = TLS._replace(title="In transit", requirements=(*TLS.requirements, "PCI 1.2.5"))
 AT_REST = Protection(
-    "At rest", ("SC-28", "SC-28(1)"), "volumes.encrypted",
+    title="At rest",
+    requirements=("SC-28", "SC-28(1)"),
+    main_check="volumes.encrypted",
     exposure="Data is stored on the root file system, not on encrypted volumes",
     premises=_RUNS_AS_DECLARED,
-)  # fmt: skip
+)
 # An undeclared JVM option or environment variable can turn dumps on in many ways.
 _DUMPS = Protection(
-    "Dumps and logs", ("SC-4", "SI-11"), "service.dumps", "Protected", "Not checked",
-    _PARTLY_CHECKED, premises=("service.options", "service.environment", *_RUNS_AS_DECLARED),
-)  # fmt: skip
+    title="Dumps and logs",
+    requirements=("SC-4", "SI-11"),
+    main_check="service.dumps",
+    passed="Protected",
+    absent="Not checked",
+    partial=_PARTLY_CHECKED,
+    premises=("service.options", "service.environment", *_RUNS_AS_DECLARED),
+)
 _END_TO_END = Protection(
-    "End to end", ("PCI 3.5.1.2",), "messages.encrypted", "For selected topics",
+    title="End to end",
+    requirements=("PCI 3.5.1.2",),
+    main_check="messages.encrypted",
+    passed="For selected topics",
     exposure="Brokers, and root on their hosts, can read the messages",
-)  # fmt: skip
+)
 # The ages are those of the keys on disk, which a process may have failed to load.
 _ROTATION = Protection(
-    "Key rotation", ("PCI 3.7.4",), "keys.age", "On schedule", "Not checked", _PARTLY_CHECKED,
+    title="Key rotation",
+    requirements=("PCI 3.7.4",),
+    main_check="keys.age",
+    passed="On schedule",
+    absent="Not checked",
+    partial=_PARTLY_CHECKED,
     premises=("service.stores",),
-)  # fmt: skip
+)
 
 
 class SummaryLine(NamedTuple):
@@ -302,13 +317,15 @@ class ProtectionSummary:
         return f"JVM dumps are off{swap} and logs are redacted on {self._count_of_all(hosts)}"
 
     def _describe_messages(self) -> str:
-        return "; ".join(
-            text
-            for it in self.answers
-            if it.check.id == _END_TO_END.main_check
-            for text in (it.evidence if it.outcome is CheckOutcome.HOLDS else (it.remainder,))
-            if text
-        )
+        texts: list[str] = []
+        for answer in self.answers:
+            if answer.check.id != _END_TO_END.main_check:
+                continue
+            if answer.outcome is CheckOutcome.HOLDS:
+                texts += answer.evidence
+            else:
+                texts.append(answer.remainder)
+        return "; ".join(filter(None, texts))
 
     def _describe_oldest_key(self) -> str:
         periods = self.inventory.periods

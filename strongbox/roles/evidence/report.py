@@ -60,6 +60,12 @@ from strongbox.roles.evidence.stored_report_reader import (
     StoredAnswer,
 )
 
+_OUTCOME_MARKS = {
+    CheckOutcome.HOLDS: ("✓", "green"),
+    CheckOutcome.FINDING: ("✗", "red"),
+    CheckOutcome.UNKNOWN: ("?", "yellow"),
+    CheckOutcome.OFF: ("-", "yellow"),
+}
 _OUTCOME_LABELS = {
     CheckOutcome.HOLDS: "passed",
     CheckOutcome.FINDING: "failed",
@@ -81,19 +87,19 @@ _RISK_GROUP_TITLES = {
 }
 
 
-def _describe_root_file_system(seen: HostInspection) -> str:
-    on_dm_crypt = seen.host.is_root_encrypted if seen.host else None
-    if on_dm_crypt is True or seen.is_root_on_encrypted_ebs is False:
+def _describe_root_file_system(inspection: HostInspection) -> str:
+    on_dm_crypt = inspection.host.is_root_encrypted if inspection.host else None
+    if on_dm_crypt is True or inspection.is_root_on_encrypted_ebs is False:
         return _ROOT_LABELS.get(on_dm_crypt, "unknown")
-    return "encrypted by EBS" if seen.is_root_on_encrypted_ebs else "unknown"
+    return "encrypted by EBS" if inspection.is_root_on_encrypted_ebs else "unknown"
 
 
-def _describe_identity(seen: HostInspection) -> str:
-    if seen.has_proved_identity:
+def _describe_identity(inspection: HostInspection) -> str:
+    if inspection.has_proved_identity:
         return "TPM"
-    if seen.has_failed_proof:
-        return "TPM fault" if seen.claims_tpm_fault else "not proved"
-    return "SSH key only" if seen.host else "unknown"
+    if inspection.has_failed_proof:
+        return "TPM fault" if inspection.claims_tpm_fault else "not proved"
+    return "SSH key only" if inspection.host else "unknown"
 
 
 @dataclass(frozen=True)
@@ -492,7 +498,7 @@ class VerificationReport:
     @property
     def risk_totals_text(self) -> str:
         """The number of risks of each severity, as text such as "1 high, 20 medium, 0 low"."""
-        return ", ".join(f"{len(self.select_risks(it))} {it}" for it in Severity)
+        return ", ".join(f"{len(self.select_risks(severity))} {severity}" for severity in Severity)
 
     def _select_group(self, group: str) -> list[Risk]:
         return [risk for risk in self.risks if risk.group == group]
@@ -504,8 +510,13 @@ class VerificationReport:
         """
 
         def count(risks: list[Risk], severities: Iterable[Severity]) -> str:
-            counts = {it: sum(risk.gap.severity is it for risk in risks) for it in severities}
-            text = ", ".join(f"{number} {it}" for it, number in counts.items() if number)
+            counts = {
+                severity: sum(risk.gap.severity is severity for risk in risks)
+                for severity in severities
+            }
+            text = ", ".join(
+                f"{number} {severity}" for severity, number in counts.items() if number
+            )
             return f" ({text})" if text else ""
 
         actions, questions, limits = map(self._select_group, RiskGroup)
@@ -519,16 +530,27 @@ class VerificationReport:
         """Return why and until when the operator accepts a risk, by its ID or by a setting that
         closes it; empty if they do not.
         """
-        names = [name for name in risk.gap.accepted_as if name in self.accepted]
-        if not names:
+        acceptance = self._find_acceptance(risk)
+        if acceptance is None:
             return ""
-        reason, until = self.accepted[names[0]]["reason"], self.accepted[names[0]].get("until", "")
+        reason, until = acceptance
         if problem := find_acceptance_problem(reason, until, self.time.date()):
             return f"Acceptance {problem}: {reason}"
         return f"Accepted{f' until {until}' if until else ''}: {reason}"
 
+    def _find_acceptance(self, risk: Risk) -> tuple[str, str] | None:
+        """Return the declared reason and expiry date of a risk's acceptance, valid or not."""
+        for name in risk.gap.accepted_as:
+            if name in self.accepted:
+                return self.accepted[name]["reason"], self.accepted[name].get("until", "")
+        return None
+
     def _is_accepted(self, risk: Risk) -> bool:
-        return self.describe_acceptance(risk).startswith("Accepted")
+        acceptance = self._find_acceptance(risk)
+        if acceptance is None:
+            return False
+        reason, until = acceptance
+        return not find_acceptance_problem(reason, until, self.time.date())
 
     @property
     def _opening_risks(self) -> list[Risk]:
@@ -611,8 +633,12 @@ class VerificationReport:
                 "audit_resets": [*map(asdict, self.audit_resets)],
                 "carried": asdict(self._carried),
                 # For compatibility with scripts, "claims" has only the checks that ran.
-                "claims": [it.as_data() for it in self.check_summaries if it.has_run],
-                "switched_off": [it.as_data() for it in self.check_summaries if not it.has_run],
+                "claims": [
+                    summary.as_data() for summary in self.check_summaries if summary.has_run
+                ],
+                "switched_off": [
+                    summary.as_data() for summary in self.check_summaries if not summary.has_run
+                ],
                 "requirements": [
                     {
                         "text": text,
@@ -691,78 +717,114 @@ def print_report(report: VerificationReport, console: Console, every: bool = Fal
 
     :param every: list all checks, not only the failed ones, and the known risks.
     """
+    _print_findings(report, console)
+    _print_unknowns(report, console)
+    _print_warnings(report, console)
+    _print_switched_off_checks(report, console)
+    _print_checks(report, console, include_passed=every)
+    if every:
+        _print_risks(report, console)
+    _print_software_and_hosts(report, console)
+    _print_totals(report, console, has_listed_risks=every)
 
-    def print_table(title: str, style: str, rows: Iterable[tuple[str | Text, ...]]) -> None:
-        all_rows = list(rows)
-        if not all_rows:
-            return
-        console.print(f"\n[bold {style}]{title}[/]")
-        grid = Table(show_header=False, box=None, pad_edge=False, padding=(0, 2, 0, 0))
-        for row in all_rows:
-            # A bare string would be read as markup.
-            grid.add_row(*(Text(cell) if isinstance(cell, str) else cell for cell in row))
-        console.print(grid)
 
-    print_table("findings", "red", (
+def _print_table(
+    console: Console, title: str, rows: Sequence[tuple[str | Text, ...]], *, style: str = "default"
+) -> None:
+    """Print rows below a title in the given style; nothing if there are no rows."""
+    if not rows:
+        return
+    console.print(f"\n[bold {style}]{title}[/]")
+    grid = Table(show_header=False, box=None, pad_edge=False, padding=(0, 2, 0, 0))
+    for row in rows:
+        # A bare string would be read as markup.
+        grid.add_row(*(Text(cell) if isinstance(cell, str) else cell for cell in row))
+    console.print(grid)
+
+
+def _print_findings(report: VerificationReport, console: Console) -> None:
+    findings = report.group_evidence(CheckOutcome.FINDING)
+    rows = [
         (line.checks[0].id, report.names(line.hosts), rewrite_commands(line.text))
-        for line in report.group_evidence(CheckOutcome.FINDING)
-    ))  # fmt: skip
+        for line in findings
+    ]
+    _print_table(console, "findings", rows, style="red")
     # The table wraps a long command, which then cannot be copied.
-    for line in report.group_evidence(CheckOutcome.FINDING):
-        if line.checks[0].id == "audit.chain" and (found := re.search("`([^`]+)`$", line.text)):
-            command = rewrite_commands(found[0]).strip("`")
+    for line in findings:
+        final_command = re.search("`([^`]+)`$", line.text)
+        if line.checks[0].id == "audit.chain" and final_command:
+            command = rewrite_commands(final_command[0]).strip("`")
             console.print(Text(f"\nonce the cause is known: {command}"), soft_wrap=True)
-    print_table("unknown", "yellow", (
-        (line.checks[0].id if len(line.checks) == 1 else f"{len(line.checks)} checks",
-         report.names(line.hosts), rewrite_commands(line.text))
-        for line in report.group_evidence(CheckOutcome.UNKNOWN)
-    ))  # fmt: skip
-    print_table("ageing", "yellow", ((rewrite_commands(it),) for it in report.ageing_warnings))
-    print_table(
-        "ignored dates", "yellow", ((line,) for line in report.inventory.ignored_key_date_warnings)
-    )
-    print_table(
-        "accepted CVEs",
-        "yellow",
-        ((report.names(it.hosts), it.text) for it in report.accepted_cves),
-    )
-    print_table("weaker settings", "yellow", (
-        (report.names(hosts), choice) for choice, hosts in report.weaker.items()
-    ))  # fmt: skip
-    in_part = {claim.check.id for claim in report.check_summaries if claim.has_run}
-    print_table("switched off", "default", (
-        (setting, " ".join(f"{it.id} (in part)" if it.id in in_part else it.id for it in checks))
-        for setting, checks in report.disabled_checks_by_setting.items()
-    ))  # fmt: skip
-    marks = {
-        CheckOutcome.HOLDS: ("✓", "green"),
-        CheckOutcome.FINDING: ("✗", "red"),
-        CheckOutcome.UNKNOWN: ("?", "yellow"),
-        CheckOutcome.OFF: ("-", "yellow"),
-    }
-    print_table("checks" if every else "failed checks", "default", (
-        (Text.assemble(marks[claim.outcome], f" {claim.check.id}"), claim.check.claim,
-         claim.passed_hosts_text if every else f"passed on {claim.passed_hosts_text}")
-        for claim in sorted(report.check_summaries, key=lambda claim: claim.check.id)
-        if every or claim.outcome is CheckOutcome.FINDING
-    ))  # fmt: skip
-    for group, title in _RISK_GROUP_TITLES.items() if every else ():
-        print_table(title, "default", (
-            (risk.gap.id, risk.gap.severity, _describe_risk(risk))
-            for risk in report._select_group(group)
-        ))  # fmt: skip
-    software = (
+
+
+def _print_unknowns(report: VerificationReport, console: Console) -> None:
+    rows = []
+    for line in report.group_evidence(CheckOutcome.UNKNOWN):
+        checks = line.checks[0].id if len(line.checks) == 1 else f"{len(line.checks)} checks"
+        rows.append((checks, report.names(line.hosts), rewrite_commands(line.text)))
+    _print_table(console, "unknown", rows, style="yellow")
+
+
+def _print_warnings(report: VerificationReport, console: Console) -> None:
+    """Print what needs attention, but is no finding."""
+    ageing = [(rewrite_commands(line),) for line in report.ageing_warnings]
+    _print_table(console, "ageing", ageing, style="yellow")
+    ignored_dates = [(line,) for line in report.inventory.ignored_key_date_warnings]
+    _print_table(console, "ignored dates", ignored_dates, style="yellow")
+    cves = [(report.names(cve.hosts), cve.text) for cve in report.accepted_cves]
+    _print_table(console, "accepted CVEs", cves, style="yellow")
+    weaker = [(report.names(hosts), setting) for setting, hosts in report.weaker.items()]
+    _print_table(console, "weaker settings", weaker, style="yellow")
+
+
+def _print_switched_off_checks(report: VerificationReport, console: Console) -> None:
+    ran_in_part = {summary.check.id for summary in report.check_summaries if summary.has_run}
+    rows = []
+    for setting, checks in report.disabled_checks_by_setting.items():
+        ids = [f"{check.id} (in part)" if check.id in ran_in_part else check.id for check in checks]
+        rows.append((setting, " ".join(ids)))
+    _print_table(console, "switched off", rows)
+
+
+def _print_checks(report: VerificationReport, console: Console, *, include_passed: bool) -> None:
+    rows = []
+    for summary in sorted(report.check_summaries, key=lambda summary: summary.check.id):
+        if include_passed:
+            hosts = summary.passed_hosts_text
+        elif summary.outcome is CheckOutcome.FINDING:
+            hosts = f"passed on {summary.passed_hosts_text}"
+        else:
+            continue
+        marked_id = Text.assemble(_OUTCOME_MARKS[summary.outcome], f" {summary.check.id}")
+        rows.append((marked_id, summary.check.claim, hosts))
+    _print_table(console, "checks" if include_passed else "failed checks", rows)
+
+
+def _print_risks(report: VerificationReport, console: Console) -> None:
+    for group, title in _RISK_GROUP_TITLES.items():
+        risks = report._select_group(group)
+        rows = [(risk.gap.id, risk.gap.severity, _describe_risk(risk)) for risk in risks]
+        _print_table(console, title, rows)
+
+
+def _print_software_and_hosts(report: VerificationReport, console: Console) -> None:
+    """Print the software versions, and how the hosts' root disks and identities are protected."""
+    software = [
         f"{name} {', '.join(versions)}" for name, versions in sorted(report.versions.items())
-    )
-    console.print(Text(f"\n{'; '.join([*software, f'checked by strongbox {report.strongbox}'])}"))
-    for title, states in (
+    ]
+    software.append(f"checked by strongbox {report.strongbox}")
+    console.print(Text(f"\n{'; '.join(software)}"))
+    for title, hosts_by_state in (
         ("root file system", report.root_file_systems),
         ("host identity", report.host_identities),
     ):
-        parts = (f"{it} on {report.names(hosts)}" for it, hosts in states.items())
+        parts = [f"{state} on {report.names(hosts)}" for state, hosts in hosts_by_state.items()]
         console.print(Text(f"{title}: {'; '.join(parts)}"), soft_wrap=True)
+
+
+def _print_totals(report: VerificationReport, console: Console, *, has_listed_risks: bool) -> None:
     if report.risks:
-        hint = "" if every else "; the report and -v list them"
+        hint = "" if has_listed_risks else "; the report and -v list them"
         console.print(Text(f"known risks: {report._group_totals_text}{hint}"), soft_wrap=True)
     if report.inspected_totals_text:
         console.print(Text(report.inspected_totals_text), soft_wrap=True)

@@ -232,11 +232,11 @@ class ReportHistory:
         """The checks that the cluster has now: those in the last complete report or a later one."""
         complete = [report for report in self.reports if not report.left_out]
         since = (complete[-1] if complete else self.reports[0]).time
-        return [course for course in self.check_histories if course.last_checked_at >= since]
+        return [history for history in self.check_histories if history.last_checked_at >= since]
 
     def count_checks_with_outcome(self, outcome: CheckOutcome) -> int:
         """Return how many current checks have this outcome."""
-        return sum(course.latest_outcome is outcome for course in self.current_check_histories)
+        return sum(history.latest_outcome is outcome for history in self.current_check_histories)
 
     @property
     def has_unknown_check_outcome(self) -> bool:
@@ -256,8 +256,8 @@ class ReportHistory:
         """The failures within the range of days: open ones first, then the most recent."""
         in_range = [
             failure
-            for course in self.check_histories
-            for failure in course.failures
+            for history in self.check_histories
+            for failure in history.failures
             if failure.mended is None or failure.mended.date() >= self.begins
         ]
         in_range.sort(key=lambda item: item.found, reverse=True)
@@ -350,7 +350,9 @@ class ReportHistory:
                 "first_report": _format_timestamp(self.reports[0].time),
                 "report_sha256": {item.folder: item.sha256 for item in self.reports_in_date_range},
                 "signed_by": {
-                    it.folder: it.signer for it in self.reports_in_date_range if it.signer
+                    report.folder: report.signer
+                    for report in self.reports_in_date_range
+                    if report.signer
                 },
                 "not_counted": self.unread,
                 "audit_resets": [
@@ -432,7 +434,7 @@ class ReportHistory:
         """The CSS class of the history page's headline: ``bad`` with open failures, ``open`` with
         gaps in the evidence, accepted CVEs or weakened security, else ``good``.
         """
-        gaps = (
+        has_gaps = (
             self.has_unknown_check_outcome
             or self.days_without_report
             or self.inconclusive_day_count
@@ -441,13 +443,9 @@ class ReportHistory:
             or self.audit_resets
             or self.weaker_setting_periods
         )
-        return (
-            "bad"
-            if self.unresolved_failures
-            else "open"
-            if gaps or self.exempted_failure_count
-            else "good"
-        )
+        if self.unresolved_failures:
+            return "bad"
+        return "open" if has_gaps or self.exempted_failure_count else "good"
 
     def as_html(self) -> str:
         """Render the history as one HTML page. Stored beside the reports, it links to
@@ -471,24 +469,23 @@ def _format_timestamp(at: datetime.datetime | None) -> str | None:
 
 
 def _build_check_histories(reports: Sequence[StoredReport]) -> Iterable[CheckHistory]:
-    courses: dict[str, CheckHistory] = {}
+    histories: dict[str, CheckHistory] = {}
     failing: dict[str, set[str]] = {}  # by check ID: hosts on which it has not passed again
     for report in reports:
-        for claim in report.checks:
-            course = courses.setdefault(claim.id, CheckHistory(claim.id, claim.claim))
-            course.claim = claim.claim  # use the latest wording
-            _extend_check_history(course, report, claim, failing.setdefault(claim.id, set()))
-        for id in failing.keys() - {claim.id for claim in report.checks}:
+        for check in report.checks:
+            history = histories.setdefault(check.id, CheckHistory(check.id, check.claim))
+            history.claim = check.claim  # use the latest wording
+            _extend_check_history(history, report, check, failing.setdefault(check.id, set()))
+        for id in failing.keys() - {check.id for check in report.checks}:
             # A check can disappear with its last host, as the ZooKeeper checks do.
             if failing[id] and failing[id].isdisjoint((*report.hosts, *report.left_out)):
-                _extend_check_history(
-                    courses[id], report, StoredCheck(id, courses[id].claim, ()), failing[id]
-                )
-    return courses.values()
+                without_answers = StoredCheck(id, histories[id].claim, ())
+                _extend_check_history(histories[id], report, without_answers, failing[id])
+    return histories.values()
 
 
 def _extend_check_history(
-    course: CheckHistory, report: StoredReport, claim: StoredCheck, failing: set[str]
+    history: CheckHistory, report: StoredReport, check: StoredCheck, failing: set[str]
 ) -> None:
     """Add one report's results for a check to the check's history.
 
@@ -496,55 +493,98 @@ def _extend_check_history(
 
     :param failing: the hosts with an open finding. Updated in place.
     """
-    by_host: dict[str, list[StoredAnswer]] = {}
-    for answer in claim.answers:
-        by_host.setdefault(answer.host, []).append(answer)
+    answers_by_host = _group_answers_by_host(check)
     outcomes = {
-        host: worst_outcome(item.outcome for item in items) for host, items in by_host.items()
+        host: worst_outcome(answer.outcome for answer in answers)
+        for host, answers in answers_by_host.items()
     }
     failing &= {*report.hosts, *report.left_out}
     failing -= {host for host, outcome in outcomes.items() if outcome is CheckOutcome.HOLDS}
-    for answer in claim.answers:
+    _exempt_failing_hosts(history, check, failing)
+    failing |= {host for host, outcome in outcomes.items() if outcome is CheckOutcome.FINDING}
+
+    history.settings = _list_disabling_settings(check)
+    if failing:
+        outcome = CheckOutcome.FINDING
+        failure = _get_open_failure(history) or _begin_failure(history, report)
+        _add_findings_to_failure(failure, report, check, answers_by_host)
+        history.since = None
+    else:
+        best_possible = _outcome_cap_for_partial_report(history, report)
+        outcome = worst_outcome([*outcomes.values(), best_possible])
+        _record_outcome_without_failure(history, report, outcome)
+    history.seen.append((report.time, outcome))
+
+
+def _group_answers_by_host(check: StoredCheck) -> dict[str, list[StoredAnswer]]:
+    by_host: dict[str, list[StoredAnswer]] = {}
+    for answer in check.answers:
+        by_host.setdefault(answer.host, []).append(answer)
+    return by_host
+
+
+def _exempt_failing_hosts(history: CheckHistory, check: StoredCheck, failing: set[str]) -> None:
+    """Remove the hosts from *failing* on which a part of the check is switched off and the rest
+    passed, and record in the failure which settings are new since the finding.
+    """
+    for answer in check.answers:
         if answer.remainder and answer.host in failing:
             failing.remove(answer.host)
-            last = course.failures[-1]
-            known_settings = {*last.off[answer.host], *last.exempted_by}
-            last.exempted_by += [line for line in answer.evidence if line not in known_settings]
-    failing |= {host for host, outcome in outcomes.items() if outcome is CheckOutcome.FINDING}
-    outcome = (
-        CheckOutcome.FINDING
-        if failing
-        else worst_outcome([*outcomes.values(), _outcome_cap_for_partial_report(course, report)])
-    )
-    off = (answer for answer in claim.answers if answer.outcome is CheckOutcome.OFF)
-    course.settings = [*dict.fromkeys(line for answer in off for line in answer.evidence)]
-    failure = course.failures[-1] if course.failures else None
-    is_open = failure is not None and failure.mended is None
-    if failing:
-        if failure is None or not is_open:
-            passed_at = [at for at, seen in course.seen if seen is CheckOutcome.HOLDS]
-            failure = FailurePeriod(
-                course.id, course.claim, report.time, passed_at[-1] if passed_at else None
-            )
-            course.failures.append(failure)
-        for answer in claim.answers:
-            for text in answer.evidence if answer.outcome is CheckOutcome.FINDING else ():
-                hosts = failure.words.setdefault(text, [])
-                if answer.host not in hosts:
-                    hosts.append(answer.host)
-            if answer.outcome is CheckOutcome.FINDING:
-                failure.off[answer.host] = _weakening_settings_of_host(
-                    report, answer.host, by_host[answer.host]
-                )
-        course.since = None
-    else:
-        if failure is not None and is_open:
-            failure.mended = report.time
-        if outcome is CheckOutcome.HOLDS and course.since is None:
-            course.since = report.time
-        if outcome is CheckOutcome.OFF:
-            course.since = None
-    course.seen.append((report.time, outcome))
+            failure = history.failures[-1]
+            known_settings = {*failure.off[answer.host], *failure.exempted_by}
+            failure.exempted_by += [line for line in answer.evidence if line not in known_settings]
+
+
+def _list_disabling_settings(check: StoredCheck) -> list[str]:
+    """Return the settings that switched a check off on any host, each once."""
+    switched_off = [answer for answer in check.answers if answer.outcome is CheckOutcome.OFF]
+    return [*dict.fromkeys(line for answer in switched_off for line in answer.evidence)]
+
+
+def _get_open_failure(history: CheckHistory) -> FailurePeriod | None:
+    if history.failures and history.failures[-1].mended is None:
+        return history.failures[-1]
+    return None
+
+
+def _begin_failure(history: CheckHistory, report: StoredReport) -> FailurePeriod:
+    """Add a failure that begins with this report to the history, and return it."""
+    passed_at = [time for time, outcome in history.seen if outcome is CheckOutcome.HOLDS]
+    last_passed = passed_at[-1] if passed_at else None
+    failure = FailurePeriod(history.id, history.claim, found=report.time, held=last_passed)
+    history.failures.append(failure)
+    return failure
+
+
+def _add_findings_to_failure(
+    failure: FailurePeriod,
+    report: StoredReport,
+    check: StoredCheck,
+    answers_by_host: Mapping[str, Sequence[StoredAnswer]],
+) -> None:
+    """Add each finding's text and host, and the settings that weakened that host at the time."""
+    for answer in check.answers:
+        if answer.outcome is not CheckOutcome.FINDING:
+            continue
+        for text in answer.evidence:
+            hosts = failure.words.setdefault(text, [])
+            if answer.host not in hosts:
+                hosts.append(answer.host)
+        failure.off[answer.host] = _weakening_settings_of_host(
+            report, answer.host, answers_by_host[answer.host]
+        )
+
+
+def _record_outcome_without_failure(
+    history: CheckHistory, report: StoredReport, outcome: CheckOutcome
+) -> None:
+    """End an open failure, and update since when the check has passed."""
+    if failure := _get_open_failure(history):
+        failure.mended = report.time
+    if outcome is CheckOutcome.HOLDS and history.since is None:
+        history.since = report.time
+    if outcome is CheckOutcome.OFF:
+        history.since = None
 
 
 def _weakening_settings_of_host(
@@ -561,7 +601,7 @@ def _weakening_settings_of_host(
     }
 
 
-def _outcome_cap_for_partial_report(course: CheckHistory, report: StoredReport) -> CheckOutcome:
+def _outcome_cap_for_partial_report(history: CheckHistory, report: StoredReport) -> CheckOutcome:
     """Return the best cluster-wide outcome that the history may record for a check from this
     report.
 
@@ -570,9 +610,9 @@ def _outcome_cap_for_partial_report(course: CheckHistory, report: StoredReport) 
     """
     if not report.left_out:
         return CheckOutcome.HOLDS
-    is_same_day = bool(course.seen) and course.last_checked_at.date() == report.time.date()
-    is_settled = is_same_day and course.latest_outcome in (CheckOutcome.HOLDS, CheckOutcome.OFF)
-    return course.latest_outcome if is_settled else CheckOutcome.UNKNOWN
+    is_same_day = bool(history.seen) and history.last_checked_at.date() == report.time.date()
+    is_settled = is_same_day and history.latest_outcome in (CheckOutcome.HOLDS, CheckOutcome.OFF)
+    return history.latest_outcome if is_settled else CheckOutcome.UNKNOWN
 
 
 def _build_weaker_setting_periods(

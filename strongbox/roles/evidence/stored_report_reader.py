@@ -184,13 +184,13 @@ def _describe_error(error: Exception) -> str:
 
 
 def _find_unsigned_reports(
-    place: Path, reports: Sequence[StoredReport], signing: ReportSigning
+    cluster_dir: Path, reports: Sequence[StoredReport], signing: ReportSigning
 ) -> Iterator[tuple[str, str]]:
     """Yield the folder of each report that should be signed and is not, with the reason.
 
     Those from before signing was set up still count.
     """
-    first = min((path.parent.name for path in place.glob(f"[!.]*/{SIGNATURE}")), default=None)
+    first = min((path.parent.name for path in cluster_dir.glob(f"[!.]*/{SIGNATURE}")), default=None)
     # The history goes by a report's time, which its folder's name need not match.
     start = min((item.time for item in reports if item.signer), default=None)
     stated = signing.read_start_date() or datetime.date.max
@@ -201,16 +201,16 @@ def _find_unsigned_reports(
 
 
 def _find_broken_links(
-    place: Path, reports: Sequence[StoredReport], since: datetime.date
+    cluster_dir: Path, reports: Sequence[StoredReport], since: datetime.date
 ) -> Iterator[tuple[str, str]]:
     """Yield the folder of each report that is not as its successor names it, with the reason."""
     for item in reports:
         if not (named := item.previous):
             continue
-        if not (place / named.folder).exists():
+        if not (cluster_dir / named.folder).exists():
             if named.folder >= since.isoformat():
                 yield named.folder, f"it is missing, though {item.folder} names it: {_RESTORE}"
-        elif _digest_sums(place / named.folder) != named.sha256:
+        elif _digest_sums(cluster_dir / named.folder) != named.sha256:
             yield named.folder, f"it was modified after {item.folder} named it: {_RESTORE}"
 
 
@@ -363,9 +363,11 @@ def _take_former_baselines(report: StoredReport, taken: set[tuple[str, str]]) ->
 
 
 def _read_unsuperseded_reports(
-    place: Path, signing: ReportSigning | None, invalid: dict[str, str],
+    cluster_dir: Path,
+    signing: ReportSigning | None,
+    invalid: dict[str, str],
     now: datetime.datetime | None = None,
-) -> Iterator[StoredReport]:  # fmt: skip
+) -> Iterator[StoredReport]:
     """Yield the valid reports whose state no later report has taken over, the newest first.
 
     Usually that is only the newest. Others are those of earlier releases, and those that a later
@@ -373,43 +375,82 @@ def _read_unsuperseded_reports(
 
     :param invalid: gets the reason for each such report that cannot be trusted, by folder name.
     """
-    # An operator without a key has only unsigned reports, while a pipeline signs its own.
-    if signing and not (
-        signing.key or (signing.is_in_use and any(place.glob(f"[!.]*/{SIGNATURE}")))
-    ):
+    if signing and not _are_signatures_expected(cluster_dir, signing):
         signing = None
-    newer: StoredReport | None = None
-    superseded, retried, is_under_signature = "", set[str](), False
-    for folder in sorted(place.glob("[!.]*/"), reverse=True):
-        if folder.name <= superseded and folder.name not in retried:
+    superseded_up_to = ""
+    retried: set[str] = set()  # folders that were invalid when a later report was written
+    has_newer_signature = False
+    successor: StoredReport | None = None  # the last report yielded
+    for folder in sorted(cluster_dir.glob("[!.]*/"), reverse=True):
+        if folder.name <= superseded_up_to and folder.name not in retried:
             continue
         try:
-            if not re.fullmatch(_FOLDER, folder.name):
-                if (folder / "report.json").exists():
-                    raise ValueError("its folder is not named after its time: move it away")
+            report = _load_inheritable_report(folder, signing, now)
+            if report is None:
                 continue
-            if now and folder.name > f"{now + _CLOCK_SKEW:%Y-%m-%dT%H%M%SZ}":
-                raise ValueError("it is dated in the future: correct the clock, or move it away")
-            report = _load_verified_report(folder, signing)
-            if signing and any(_find_unsigned_reports(place, [report], signing)):
-                raise ValueError(_UNSIGNED)
-            if newer and is_under_signature and not report.signer:
-                # Anyone can backdate an unsigned report. Only a signed one's link vouches for it.
-                named = newer.previous
-                if named != PreviousReport(folder.name, _digest_sums(folder)):
-                    if (newer.signer and newer.carried) or (named and named.folder == folder.name):
-                        raise ValueError(_UNSIGNED)
-                    continue  # from before signing began
+            # Anyone can backdate an unsigned report. Only a signed one's link vouches for it.
+            needs_link = has_newer_signature and not report.signer
+            if needs_link and successor and not _check_link_to_unsigned(successor, folder):
+                continue
         except OSError as error:
             invalid[folder.name] = f"{_describe_error(error)}: {_RESTORE}, or move it away"
+            continue
         except (ValueError, SigningError) as error:
             invalid[folder.name] = _describe_error(error)
-        else:
-            yield report
-            newer, is_under_signature = report, is_under_signature or bool(report.signer)
-            if report.carried:
-                superseded = max(superseded, report.carried.source)
-                retried.update(report.carried.invalid)
+            continue
+        yield report
+        successor = report
+        if report.signer:
+            has_newer_signature = True
+        if report.carried:
+            superseded_up_to = max(superseded_up_to, report.carried.source)
+            retried.update(report.carried.invalid)
+
+
+def _are_signatures_expected(cluster_dir: Path, signing: ReportSigning) -> bool:
+    """Return whether the reports in this folder must be signed.
+
+    An operator without a key has only unsigned reports, while a pipeline signs its own.
+    """
+    if signing.key:
+        return True
+    return signing.is_in_use and any(cluster_dir.glob(f"[!.]*/{SIGNATURE}"))
+
+
+def _load_inheritable_report(
+    folder: Path, signing: ReportSigning | None, now: datetime.datetime | None
+) -> StoredReport | None:
+    """Return the verified report in a folder, or None if the folder is not a report's.
+
+    :raises ValueError: if the report is misnamed, dated in the future, modified or wrongly
+        unsigned.
+    """
+    if not re.fullmatch(_FOLDER, folder.name):
+        if (folder / "report.json").exists():
+            raise ValueError("its folder is not named after its time: move it away")
+        return None
+    if now and folder.name > f"{now + _CLOCK_SKEW:%Y-%m-%dT%H%M%SZ}":
+        raise ValueError("it is dated in the future: correct the clock, or move it away")
+    report = _load_verified_report(folder, signing)
+    if signing and any(_find_unsigned_reports(folder.parent, [report], signing)):
+        raise ValueError(_UNSIGNED)
+    return report
+
+
+def _check_link_to_unsigned(successor: StoredReport, folder: Path) -> bool:
+    """Return True if *successor* links to the unsigned report in *folder*, and False if that report
+    is from before signing began.
+
+    :raises ValueError: if *successor* should link to it, but does not, or has another digest.
+    """
+    link = successor.previous
+    if link == PreviousReport(folder.name, _digest_sums(folder)):
+        return True
+    if successor.signer and successor.carried:
+        raise ValueError(_UNSIGNED)
+    if link and link.folder == folder.name:
+        raise ValueError(_UNSIGNED)
+    return False
 
 
 def find_latest_check_evidence(

@@ -93,18 +93,18 @@ PortCheckFunction = Callable[[PortObservation], Iterator[str]]
 
 
 def _apply_check_to_each_scan(
-    tell: Callable[[PortScan], str], about: Callable[[Listener], bool] = lambda _: True
+    describe_pass: Callable[[PortScan], str], about: Callable[[Listener], bool] = lambda _: True
 ) -> Callable[[PortCheckFunction], CheckFunction]:
     """Return a decorator that turns a function that checks one port scan into a check of all scans
     of a host's ports.
 
     Each deviation is reported once, with the hosts that saw it.
 
-    :param tell: returns a scan result's evidence for a pass; empty if that test was not run.
+    :param describe_pass: returns a scan's evidence for a pass; empty if that test was not run.
     :param about: selects the listeners that the check applies to.
     """
 
-    def decorate(judge: PortCheckFunction) -> CheckFunction:
+    def decorate(check_scan: PortCheckFunction) -> CheckFunction:
         def check_all_scans(declared: ExpectedHost, ports: Sequence[ScannedPort]) -> CheckResult:
             findings: dict[str, list[str]] = {}
             evidence: list[str] = []
@@ -113,9 +113,9 @@ def _apply_check_to_each_scan(
                 number, observations, errors = port.listener.port, [], []
                 for name, answer in port.connected_scans_by_host.items():
                     try:
-                        for line in judge(PortObservation(declared, port, answer)):
+                        for line in check_scan(PortObservation(declared, port, answer)):
                             findings.setdefault(f"port {number} {line}", []).append(name)
-                        observations += [text] if (text := tell(answer)) else []
+                        observations += [text] if (text := describe_pass(answer)) else []
                     except InspectionError as error:
                         errors.append(f"port {number}: {error}")
                     except Exception:  # a certificate can be malformed

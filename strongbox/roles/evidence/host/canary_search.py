@@ -165,8 +165,9 @@ def search_files(folders: list[str], ago_s: int, canary: bytes) -> FileSearch:
         read += 1
     journal = subprocess.run(
         ["journalctl", "--no-pager", "--all", "--output=export", f"--since=@{since}"],
-        capture_output=True, check=False,
-    )  # fmt: skip
+        capture_output=True,
+        check=False,
+    )
     if canary in journal.stdout:
         holding.append("the journal")
     return FileSearch(holding, dumps, read, journal=not journal.returncode)

@@ -148,8 +148,10 @@ def scan_folder_tree(root: str, rules: dict[str, TreeRule], declared: set[str]) 
         for kind, applies in kinds.items():
             if applies:
                 anomalies.setdefault(kind, []).append(path)
-    odd = {kind: Anomalies(len(it), sorted(it)[:_MAX_EXAMPLES]) for kind, it in anomalies.items()}
-    return TreeScan(count, odd)
+    summaries = {
+        kind: Anomalies(len(it), sorted(it)[:_MAX_EXAMPLES]) for kind, it in anomalies.items()
+    }
+    return TreeScan(count, summaries)
 
 
 def _read_checksums(folder: str, record: str) -> dict[str, tuple[str, str]]:
@@ -358,7 +360,9 @@ def list_open_sockets() -> list[OpenSocket]:
     for protocol, state in (("tcp", _LISTEN), ("udp", _UNCONNECTED)):
         for suffix in ("", "6"):
             table = Path(f"/proc/net/{protocol}{suffix}")
-            for line in table.read_text().splitlines()[1:] if table.exists() else ():
+            if not table.exists():
+                continue
+            for line in table.read_text().splitlines()[1:]:
                 columns = line.split()
                 if columns[3] == state:
                     address, port = _parse_proc_net_address(columns[1])
@@ -373,8 +377,11 @@ def run_start_guard(script: str, folders: list[str]) -> GuardResult:
     """
     result = subprocess.run(
         ["sh", "-c", script, "guard", *folders],
-        capture_output=True, text=True, check=False, timeout=30,
-    )  # fmt: skip
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=30,
+    )
     return GuardResult(result.returncode, result.stderr.strip())
 
 

@@ -68,16 +68,16 @@ _STRONG = (0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9)
 
 
 def _test_if_request_is_served(
-    connection: socket.socket, protocol: str, asked: bool = False
+    connection: socket.socket, protocol: str, is_sent: bool = False
 ) -> Attempt:
     """Send a harmless request in the port's protocol, and return whether the server let the client
     in, with the reason.
 
-    :param asked: the caller has already sent the request.
+    :param is_sent: the caller has already sent the request.
     """
     request, expected = _TEST_EXCHANGES[protocol]
     connection.settimeout(SCAN_TIMEOUT_S if expected else _TURN_S)
-    if request and not asked:
+    if request and not is_sent:
         connection.sendall(request)
     received = b""
     while not expected or expected not in received:
@@ -119,23 +119,25 @@ def _is_tls_alert_or_disconnect(error: OSError) -> bool:
 
 def attempt_tls_handshake(target: ScanTarget, using: ssl.SSLContext) -> Handshake | UnreachablePort:
     """Connect with TLS. Return what was negotiated, and whether access is granted."""
-    met = None
+    handshake = None
     try:
         with (
             _connect_to_target(target) as raw,
             using.wrap_socket(raw, server_hostname=target.name) as secure,
         ):
             cipher, certificate = secure.cipher(), secure.getpeercert(True) or b""
-            met = Handshake(None, "", secure.version(), cipher[0] if cipher else "", certificate)
+            handshake = Handshake(
+                None, "", secure.version(), cipher[0] if cipher else "", certificate
+            )
             served = _test_if_request_is_served(secure, target.protocol)
-            return replace(met, let_in=served.let_in, why=served.why)
+            return replace(handshake, let_in=served.let_in, why=served.why)
     except OSError as error:
         reason = _describe_socket_error(error)
         if isinstance(error, PortUnreachableError):
             return UnreachablePort(reason)
-        if met:
+        if handshake:
             is_rejected = _is_tls_alert_or_disconnect(error)
-            return replace(met, let_in=False if is_rejected else None, why=reason)
+            return replace(handshake, let_in=False if is_rejected else None, why=reason)
         # Before TLS 1.3, a certificate is rejected during the handshake. Any other handshake
         # failure says nothing about certificates.
         refused = re.search(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA)", reason)
@@ -173,7 +175,7 @@ def attempt_plaintext_access(target: ScanTarget) -> Attempt:
                 # A server that expects TLS waits for more bytes than a four-letter command has.
                 raw.sendall(b"ruok" + b"\n" * 12)
             return _test_if_request_is_served(
-                raw, target.protocol, asked=target.protocol == "zookeeper"
+                raw, target.protocol, is_sent=target.protocol == "zookeeper"
             )
     except OSError as error:
         is_rejected = _is_tls_alert_or_disconnect(error)
@@ -272,12 +274,12 @@ def scan_target(
 
     :param contexts: TLS client contexts by the CA of their certificate; "" has no certificate.
     """
-    met = attempt_tls_handshake(target, contexts[""])
-    if isinstance(met, UnreachablePort):
-        return met
+    handshake = attempt_tls_handshake(target, contexts[""])
+    if isinstance(handshake, UnreachablePort):
+        return handshake
     untrusted = validate_port_certificate_chain(target) if target.roots else None
     if not target.refusals:
-        return PortScan(met, untrusted)
+        return PortScan(handshake, untrusted)
     plain = attempt_plaintext_access(target) if target.plaintext else None
     old = offer_client_hello(target, 0x0303 if target.only_13 else 0x0302, (*_STRONG, *_WEAK))
     # For a port with only TLS 1.3, the old ClientHello has already offered the weak ciphers, so its
@@ -286,9 +288,16 @@ def scan_target(
     group = negotiate_preferred_group(target)
     classical = try_classical_key_exchange(target) if group in HYBRID_GROUPS.values() else None
     return PortScan(
-        met, untrusted, plain, _attempt_with_other_ca(target, contexts),
-        sent_hellos=True, old=old, weak=weak, group=group, classical=classical,
-    )  # fmt: skip
+        met=handshake,
+        untrusted=untrusted,
+        plain=plain,
+        other=_attempt_with_other_ca(target, contexts),
+        sent_hellos=True,
+        old=old,
+        weak=weak,
+        group=group,
+        classical=classical,
+    )
 
 
 def _attempt_with_other_ca(
