@@ -83,16 +83,17 @@ class ChangeRequest(NamedTuple):
 
 def create_topics_request(topics: Mapping[str, Topic], dry: bool) -> ChangeRequest:
     """Build a CreateTopics request. Undeclared values take the brokers' defaults."""
-    return ChangeRequest(CREATE_TOPICS, CREATE_TOPICS.encode_request(
-        [(name, item.partitions or -1, item.replicas or -1, [], item.settings.items())
-         for name, item in topics.items()], _TIMEOUT_MS, dry,
-    ))  # fmt: skip
+    entries = [
+        (name, topic.partitions or -1, topic.replicas or -1, [], topic.settings.items())
+        for name, topic in topics.items()
+    ]
+    return ChangeRequest(CREATE_TOPICS, CREATE_TOPICS.encode_request(entries, _TIMEOUT_MS, dry))
 
 
 def create_partitions_request(topics: Mapping[str, int], dry: bool) -> ChangeRequest:
-    return ChangeRequest(CREATE_PARTITIONS, CREATE_PARTITIONS.encode_request(
-        [(name, count, None) for name, count in topics.items()], _TIMEOUT_MS, dry
-    ))  # fmt: skip
+    entries = [(name, count, None) for name, count in topics.items()]
+    frame = CREATE_PARTITIONS.encode_request(entries, _TIMEOUT_MS, dry)
+    return ChangeRequest(CREATE_PARTITIONS, frame)
 
 
 def delete_topics_request(names: Sequence[str]) -> ChangeRequest:
@@ -107,11 +108,19 @@ def alter_topic_configs_request(topics: Mapping[str, Settings], dry: bool) -> Ch
 
 
 def _acls_request(api: KafkaApi, acls: Sequence[Acl]) -> ChangeRequest:
-    return ChangeRequest(api, api.encode_request([
-        (KINDS.index(item.kind), item.name, PATTERNS.index(item.pattern), item.principal, item.host,
-         OPERATIONS.index(item.operation), ALLOW if item.allows else _DENY)
-        for item in acls
-    ]), acls)  # fmt: skip
+    entries = [
+        (
+            KINDS.index(acl.kind),
+            acl.name,
+            PATTERNS.index(acl.pattern),
+            acl.principal,
+            acl.host,
+            OPERATIONS.index(acl.operation),
+            ALLOW if acl.allows else _DENY,
+        )
+        for acl in acls
+    ]
+    return ChangeRequest(api, api.encode_request(entries), acls)
 
 
 create_acls_request = partial(_acls_request, CREATE_ACLS)
@@ -124,10 +133,11 @@ def alter_quotas_request(
     changes: Mapping[Entity, Mapping[str, float | None]], dry: bool
 ) -> ChangeRequest:
     """Build an AlterClientQuotas request. A quota with the value None is removed."""
-    return ChangeRequest(ALTER_QUOTAS, ALTER_QUOTAS.encode_request(
-        [(entity, [(name, value or 0, value is None) for name, value in values.items()])
-         for entity, values in changes.items()], dry,
-    ))  # fmt: skip
+    entries = [
+        (entity, [(name, value or 0, value is None) for name, value in values.items()])
+        for entity, values in changes.items()
+    ]
+    return ChangeRequest(ALTER_QUOTAS, ALTER_QUOTAS.encode_request(entries, dry))
 
 
 def fetch_acls(ask: Transport) -> frozenset[Acl]:

@@ -62,9 +62,8 @@ def suggest_acl_entry(name: str, uses: Iterable[UsageRecord]) -> dict[str, Any]:
 
     def resources_for(kind: str, operation: str) -> list[str]:
         return sorted(
-            resource for kind_, resource, what in operations
-            if (kind_, what) == (kind, operation)
-        )  # fmt: skip
+            resource for kind_, resource, what in operations if (kind_, what) == (kind, operation)
+        )
 
     shorthands = {
         "produces": resources_for("TOPIC", "WRITE"),
@@ -92,9 +91,11 @@ def suggest_acl_entry(name: str, uses: Iterable[UsageRecord]) -> dict[str, Any]:
 def _minimal_acls(name: str, done: Collection[tuple[str, str, str]]) -> set[Acl]:
     """Return ALLOW ACLs for the operations in *done*, except for those that another one implies."""
     return {
-        Acl(*acl_format.parse_resource_pattern(kind, thing), f"User:{name}", "*", operation, True)
-        for kind, thing, operation in done
-        if not any((kind, thing, more) in done for more in _IMPLIED.get(operation, ()))
+        Acl(
+            *acl_format.parse_resource_pattern(kind, resource), f"User:{name}", "*", operation, True
+        )
+        for kind, resource, operation in done
+        if not any((kind, resource, more) in done for more in _IMPLIED.get(operation, ()))
     }
 
 

@@ -137,36 +137,36 @@ def _get_confirmations_awaiting_acls() -> list[Confirmation]:
     return once_per_run("confirmations awaiting ACLs", list)
 
 
-def _select_broker(questions: BrokerConnections) -> str:
-    return select_broker_of_run(questions, lambda name: ServerConnection.of(questions[name]))
+def _select_broker(connections: BrokerConnections) -> str:
+    return select_broker_of_run(connections, lambda name: ServerConnection.of(connections[name]))
 
 
-def _select_broker_to_read(questions: BrokerConnections) -> tuple[str, ServerConnection]:
+def _select_broker_to_read(connections: BrokerConnections) -> tuple[str, ServerConnection]:
     """Return the best connected broker, whatever --limit says, and its connection."""
-    connections = {name: ServerConnection.of(item) for name, item in questions.items()}
-    name = rank_brokers(query_hosts_of_run, connections)[0]
-    return name, connections[name]
+    by_name = {name: ServerConnection.of(item) for name, item in connections.items()}
+    name = rank_brokers(query_hosts_of_run, by_name)[0]
+    return name, by_name[name]
 
 
 def _confirm_access(
-    what: str, wanted: DesiredAccess, questions: BrokerConnections, wait_s: int
+    what: str, desired: DesiredAccess, connections: BrokerConnections, wait_s: int
 ) -> list[str]:
     return confirm_on_brokers_of_run(
         what,
-        questions,
-        lambda name, seconds: make_access_confirmation_call(questions[name], wanted, seconds),
+        connections,
+        lambda name, seconds: make_access_confirmation_call(connections[name], desired, seconds),
         wait_s,
     )
 
 
 def _confirm_revocations(
-    of: RevocationContext, questions: BrokerConnections, wait_s: int
+    context: RevocationContext, connections: BrokerConnections, wait_s: int
 ) -> list[str]:
     """Confirm the revocation list as it is now, with the lines that this run has added."""
-    wanted = DesiredAccess(acls=of.required_deny_acls)
-    lines = _confirm_access("the revocations", wanted, questions, wait_s) if wanted.acls else []
-    operators = select_operators(sorted(of.load_revocation_list().principals))
+    desired = DesiredAccess(acls=context.required_deny_acls)
+    lines = _confirm_access("the revocations", desired, connections, wait_s) if desired.acls else []
+    operators = select_operators(sorted(context.load_revocation_list().principals))
     # During planning, the run has yet to configure the workers.
-    if operators and of.confirm_on_workers and state.is_executing:
-        lines += of.confirm_on_workers(operators)
+    if operators and context.confirm_on_workers and state.is_executing:
+        lines += context.confirm_on_workers(operators)
     return lines

@@ -83,10 +83,14 @@ class DesiredAccess:
     lifted: frozenset[Acl] = frozenset()
 
     def to_json(self) -> str:
-        return json.dumps([
-            self.topics, [*self.acls], [*self.quotas.items()],
-            *([*item] for item in (self.complete, self.delete, self.untouched, self.lifted)),
-        ])  # fmt: skip
+        return json.dumps(
+            [
+                self.topics,
+                [*self.acls],
+                [*self.quotas.items()],
+                *([*item] for item in (self.complete, self.delete, self.untouched, self.lifted)),
+            ]
+        )
 
 
 def parse_desired_access(text: str) -> DesiredAccess:

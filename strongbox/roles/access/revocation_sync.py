@@ -150,39 +150,59 @@ def sync_revocations(
     if should_print_changes():
         for line in of.describe_unblockable_principals(listed):
             logger.warning(f"{host.print_prefix}{line}")
+    missing, unlisted = _compare_or_predict_revocations(question, of, listed)
+    to_block = select_operators([*missing, *unlisted]) if of.block_on_workers else []
+    to_deny = missing if in_kafka else []
+    is_list_outdated = bool(unlisted or listed.invalid)
+    if not (to_block or to_deny or is_list_outdated):
+        host.noop("the revocation list is up to date")
+        return
+
+    _report_revocation_changes(listed, to_block=to_block, to_deny=to_deny, to_list=unlisted)
+    # Workers come first: once list and ACLs agree, a rerun finds nobody to block.
+    if of.block_on_workers and to_block:
+        yield FunctionCommand(of.block_on_workers, (to_block,), {})
+    if to_deny:
+        yield from change_access(question, DesiredAccess(acls=listed.deny_acls))
+    if is_list_outdated:
+        yield FunctionCommand(_add_to_revocation_list, (of.folder, unlisted), {})
+
+
+def _compare_or_predict_revocations(
+    connection: ServerConnection | str, context: RevocationContext, listed: RevocationList
+) -> tuple[list[str], list[str]]:
+    """Return `compare_revocations` for the current host.
+
+    During planning, brokers that the run will start may still be down. The plan then assumes that
+    all DENY ACLs are missing.
+    """
     try:
-        missing, unlisted = compare_revocations(host.name, question, of, listed)
+        return compare_revocations(host.name, connection, context, listed)
     except OperationError:
-        # During planning, brokers that the run will start may still be down.
         if state.is_executing:
             raise
-        missing, unlisted = sorted(listed.principals), []
-    operators = select_operators([*missing, *unlisted]) if of.block_on_workers else []
-    if operators:
-        report_change(f"block {abbreviate(operators)} on all Connect workers")
-    if missing and in_kafka:
-        report_change(f"restore the DENY ACLs of {abbreviate(missing)}")
-    if unlisted:
+        return sorted(listed.principals), []
+
+
+def _report_revocation_changes(
+    listed: RevocationList, *, to_block: list[str], to_deny: list[str], to_list: list[str]
+) -> None:
+    if to_block:
+        report_change(f"block {abbreviate(to_block)} on all Connect workers")
+    if to_deny:
+        report_change(f"restore the DENY ACLs of {abbreviate(to_deny)}")
+    if to_list:
         report_change(
-            f"add {abbreviate(unlisted)} to {listed.path}, as revoked in Kafka: commit the file"
+            f"add {abbreviate(to_list)} to {listed.path}, as revoked in Kafka: commit the file"
         )
     if listed.invalid:
         numbers = abbreviate([str(number) for number in listed.invalid])
         report_change(f"remove what cannot be revoked from {listed.path}: line {numbers}")
-    # Workers come first: once list and ACLs agree, a rerun finds nobody to block.
-    if of.block_on_workers and operators:
-        yield FunctionCommand(of.block_on_workers, (operators,), {})
-    if missing and in_kafka:
-        yield from change_access(question, DesiredAccess(acls=listed.deny_acls))
-    if unlisted or listed.invalid:
-        yield FunctionCommand(_add_to_revocation_list, (of.folder, unlisted), {})
-    elif not (operators or (missing and in_kafka)):
-        host.noop("the revocation list is up to date")
 
 
-def _fetch_acls(name: str, question: ServerConnection | str) -> frozenset[Acl]:
+def _fetch_acls(name: str, connection: ServerConnection | str) -> frozenset[Acl]:
     try:
-        return query_access_listing(inventory.get_host(name), ServerConnection.of(question)).acls
+        return query_access_listing(inventory.get_host(name), ServerConnection.of(connection)).acls
     except HostCallError as error:
         raise OperationError(
             f"{name}: no broker listed its ACLs, so revocations could not be checked: "

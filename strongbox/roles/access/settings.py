@@ -48,8 +48,12 @@ _CONFIG_REFUSED = (
     (r"message\.format\.version", "Kafka ignores it"),
     (r".*throttled\.replicas", "it is set during partition reassignment"),
 )
-_CLIENT_QUOTAS = ("producer_byte_rate", "consumer_byte_rate", "request_percentage",
-             "controller_mutation_rate")  # fmt: skip
+_CLIENT_QUOTAS = (
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+)
 _IP_QUOTAS = ("connection_creation_rate",)
 # What Strimzi, Terraform and other tools call `settings`.
 _CONFIG_KEYS = ("config", "configs")
@@ -226,7 +230,7 @@ class PrincipalAcls(Settings):
 
 
 def _validate_topic_names(topics: dict[str, Topic]) -> dict[str, Topic]:
-    alike: dict[str, str] = {}
+    by_metric_name: dict[str, str] = {}
     for name in topics:
         refuse_long_topic_name(name)
         if name in ("", ".", ".."):
@@ -239,7 +243,7 @@ def _validate_topic_names(topics: dict[str, Topic]) -> dict[str, Topic]:
             raise ValueError(
                 f"{name} is an internal topic of Kafka and cannot be declared: remove the entry"
             )
-        other = alike.setdefault(name.replace(".", "_"), name)
+        other = by_metric_name.setdefault(name.replace(".", "_"), name)
         if other != name:
             raise ValueError(
                 f"{other} and {name} collide, as Kafka treats '.' and '_' alike: rename one"
@@ -458,7 +462,7 @@ def find_regex_like_prefixes(
         if name.endswith("*")
     ]
     warnings = []
-    for place, kind, prefix, pattern_type in sorted({*patterns}):
+    for setting, kind, prefix, pattern_type in sorted({*patterns}):
         if pattern_type != "PREFIXED" or not prefix.endswith("."):
             continue
         stem, known = prefix[:-1], topics if kind == "TOPIC" else []
@@ -466,8 +470,8 @@ def find_regex_like_prefixes(
             continue
         if not stem or stem.endswith(("-", "_", ".")) or any(it.startswith(stem) for it in known):
             warnings.append(
-                f"{place}: '{prefix}*' is no regular expression, and matches only names that begin "
-                f"with {prefix!r}{', as no declared topic does' if known else ''}: for all that "
-                f"begin with {stem!r}, write '{stem}*'"
+                f"{setting}: '{prefix}*' is no regular expression, and matches only names that "
+                f"begin with {prefix!r}{', as no declared topic does' if known else ''}: for all "
+                f"that begin with {stem!r}, write '{stem}*'"
             )
     return warnings

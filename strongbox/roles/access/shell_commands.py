@@ -7,8 +7,12 @@ from collections.abc import Iterable, Sequence
 from strongbox.protocol.kafka_api import Acl
 
 # The `kafka-cli acls` option for each resource type. Brokers issue no delegation tokens.
-_OPTIONS = {"TOPIC": "--topic", "GROUP": "--group", "TRANSACTIONAL_ID": "--transactional-id",
-            "CLUSTER": "--cluster"}  # fmt: skip
+_OPTIONS = {
+    "TOPIC": "--topic",
+    "GROUP": "--group",
+    "TRANSACTIONAL_ID": "--transactional-id",
+    "CLUSTER": "--cluster",
+}
 
 
 def build_acl_copy_arguments(acls: Iterable[Acl], principal: str, to: str) -> list[Sequence[str]]:
@@ -21,13 +25,17 @@ def build_acl_copy_arguments(acls: Iterable[Acl], principal: str, to: str) -> li
             resource = (acl.kind, acl.name, acl.pattern, acl.host)
             # The tool prints `DESCRIBE_CONFIGS`, but accepts only `DescribeConfigs`.
             operations.setdefault(resource, []).append(acl.operation.title().replace("_", ""))
-    return [
-        [
-            "--add", "--allow-principal", f"User:{to}",
-            *(["--allow-host", host] if host != "*" else []),
-            *(word for item in sorted(allowed) for word in ("--operation", item)),
-            _OPTIONS[kind], *([name] if kind != "CLUSTER" else []),
-            *(["--resource-pattern-type", "prefixed"] if pattern == "PREFIXED" else []),
-        ]
-        for (kind, name, pattern, host), allowed in sorted(operations.items())
-    ]  # fmt: skip
+    calls: list[Sequence[str]] = []
+    for (kind, name, pattern, host), allowed in sorted(operations.items()):
+        arguments = ["--add", "--allow-principal", f"User:{to}"]
+        if host != "*":
+            arguments += ["--allow-host", host]
+        for operation in sorted(allowed):
+            arguments += ["--operation", operation]
+        arguments.append(_OPTIONS[kind])
+        if kind != "CLUSTER":
+            arguments.append(name)
+        if pattern == "PREFIXED":
+            arguments += ["--resource-pattern-type", "prefixed"]
+        calls.append(arguments)
+    return calls

@@ -69,6 +69,9 @@ def apply_declared_connectors(
     barrier(name="wait for all hosts: connectors run", label="connectors run")
     if host.name in workers:
         remove_unused_secrets(
-            name="Connectors: remove old secrets", folder=folder, group=group,
-            numbers=declared.numbers, stay=diff.undeclared,
-        )  # fmt: skip
+            name="Connectors: remove old secrets",
+            folder=folder,
+            group=group,
+            numbers=declared.numbers,
+            stay=diff.undeclared,
+        )

@@ -57,7 +57,7 @@ PRODUCER = {
     "compression.type": "gzip",
     "compression.gzip.level": "1",
 }
-_HERE = "org.apache.kafka.connect.mirror"
+_MIRROR_PACKAGE = "org.apache.kafka.connect.mirror"
 _BYTES = "org.apache.kafka.connect.converters.ByteArrayConverter"
 _KEYS, _TRUSTED, _CLIENT = "keystore.pem", "truststore.pem", "client.properties"
 
@@ -73,7 +73,7 @@ def declared_and_mirror_connectors(settings: ConnectorsSettings) -> dict[str, Co
 
 def _source_connector(name: str, item: Mirror) -> Connector:
     return Connector(
-        class_name=f"{_HERE}.MirrorSourceConnector",
+        class_name=f"{_MIRROR_PACKAGE}.MirrorSourceConnector",
         tasks=TASKS,
         produces=item.topics,
         # MirrorMaker syncs the partition counts and properties of the mirrored topics.
@@ -90,7 +90,7 @@ def _checkpoint_connector(name: str, item: Mirror) -> Connector:
     failover.
     """
     return Connector(
-        class_name=f"{_HERE}.MirrorCheckpointConnector",
+        class_name=f"{_MIRROR_PACKAGE}.MirrorCheckpointConnector",
         produces=(f"{name}.checkpoints.internal",),
         may=(
             "Read, Describe group *",

@@ -19,7 +19,7 @@ from typing_extensions import override
 from strongbox.roles.connect.files import PLUGINS
 from strongbox.system.archive_spec import Archive
 
-_HERE = Path(__file__).parent
+_ROLE_DIR = Path(__file__).parent
 #: The converter's name among plugins; a declared plugin of that name replaces it.
 MESSAGES = "messages"
 _SERVICES = "META-INF/services"
@@ -147,9 +147,9 @@ class EncryptionConverter:
 @cache
 def _source_tarball() -> bytes:
     """Return a reproducible tar file of the converter's sources, resources and jars."""
-    files = {f"dist/{jar.name}": jar.read_bytes() for jar in (_HERE / "jars").glob("*.jar")}
+    files = {f"dist/{jar.name}": jar.read_bytes() for jar in (_ROLE_DIR / "jars").glob("*.jar")}
     for module in ("messages", "age"):
-        root = _HERE / "converter" / module
+        root = _ROLE_DIR / "converter" / module
         for path in root.glob("java/**/*.java"):
             # That class is for the console producer, whose API workers may not have.
             if path.name != "EncryptingLineReader.java":

@@ -37,38 +37,71 @@ def build_encryption_properties(
         of its writers, and their library refuses to read the topic.
     """
     writes, reads = topics_written_by(settings, name), topics_read_by(settings, name)
-    result = _record_header_properties(settings, reads)
-    if skipped := [session for topic in reads for session in settings.topics[topic].skip_sessions]:
-        result["strongbox.skip.sessions"] = ",".join(dict.fromkeys(skipped))
+    properties = _record_header_properties(settings, reads)
+    skipped = [session for topic in reads for session in settings.topics[topic].skip_sessions]
+    if skipped:
+        properties["strongbox.skip.sessions"] = ",".join(dict.fromkeys(skipped))
     if writes and name in settings.join_secret_files:
-        result["strongbox.join.secret.file"] = settings.join_secret_files[name]
+        properties["strongbox.join.secret.file"] = settings.join_secret_files[name]
     for topic in dict.fromkeys((*writes, *reads)):
-        declared = settings.topics[topic]
-        keys = declared.keys if topic in reads else declared.keys[:1]
-        result[f"strongbox.keys.{topic}"] = ",".join(keys)
-        scheme, _, key_id = keys[0].partition(":")
-        if topic in writes and scheme == "age":
-            result[f"strongbox.age.recipients.{key_id}"] = ",".join(settings.age_recipients[key_id])
-        writers = [
-            f"{writer}:{key}" for writer in declared.writers for key in accepted.get(writer, ())
-        ]
-        if topic in reads and writers:
-            result[f"strongbox.writers.{topic}"] = ",".join(writers)
-            result |= {f"strongbox.renamed.{mirror}": topic for mirror in declared.mirrors}
-        if topic in reads and declared.clear_until:
-            result[f"strongbox.clear.until.{topic}"] = declared.clear_until
-        for field in (field for key in keys for field in _FIELDS_BY_SCHEME[key.partition(":")[0]]):
+        is_reader = topic in reads
+        # A writer needs only the current key, a reader also the former ones.
+        keys = settings.topics[topic].keys if is_reader else settings.topics[topic].keys[:1]
+        properties[f"strongbox.keys.{topic}"] = ",".join(keys)
+        if topic in writes:
+            properties |= _age_recipient_properties(settings, keys[0])
+        if is_reader:
+            properties |= _reader_properties(settings, topic, accepted)
+        properties |= _key_service_properties(settings, name, keys, is_reader=is_reader)
+    properties |= _wildcard_exclusion_properties(settings, properties, writes)
+    if writes:
+        properties |= {"strongbox.writer": name, KEY_FILE: key_file}
+    if not properties:
+        return {}
+    return {"strongbox.domain": settings.domain, **dict(sorted(properties.items()))}
+
+
+def _age_recipient_properties(settings: MessagesSettings, key: str) -> dict[str, str]:
+    """Return the recipients for which a writer encrypts, if *key* is an age key."""
+    scheme, _, key_id = key.partition(":")
+    if scheme != "age":
+        return {}
+    return {f"strongbox.age.recipients.{key_id}": ",".join(settings.age_recipients[key_id])}
+
+
+def _reader_properties(
+    settings: MessagesSettings, topic: str, accepted: Mapping[str, Sequence[str]]
+) -> dict[str, str]:
+    """Return the properties that decide which of a topic's records a reader accepts."""
+    declared = settings.topics[topic]
+    properties = {}
+    writers = [f"{writer}:{key}" for writer in declared.writers for key in accepted.get(writer, ())]
+    if writers:
+        properties[f"strongbox.writers.{topic}"] = ",".join(writers)
+        for mirror in declared.mirrors:
+            properties[f"strongbox.renamed.{mirror}"] = topic
+    if declared.clear_until:
+        properties[f"strongbox.clear.until.{topic}"] = declared.clear_until
+    return properties
+
+
+def _key_service_properties(
+    settings: MessagesSettings, application: str, keys: Sequence[str], *, is_reader: bool
+) -> dict[str, str]:
+    """Return the properties with which an application reaches the services that hold *keys*."""
+    properties = {}
+    for key in keys:
+        scheme = key.partition(":")[0]
+        for field in _FIELDS_BY_SCHEME[scheme]:
+            if field == "age_identity_file" and not is_reader:
+                continue
             value = getattr(settings, field)
             if field == "vault_role_id":
-                value = value.replace("{name}", name)
+                value = value.replace("{name}", application)
             # Older libraries refuse to start with a setting that they do not know.
-            is_set = value != MessagesSettings.model_fields[field].default
-            if is_set and (topic in reads or field != "age_identity_file"):
-                result[f"strongbox.{field.replace('_', '.')}"] = value
-    result |= _wildcard_exclusion_properties(settings, result, writes)
-    if writes:
-        result |= {"strongbox.writer": name, KEY_FILE: key_file}
-    return {"strongbox.domain": settings.domain, **dict(sorted(result.items()))} if result else {}
+            if value != MessagesSettings.model_fields[field].default:
+                properties[f"strongbox.{field.replace('_', '.')}"] = value
+    return properties
 
 
 def _record_header_properties(settings: MessagesSettings, reads: Sequence[str]) -> dict[str, str]:

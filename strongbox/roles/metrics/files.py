@@ -34,9 +34,9 @@ _PATHS = {
 }
 PATHS = (CERTIFICATE_METRICS_SCRIPT, *_PATHS.values())
 SERVICE_LABELS_SCRIPT = "/usr/local/lib/strongbox-service-labels.py"
-_FURTHER_CERTIFICATES_UNIT = f"{_UNITS}/{UNIT}-look@.service"
+_ADDITIONAL_CERTIFICATES_UNIT = f"{_UNITS}/{UNIT}-look@.service"
 #: The files that only shared hosts have.
-SHARED_HOST_PATHS = (SERVICE_LABELS_SCRIPT, _FURTHER_CERTIFICATES_UNIT)
+SHARED_HOST_PATHS = (SERVICE_LABELS_SCRIPT, _ADDITIONAL_CERTIFICATES_UNIT)
 _LABELLED = f"/run/{UNIT}"
 _TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 
@@ -133,7 +133,7 @@ def exporter_command(host: MetricsHost) -> str:
     units = "|".join(f"{name}[.]service" for name in (host.service, *host.running_further))
     units += "|host-(audit-keep|metrics-look).+"  # for the alert TimerFailing
     directory = _LABELLED if host.further else host.textfile_directory
-    return " ".join((
+    parts = (
         # Before version 1.5, as in Ubuntu 22.04, the option has another name.
         f"tls=--web.config.file; {host.exporter_binary_path} $tls= --version >/dev/null 2>&1 ||",
         f"tls=--web.config; exec {host.exporter_binary_path} --log.level=warn",
@@ -141,7 +141,8 @@ def exporter_command(host: MetricsHost) -> str:
         *(f"--collector.{name}" for name in collectors),
         f'--collector.systemd "--collector.systemd.unit-include={units}"',
         f"--collector.textfile --collector.textfile.directory={directory}",
-    ))  # fmt: skip
+    )
+    return " ".join(parts)
 
 
 def _label_command(host: MetricsHost) -> str:
@@ -167,12 +168,15 @@ def render_exporter_files(host: MetricsHost) -> list[ManagedFile]:
     texts = {CERTIFICATE_METRICS_SCRIPT: (programs / "cert_expiry_metrics.py").read_text("utf-8")}
     if host.further:
         texts[SERVICE_LABELS_SCRIPT] = (programs / "service_labels.py").read_text("utf-8")
-        texts[_FURTHER_CERTIFICATES_UNIT] = _TEMPLATES.get_template(
+        texts[_ADDITIONAL_CERTIFICATES_UNIT] = _TEMPLATES.get_template(
             f"{UNIT}-look.service.j2"
         ).render(
-            template_vars, service="%i", root=host.get_root("%i"), is_main=False,
+            template_vars,
+            service="%i",
+            root=host.get_root("%i"),
+            is_main=False,
             told=host.get_textfile_directory("%i"),
-        )  # fmt: skip
+        )
     for name, path in _PATHS.items():
         texts[path] = _TEMPLATES.get_template(name).render(template_vars)
     return [ManagedFile(path, text.encode(), "root", "root", "644") for path, text in texts.items()]

@@ -12,7 +12,7 @@ import yaml
 from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
 from strongbox.services.java_service import load_role_templates
 
-_HERE = Path(__file__).parent / "templates"
+_TEMPLATE_DIR = Path(__file__).parent / "templates"
 _WIDTH, _HEIGHT = 8, 7  # of a panel, on Grafana's 24 columns
 
 
@@ -34,14 +34,14 @@ def render_monitoring_files(
         {"targets": [target], "labels": {"cluster": cluster, "service": service}}
         for target, service in hosts.items()
     ]
-    template = load_role_templates(_HERE).get_template("prometheus.yml.j2")
+    template = load_role_templates(_TEMPLATE_DIR).get_template("prometheus.yml.j2")
     names = server_names or {}
     jobs = names if {*names.values()} - {EXPORTER_NAME} else {"": EXPORTER_NAME}
     config = template.render(place=place, jobs=jobs)
     return {
         "prometheus.yml": config.encode(),
         "targets.json": _encode_json(targets),
-        "rules.yml": (_HERE / "rules.yml").read_bytes(),
+        "rules.yml": (_TEMPLATE_DIR / "rules.yml").read_bytes(),
         "dashboard.json": _encode_json(build_grafana_dashboard()),
     }
 
@@ -52,7 +52,7 @@ def _encode_json(data: object) -> bytes:
 
 def build_grafana_dashboard() -> dict[str, Any]:
     """Return a Grafana dashboard that works for any cluster, which the viewer selects."""
-    panels = yaml.safe_load((_HERE / "dashboard.yaml").read_text())
+    panels = yaml.safe_load((_TEMPLATE_DIR / "dashboard.yaml").read_text())
     source = {"type": "prometheus", "uid": "${source}"}
     return {
         "title": "Kafka, by strongbox",
@@ -62,14 +62,23 @@ def build_grafana_dashboard() -> dict[str, Any]:
         "time": {"from": "now-3h", "to": "now"},
         "templating": {
             "list": [
-                {"name": "source", "label": "Prometheus", "type": "datasource",
-                 "query": "prometheus"},
-                {"name": "cluster", "type": "query", "datasource": source, "refresh": 1,
-                 "query": 'label_values(up{job="kafka-strongbox"}, cluster)'},
+                {
+                    "name": "source",
+                    "label": "Prometheus",
+                    "type": "datasource",
+                    "query": "prometheus",
+                },
+                {
+                    "name": "cluster",
+                    "type": "query",
+                    "datasource": source,
+                    "refresh": 1,
+                    "query": 'label_values(up{job="kafka-strongbox"}, cluster)',
+                },
             ]
         },
         "panels": [_build_panel(number, source, panel) for number, panel in enumerate(panels)],
-    }  # fmt: skip
+    }
 
 
 def _build_panel(number: int, source: Mapping[str, str], panel: Sequence[str]) -> dict[str, Any]:

@@ -75,7 +75,7 @@ def ensure_exporter_running(node: MetricsHost) -> Commands:
     state = read_cached_or_recheck(
         make_exporter_probe(node),
         "the state of node_exporter",
-        lambda seen: not _is_enabled_and_current(seen),
+        lambda exporter: not _is_enabled_and_current(exporter),
     )
     if _is_enabled_and_current(state) and not _is_planned_to_change(_UNIT_FILE):
         host.noop(f"metrics are served on port {node.port}")
@@ -92,8 +92,8 @@ def ensure_exporter_running(node: MetricsHost) -> Commands:
     )
 
 
-def _is_enabled_and_current(seen: exporter_probe.ExporterState) -> bool:
-    return seen.enabled and seen.current
+def _is_enabled_and_current(exporter: exporter_probe.ExporterState) -> bool:
+    return exporter.enabled and exporter.current
 
 
 def make_exporter_probe(node: MetricsHost) -> HostQuery[exporter_probe.ExporterState]:

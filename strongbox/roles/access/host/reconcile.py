@@ -344,6 +344,34 @@ def describe_topic_loss(entries: Sequence[ConfigEntry], changes: Mapping[str, st
     return describe_deleted_records(before, before | after)
 
 
+def _list_undeclared_acls(
+    state: ObservedAccess, desired: DesiredAccess, changes: AccessChanges
+) -> list[str]:
+    """Return a line for each undeclared ACL that the changes leave in place."""
+    left_in_place = undeclared_acls(state, desired) - {*changes.old_acls}
+    by_principal = format_acls(left_in_place)
+    return sorted(f"{name}: {text}" for name, texts in by_principal.items() for text in texts)
+
+
+def _list_undeclared_quotas(state: ObservedAccess, desired: DesiredAccess) -> list[str]:
+    """Return the undeclared entities that keep their quotas, then the undeclared quotas that
+    declared entities keep.
+    """
+    if "quotas" in desired.complete:
+        return []
+    entities = sorted(
+        format_quota_entity(entity)
+        for entity in state.quotas.keys() - desired.quotas.keys()
+        if not is_super_user_quota(entity, desired)
+    )
+    single_quotas = sorted(
+        f"{key} of {format_quota_entity(entity)}"
+        for entity, quotas in desired.quotas.items()
+        for key in state.quotas.get(entity, {}).keys() - quotas.keys()
+    )
+    return entities + single_quotas
+
+
 def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
     """Return the pending changes, those that Kafka would reject, and the unchanged and undeclared
     items.
@@ -357,22 +385,9 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
         )
     others = {
         "topics": sorted(state.topics.keys() - wanted.topics.keys() - wanted.delete),
-        "rights": sorted(
-            f"{name}: {text}"
-            for name,
-            texts in format_acls(undeclared_acls(state, wanted) - {*changes.old_acls}).items()
-            for text in texts
-        ),
-        "quotas": [] if "quotas" in wanted.complete else sorted(
-            format_quota_entity(entity)
-            for entity in state.quotas.keys() - wanted.quotas.keys()
-            if not is_super_user_quota(entity, wanted)
-        ) + sorted(
-            f"{key} of {format_quota_entity(entity)}"
-            for entity, quotas in wanted.quotas.items()
-            for key in state.quotas.get(entity, {}).keys() - quotas.keys()
-        ),
-    }  # fmt: skip
+        "rights": _list_undeclared_acls(state, wanted, changes),
+        "quotas": _list_undeclared_quotas(state, wanted),
+    }
     changing = changes.settings.keys() | changes.partitions.keys()
     kept = {
         "topics": len(state.topics.keys() & (wanted.topics.keys() - changing)),

@@ -106,10 +106,14 @@ class ConnectorSummary:
     def to_json_object(self) -> dict[str, object]:
         """Return the status with the keys of ``strongbox connectors --json``."""
         return {
-            "name": self.name, "class": self.class_name, "state": self.state,
-            "runs": self.is_healthy, "tasks": self.tasks, "workers": self.workers,
+            "name": self.name,
+            "class": self.class_name,
+            "state": self.state,
+            "runs": self.is_healthy,
+            "tasks": self.tasks,
+            "workers": self.workers,
             "why": self.failures,
-        }  # fmt: skip
+        }
 
 
 def validate_connector_config(
@@ -239,8 +243,9 @@ def reconcile_connectors(
         observed = parse_connectors(rest("GET", _ALL))
         steps = plan_connector_steps(observed, wanted)
         now = time.monotonic()
-        if failed := [step for step in steps if step.does == "restart"
-                      and now - applied_at.get(step, now) > _FAILS_S]:  # fmt: skip
+        restarts = [step for step in steps if step.does == "restart"]
+        failed = [step for step in restarts if now - applied_at.get(step, now) > _FAILS_S]
+        if failed:
             raise CallError("\n".join(format_connector_steps(failed, observed, wanted)))
         due = [step for step in steps if step not in applied_at]
         if refusal := describe_unapproved(_list_connector_changes(due, observed, wanted), approved):
@@ -311,8 +316,9 @@ def find_connector_drift(rest: RetryingRestClient, wanted: DesiredConnectors) ->
     others = [step for step in steps if step not in (*failed, *differ)]
     return [
         *(
-            f"{line}: not declared" if line.startswith("- connector") else line
-            for line in format_connector_steps(others, observed, strict)
+            f"{line}: not declared" if step.does == "delete" else line
+            for step in others
+            for line in format_connector_steps([step], observed, strict)
         ),
         *(
             line

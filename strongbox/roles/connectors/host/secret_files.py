@@ -85,8 +85,10 @@ def find_unused_secrets(
     """
     for number in numbers.values():
         check_secret_version(number)
+    if not folder.exists():
+        return []
     unused = []
-    for connector_folder in sorted(folder.iterdir()) if folder.exists() else ():
+    for connector_folder in sorted(folder.iterdir()):
         if connector_folder.name in numbers:
             unused += [
                 item

@@ -56,10 +56,16 @@ def unpack_plugin(archive: str, folder: str, is_jar: bool = False) -> None:
             zipped.extractall(folder)
     else:
         _run_or_raise(
-            "tar", "--extract", "--no-same-owner", "--no-same-permissions",
-            f"--strip-components={int(kind == TAR_OF_FOLDER)}", "--directory", folder,
-            "--file", archive,
-        )  # fmt: skip
+            "tar",
+            "--extract",
+            "--no-same-owner",
+            "--no-same-permissions",
+            f"--strip-components={int(kind == TAR_OF_FOLDER)}",
+            "--directory",
+            folder,
+            "--file",
+            archive,
+        )
 
 
 def _run_or_raise(*command: str) -> None:

@@ -21,9 +21,11 @@ _HEAD_BYTES = 1000
 #: For Kafka Streams' internal topics in which one value can hold several messages.
 FRAMED_BYTES = 1 << 20
 _LIST_OFFSETS = KafkaApi(
-    2, 1, "replica:int32 topics:[name:string partitions:[number:int32 timestamp:int64]]",
+    2,
+    1,
+    "replica:int32 topics:[name:string partitions:[number:int32 timestamp:int64]]",
     "topics:[name:string partitions:[number:int32 error:int16 timestamp:int64 offset:int64]]",
-)  # fmt: skip
+)
 _AS_CONSUMER, _LATEST, _EARLIEST = -1, -1, -2
 _Offsets = dict[tuple[str, str], int]
 # Kafka's tools unpack libraries, so they get a tmpfs: verification must not change a host.
@@ -85,10 +87,13 @@ def _list_offsets(connection: ServerConnection, topics: str) -> tuple[_Offsets, 
 
 
 def _fetch_offsets(ask: Transport, partitions: dict[str, list[int]], timestamp: int) -> _Offsets:
-    asked = [(name, [(it, timestamp) for it in numbers]) for name, numbers in partitions.items()]
+    requested = [
+        (name, [(partition_number, timestamp) for partition_number in numbers])
+        for name, numbers in partitions.items()
+    ]
     return {
         (topic["name"], str(partition["number"])): partition["offset"]
-        for topic in _LIST_OFFSETS(ask, _AS_CONSUMER, asked)["topics"]
+        for topic in _LIST_OFFSETS(ask, _AS_CONSUMER, requested)["topics"]
         for partition in topic["partitions"]
         if not partition["error"]
     }
@@ -104,11 +109,10 @@ def _read_offsets(folder: str, *options: str) -> _Offsets:
 
 
 def _read_record(folder: str, topic: str, partition: str, offset: int) -> RecordSample:
-    done = _run_kafka_cli(
-        folder, "console-consumer", "--topic", topic, "--partition", partition,
-        "--offset", str(offset), "--max-messages", "1", "--timeout-ms", "60000",
-        "--formatter-config", f"{folder}/printed",
-    )  # fmt: skip
+    position = ["--topic", topic, "--partition", partition, "--offset", str(offset)]
+    limits = ["--max-messages", "1", "--timeout-ms", "60000"]
+    formatter = ["--formatter-config", f"{folder}/printed"]
+    done = _run_kafka_cli(folder, "console-consumer", *position, *limits, *formatter)
     if not done.stdout:
         raise CallError(
             f"no record could be read from {topic}-{partition}: {_describe_failure(done)}"
