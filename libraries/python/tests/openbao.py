@@ -43,20 +43,20 @@ class OpenBao:
         self, path: str, method: str = "POST", caller: str = ROOT, **body: Any
     ) -> dict[str, Any]:
         """Call the API with the token *caller*. Faster than `ask`, which starts a program."""
-        asked = request.Request(
+        http_request = request.Request(
             f"{self.address}/v1/{path}",
             json.dumps(body).encode() if body else None,
             {"X-Vault-Token": caller},
             method=method,
         )
         tls = ssl.create_default_context(cafile=self.ca)
-        with request.urlopen(asked, timeout=_TIMEOUT, context=tls) as answer:
+        with request.urlopen(http_request, timeout=_TIMEOUT, context=tls) as answer:
             return dict(json.loads(answer.read() or "{}"))
 
     def ask(self, *words: str, token: str = ROOT, stdin: str | None = None) -> dict[str, Any]:
         """Return the output of a CLI command, such as ``("read", "transit/keys/orders")``."""
         its_own = {"VAULT_ADDR": self.address, "VAULT_CACERT": str(self.ca), "VAULT_TOKEN": token}
-        said = subprocess.run(
+        result = subprocess.run(
             [PROGRAM, *words],
             env=_environment() | its_own | {"VAULT_FORMAT": "json"},
             input=stdin,
@@ -65,7 +65,7 @@ class OpenBao:
             timeout=_TIMEOUT,
             check=True,
         ).stdout
-        return dict(json.loads(said)) if said.startswith("{") else {}
+        return dict(json.loads(result)) if result.startswith("{") else {}
 
     def token(self, *options: str) -> str:
         """A new token, with options of ``bao token create``, such as ``-policy=NAME``."""
@@ -95,17 +95,17 @@ def running(folder: Path, listen: tuple[str, int] = ("127.0.0.1", 0)) -> Iterato
         command, env=_environment(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     ) as process:
         try:
-            said = ""
+            output = ""
             assert process.stdout
             for line in process.stdout:
-                said += line
+                output += line
                 if "Development mode should" in line:
                     break
             else:
-                raise AssertionError(f"OpenBao has not started:\n{said}")
+                raise AssertionError(f"OpenBao has not started:\n{output}")
             # Unread log output would block the server.
             threading.Thread(target=process.stdout.read, daemon=True).start()
-            unseal_key = said.partition("Unseal Key: ")[2].partition("\n")[0]
+            unseal_key = output.partition("Unseal Key: ")[2].partition("\n")[0]
             found = OpenBao(f"https://127.0.0.1:{port}", next(folder.glob("*ca*.pem")), unseal_key)
             found.call("sys/mounts/transit", type="transit")
             found.call("sys/auth/approle", type="approle")

@@ -190,9 +190,9 @@ def test_failing_credential_process_is_an_outage(
     config = tmp_path / "config"
     config.write_text(f"[default]\ncredential_process = {program}\n")
     monkeypatch.setenv("AWS_CONFIG_FILE", str(config))
-    with pytest.raises(UnavailableError, match="no usable AWS credentials") as away:
+    with pytest.raises(UnavailableError, match="no usable AWS credentials") as outage:
         AwsKms("http://127.0.0.1:9").unwrap(_head(ARN, b"wrapped"))
-    assert "canary" not in str(away.value)
+    assert "canary" not in str(outage.value)
 
 
 def test_missing_web_identity_token_is_an_outage(

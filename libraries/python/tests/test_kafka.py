@@ -89,18 +89,18 @@ def test_offset_is_not_committed_for_a_record_that_waits_for_its_key(
         "auto.offset.reset": "earliest",
         "log_level": 0,
     }
-    told = {"enable.auto.offset.store": False, "value.deserializer": reader.deserializer()}
-    consumer = DeserializingConsumer({**client, **told})
+    config = {"enable.auto.offset.store": False, "value.deserializer": reader.deserializer()}
+    consumer = DeserializingConsumer({**client, **config})
     consumer.assign([TopicPartition("orders", 0, 0)])
     service.says = lambda: UnavailableError("no answer")
     reader.close()
     with pytest.raises(StoppedError):
         consumer.poll(30)
     consumer.close()
-    asking = Consumer(client)
-    (place,) = asking.committed([TopicPartition("orders", 0)], 30)
-    asking.close()
-    assert place.offset == OFFSET_INVALID
+    observer = Consumer(client)
+    (committed_offset,) = observer.committed([TopicPartition("orders", 0)], 30)
+    observer.close()
+    assert committed_offset.offset == OFFSET_INVALID
 
 
 def test_topic_scan_fails_rather_than_report_an_unread_partition(

@@ -37,8 +37,8 @@ HOUR = 3600.0
 @pytest.fixture(scope="module")
 def openbao(tmp_path_factory: pytest.TempPathFactory) -> Iterator[OpenBao]:
     with running(tmp_path_factory.mktemp("openbao")) as made:
-        rights = 'path "transit/+/*" { capabilities = ["update"] }'
-        made.call("sys/policies/acl/application", policy=rights)
+        policy = 'path "transit/+/*" { capabilities = ["update"] }'
+        made.call("sys/policies/acl/application", policy=policy)
         yield made
 
 
@@ -183,13 +183,13 @@ def test_permission_denied_is_classified_by_the_state_of_the_token(
     place.token(policies=["default"])
     assert re.match("DeniedError: .* policy lacks this path", _refusal(other, place.key))
     place.token_file.write_text(expiring)
-    said = ""
-    while "has expired: renew strongbox.vault.token.file" not in said:
+    message = ""
+    while "has expired: renew strongbox.vault.token.file" not in message:
         with suppress(DeniedError):  # Vault reports whole seconds
             try:
                 expires.new_key(place.key, "production", "orders")
-            except UnavailableError as away:
-                said = str(away)
+            except UnavailableError as outage:
+                message = str(outage)
         sleep(0.05)
     place.token()
     assert expires.new_key(place.key, "production", "orders")

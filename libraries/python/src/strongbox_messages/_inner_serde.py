@@ -165,7 +165,7 @@ def _describe(error: BaseException) -> str:
     status = getattr(error, "http_status_code", None)  # from a schema registry
     if isinstance(status, int) and 100 <= status < 600:
         description += f" (HTTP {status})"
-    places = [
+    frame_locations = [
         f" at {frame.f_code.co_filename}:{line}" for frame, line in walk_tb(error.__traceback__)
     ]
-    return description + "".join(places[-1:])
+    return description + "".join(frame_locations[-1:])

@@ -63,8 +63,8 @@ def _read(consumer: Consumer, topic: str) -> Scan:
         raise KafkaException(found.error)
     ends = {}
     for partition in found.partitions:
-        place = TopicPartition(topic, partition, OFFSET_BEGINNING)
-        first, end = consumer.get_watermark_offsets(place, _TIMEOUT)
+        start_position = TopicPartition(topic, partition, OFFSET_BEGINNING)
+        first, end = consumer.get_watermark_offsets(start_position, _TIMEOUT)
         if first < end:
             ends[partition] = end
     consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in ends])

@@ -153,10 +153,11 @@ def _context(domain: str, topic: str) -> dict[str, str]:
     return {"strongbox:domain": domain, "strongbox:topic": topic}
 
 
-def _check(answered: str, asked: str) -> None:
-    if answered != asked:
+def _check(returned_key: str, requested_key: str) -> None:
+    if returned_key != requested_key:
         raise DeniedError(
-            f"the response for KMS key {asked} names another key: check strongbox.aws.endpoint"
+            f"the response for KMS key {requested_key} names another key: "
+            "check strongbox.aws.endpoint"
         )
 
 
