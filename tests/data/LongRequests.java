@@ -14,11 +14,12 @@ public class LongRequests {
             header.writeInt(0);
             header.writeShort((short) -1);
             header.writeUnsignedVarint(count);
-            tell(() -> new RequestHeaderData(from(header), (short) 2).unknownTaggedFields().size());
+            printResult(
+                    () -> new RequestHeaderData(from(header), (short) 2).unknownTaggedFields().size());
             // Each topic's name is empty.
             var metadata = new ByteBufferAccessor(ByteBuffer.allocate(20 + 2 * count));
             metadata.writeInt(count);
-            tell(() -> new MetadataRequestData(from(metadata), (short) 0).topics().size());
+            printResult(() -> new MetadataRequestData(from(metadata), (short) 0).topics().size());
         }
     }
 
@@ -26,7 +27,7 @@ public class LongRequests {
         return new ByteBufferAccessor(written.buffer().rewind());
     }
 
-    private static void tell(java.util.function.Supplier<Object> read) {
+    private static void printResult(java.util.function.Supplier<Object> read) {
         try {
             System.out.println(read.get());
         } catch (RuntimeException refused) {

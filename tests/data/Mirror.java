@@ -19,35 +19,35 @@ import org.apache.kafka.connect.runtime.distributed.DistributedConfig;
 class Mirror {
   public static void main(String[] words) throws Exception {
     var all = new MirrorMakerConfig(Utils.propsToStringMap(Utils.loadProps(words[0])));
-    var way = new SourceAndTarget(words[1], words[2]);
-    var worker = new DistributedConfig(all.workerConfig(way));
+    var direction = new SourceAndTarget(words[1], words[2]);
+    var worker = new DistributedConfig(all.workerConfig(direction));
     Map<String, Object> producer = new HashMap<>(worker.originalsWithPrefix("producer."));
     for (String kind : List.of("key", "value")) {
       producer.put(kind + ".serializer", ByteArraySerializer.class);
     }
-    new ProducerConfig(producer).values().forEach((name, value) -> tell("producer." + name, value));
-    worker.values().forEach((name, value) -> tell("worker." + name, value));
-    var copies = new MirrorSourceConfig(all.connectorBaseConfig(way, MirrorSourceConnector.class));
-    copies.values().forEach((name, value) -> tell("copies." + name, value));
-    var groups = new MirrorCheckpointConfig(all.connectorBaseConfig(way, MirrorCheckpointConnector.class));
-    var policy = (ReplicationPolicy) ask(copies, "replicationPolicy");
+    new ProducerConfig(producer).values().forEach((name, value) -> print("producer." + name, value));
+    worker.values().forEach((name, value) -> print("worker." + name, value));
+    var copies = new MirrorSourceConfig(all.connectorBaseConfig(direction, MirrorSourceConnector.class));
+    copies.values().forEach((name, value) -> print("copies." + name, value));
+    var groups = new MirrorCheckpointConfig(all.connectorBaseConfig(direction, MirrorCheckpointConnector.class));
+    var policy = (ReplicationPolicy) invoke(copies, "replicationPolicy");
     for (int at = 3; at < words.length; at += 2) {
       String name = words[at + 1];
-      tell(name, words[at].equals("group") ? ((GroupFilter) ask(groups, "groupFilter")).shouldReplicateGroup(name)
-          : policy.isInternalTopic(name) ? "" : policy.formatRemoteTopic(way.source(), name));
+      print(name, words[at].equals("group") ? ((GroupFilter) invoke(groups, "groupFilter")).shouldReplicateGroup(name)
+          : policy.isInternalTopic(name) ? "" : policy.formatRemoteTopic(direction.source(), name));
     }
   }
 
-  private static void tell(String name, Object value) {
+  private static void print(String name, Object value) {
     System.out.println(name + "=" + value);
   }
 
-  private static Object ask(Object of, String name) throws Exception {
-    for (Class<?> type = of.getClass(); ; type = type.getSuperclass()) {
+  private static Object invoke(Object target, String name) throws Exception {
+    for (Class<?> type = target.getClass(); ; type = type.getSuperclass()) {
       for (var method : type.getDeclaredMethods()) {
         if (method.getName().equals(name) && method.getParameterCount() == 0) {
           AccessibleObject.setAccessible(new AccessibleObject[] {method}, true);
-          return method.invoke(of);
+          return method.invoke(target);
         }
       }
     }

@@ -64,8 +64,9 @@ public class Numbers extends SourceConnector {
         @Override
         public void start(Map<String, String> settings) {
             topic = settings.get("topic");
-            Map<String, Object> place = context.offsetStorageReader().offset(Map.of("topic", topic));
-            number = place == null ? 0 : (Long) place.get("number");
+            Map<String, Object> offset =
+                    context.offsetStorageReader().offset(Map.of("topic", topic));
+            number = offset == null ? 0 : (Long) offset.get("number");
         }
 
         @Override

@@ -34,7 +34,7 @@ public class Clients {
     private static long ends;
 
     /** Pauses briefly, and returns whether the clients should keep running. */
-    private static boolean goesOn() throws InterruptedException {
+    private static boolean shouldContinue() throws InterruptedException {
         Thread.sleep(100);
         return System.nanoTime() < ends;
     }
@@ -68,14 +68,14 @@ public class Clients {
                     }
                 }
             }
-            while (!knows(admin, orders)) {
+            while (!hasTopic(admin, orders)) {
                 Thread.sleep(100);
             }
         }
     }
 
     /** The broker learns of a new topic only after the controller has confirmed it. */
-    private static boolean knows(Admin admin, String topic) throws Exception {
+    private static boolean hasTopic(Admin admin, String topic) throws Exception {
         try {
             admin.describeTopics(List.of(topic)).allTopicNames().get();
             return true;
@@ -87,13 +87,13 @@ public class Clients {
         }
     }
 
-    private static void look() throws Exception {
+    private static void describeRepeatedly() throws Exception {
         try (Admin admin = Admin.create(to)) {
             do {
                 admin.describeTopics(List.of(orders)).allTopicNames().get();
                 ConfigResource topic = new ConfigResource(ConfigResource.Type.TOPIC, orders);
                 admin.describeConfigs(List.of(topic)).all().get();
-            } while (goesOn());
+            } while (shouldContinue());
         }
     }
 
@@ -103,7 +103,7 @@ public class Clients {
                 for (int at = 0; at < 10; at++) {
                     producer.send(new ProducerRecord<>(orders, "k" + at % 2, "v" + at)).get();
                 }
-            } while (goesOn());
+            } while (shouldContinue());
         }
     }
 
@@ -122,7 +122,7 @@ public class Clients {
                 producer.sendOffsetsToTransaction(done, consumer.groupMetadata());
                 producer.commitTransaction();
                 consumer.poll(Duration.ofMillis(200));
-            } while (goesOn());
+            } while (shouldContinue());
             consumer.commitSync();
         }
     }
@@ -145,7 +145,7 @@ public class Clients {
                 Thread.sleep(100);
             }
             Thread.sleep(2000); // lets Streams purge its repartition topic
-            while (goesOn()) {
+            while (shouldContinue()) {
                 if (streams.state() != KafkaStreams.State.RUNNING) {
                     throw new IllegalStateException("Streams is " + streams.state());
                 }
@@ -165,7 +165,7 @@ public class Clients {
         ends = System.nanoTime() + Duration.ofSeconds(Long.parseLong(words[2])).toNanos();
         create();
         Path state = Files.createTempDirectory("streams");
-        List<Callable<Void>> clients = List.of(() -> { look(); return null; },
+        List<Callable<Void>> clients = List.of(() -> { describeRepeatedly(); return null; },
                 () -> { send(); return null; }, () -> { bill(words[1]); return null; },
                 () -> { count(words[1], state); return null; });
         var all = new ExecutorCompletionService<Void>(Executors.newCachedThreadPool());

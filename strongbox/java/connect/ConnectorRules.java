@@ -80,7 +80,8 @@ final class ConnectorRules {
         String resolved =
                 REFERENCE
                         .matcher(value)
-                        .replaceAll(it -> Matcher.quoteReplacement(read(referencedFile(it))));
+                        .replaceAll(reference ->
+                                Matcher.quoteReplacement(read(referencedFile(reference))));
         return resolved.equals(value)
                 ? Optional.empty()
                 : findPathProblem(connector, resolved, seen).map(IN_SECRET::concat);
@@ -94,7 +95,7 @@ final class ConnectorRules {
     private Optional<String> findPathProblem(String connector, String text, Set<Path> seen) {
         List<String> readings = Stream.of(text, unescape(text)).distinct().toList();
         List<Path> paths = readings.stream().flatMap(ConnectorRules::findPaths).toList();
-        if (!readings.stream().allMatch(it -> refersOnlyToOwnSecrets(connector, it))
+        if (!readings.stream().allMatch(reading -> refersOnlyToOwnSecrets(connector, reading))
                 || paths.stream().anyMatch(path -> isForeignFile(connector, path))) {
             return Optional.of(
                     "refers to a secret or keystore that is not this connector's: "
@@ -146,9 +147,9 @@ final class ConnectorRules {
                     .matcher(text)
                     .results()
                     .allMatch(
-                            it -> it.group(1) != null
-                                    && isOwnSecret(connector, resolveLinks(Path.of(it.group(1))))
-                                    && isOwnSecret(connector, referencedFile(it)));
+                            match -> match.group(1) != null
+                                    && isOwnSecret(connector, resolveLinks(Path.of(match.group(1))))
+                                    && isOwnSecret(connector, referencedFile(match)));
         } catch (InvalidPathException notAFile) {
             return false;
         }
@@ -159,10 +160,10 @@ final class ConnectorRules {
         return PATH.matcher(text)
                 .results()
                 .map(MatchResult::group)
-                .filter(it -> it.contains("/"))
-                .flatMap(it -> Stream.of(it, HOST.matcher(it).replaceFirst("")))
+                .filter(part -> part.contains("/"))
+                .flatMap(part -> Stream.of(part, HOST.matcher(part).replaceFirst("")))
                 .distinct()
-                .map(it -> resolveLinks(Path.of(it)));
+                .map(part -> resolveLinks(Path.of(part)));
     }
 
     /**
@@ -223,7 +224,7 @@ final class ConnectorRules {
                         : Path.of("");
         try {
             return existing.toRealPath().resolve(rest).normalize();
-        } catch (IOException gone) {
+        } catch (IOException deleted) {
             return absolute.normalize();
         }
     }

@@ -100,7 +100,7 @@ final class LogFlusher {
             if (!hasPassFailed && !hasFormerPassFailed) {
                 task.recordSuccess();
             }
-        } catch (NoSuchFileException | InvocationTargetException gone) {
+        } catch (NoSuchFileException | InvocationTargetException deleted) {
             return; // the partition is being deleted, truncated or moved
         } catch (IOException failed) {
             // The file cannot be opened, as for lack of descriptors. That says nothing of the disk.

@@ -66,13 +66,15 @@ public final class ReplacementTrial {
         Set<String> members = new TreeSet<>();
         Stream.of(type.getDeclaredFields(), type.getDeclaredConstructors(), type.getDeclaredMethods())
                 .<Member>flatMap(Arrays::stream)
-                .filter(it -> !Modifier.isPrivate(it.getModifiers()) && !it.isSynthetic())
-                .forEach(it -> members.add(describe(it)));
-        Arrays.stream(type.getInterfaces()).forEach(it -> members.add(it.toString()));
+                .filter(member -> !Modifier.isPrivate(member.getModifiers())
+                        && !member.isSynthetic())
+                .forEach(member -> members.add(describe(member)));
+        Arrays.stream(type.getInterfaces()).forEach(parent -> members.add(parent.toString()));
         for (Class<?> nested : type.getDeclaredClasses()) {
             if (!Modifier.isPrivate(nested.getModifiers())) {
                 members.add(nested.toString());
-                listMembers(nested).forEach(it -> members.add(nested.getSimpleName() + ": " + it));
+                listMembers(nested)
+                        .forEach(member -> members.add(nested.getSimpleName() + ": " + member));
             }
         }
         return members;

@@ -64,7 +64,8 @@ public final class Start {
         boolean isKafka3 = Start.class.getResource("/kafka/server/KafkaServer.class") != null;
         List<String> apache = List.of(System.getProperty("strongbox.apache.classes", "").split(","));
         return REPLACEMENTS.stream()
-                .filter(it -> (isKafka3 || it.isForKafka4Too()) && !apache.contains(it.name()))
+                .filter(replacement -> isKafka3 || replacement.isForKafka4Too())
+                .filter(replacement -> !apache.contains(replacement.name()))
                 .toList();
     }
 

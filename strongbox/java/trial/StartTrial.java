@@ -40,7 +40,8 @@ final class StartTrial {
         // strongbox's own classes, and the files that providers read, may not be installed yet.
         boolean hasOwnClasses = ClassLoader.getSystemResource("strongbox/Start.class") != null;
         if (!hasOwnClasses) {
-            properties.values().removeIf(it -> it.toString().matches("strongbox\\.[A-Z][\\w$]*"));
+            properties.values()
+                    .removeIf(value -> value.toString().matches("strongbox\\.[A-Z][\\w$]*"));
         }
         properties.keySet().removeIf(name -> name.toString().startsWith("config.providers"));
         try {

@@ -94,13 +94,13 @@ public record SubstitutionAgent(String mode) implements ClassFileTransformer, Op
 
     private static final class Rewriter extends MethodVisitor {
         /** The method that is rewritten, as {@code Class.method}. */
-        private final String place;
+        private final String location;
         private final boolean isOurs;
         private final boolean replacesFactory;
 
-        Rewriter(MethodVisitor next, String place, boolean isOurs, boolean replacesFactory) {
+        Rewriter(MethodVisitor next, String location, boolean isOurs, boolean replacesFactory) {
             super(ASM9, next);
-            this.place = place;
+            this.location = location;
             this.isOurs = isOurs;
             this.replacesFactory = replacesFactory;
         }
@@ -111,20 +111,20 @@ public record SubstitutionAgent(String mode) implements ClassFileTransformer, Op
         }
 
         private String substitute(String type) {
-            return place.contains("Test.") ? AUTHORIZERS.getOrDefault(type, type) : type;
+            return location.contains("Test.") ? AUTHORIZERS.getOrDefault(type, type) : type;
         }
 
         @Override
         public void visitCode() {
             super.visitCode();
-            if (isOurs && COUNTED.contains(place)) {
-                super.visitLdcInsn(place);
+            if (isOurs && COUNTED.contains(location)) {
+                super.visitLdcInsn(location);
                 callHook("count", "(Ljava/lang/String;)V");
-            } else if (place.equals("UsageTracker.configure")) {
+            } else if (location.equals("UsageTracker.configure")) {
                 visitVarInsn(ALOAD, 1);
                 callHook("addAuditSettings", "(Ljava/util/Map;)Ljava/util/Map;");
                 visitVarInsn(ASTORE, 1);
-            } else if (place.equals("RenewedTls.readKey")) {
+            } else if (location.equals("RenewedTls.readKey")) {
                 callHook("getKeyPassword", "()Lorg/apache/kafka/common/config/types/Password;");
                 visitVarInsn(ASTORE, 1);
             }
@@ -133,7 +133,7 @@ public record SubstitutionAgent(String mode) implements ClassFileTransformer, Op
         @Override
         public void visitInsn(int code) {
             if (code == ARETURN && !replacesFactory
-                    && place.matches("DefaultSslEngineFactory.create(Server|Client)SslEngine")) {
+                    && location.matches("DefaultSslEngineFactory.create(Server|Client)SslEngine")) {
                 callHook("wrapEngine", "(Ljavax/net/ssl/SSLEngine;)Ljavax/net/ssl/SSLEngine;");
             }
             super.visitInsn(code);
@@ -148,7 +148,7 @@ public record SubstitutionAgent(String mode) implements ClassFileTransformer, Op
         public void visitLdcInsn(Object value) {
             if (value instanceof Type type && type.getSort() == Type.OBJECT) {
                 super.visitLdcInsn(Type.getObjectType(substitute(type.getInternalName())));
-            } else if (place.startsWith("SaslAuthenticatorTest.")) {
+            } else if (location.startsWith("SaslAuthenticatorTest.")) {
                 super.visitLdcInsn(LONGER_SESSION_MS.getOrDefault(value, value));
             } else {
                 super.visitLdcInsn(value);
@@ -158,24 +158,25 @@ public record SubstitutionAgent(String mode) implements ClassFileTransformer, Op
         @Override
         public void visitMethodInsn(
                 int code, String owner, String name, String type, boolean isInterface) {
-            if (place.equals("RecordJoiner.isLogChunk") && name.equals("isDirect")) {
+            if (location.equals("RecordJoiner.isLogChunk") && name.equals("isDirect")) {
                 // The network tests send from the heap, which would never be joined.
                 super.visitInsn(POP);
                 super.visitInsn(ICONST_1);
-            } else if (place.equals("TestSslUtils.generateKeyPair") && name.equals("genKeyPair")) {
+            } else if (location.equals("TestSslUtils.generateKeyPair")
+                    && name.equals("genKeyPair")) {
                 callHook("generateKeys",
                         "(Ljava/security/KeyPairGenerator;)Ljava/security/KeyPair;");
             } else if (STOPS_CLOCK && name.equals("currentTimeMillis")) {
                 super.visitLdcInsn(START_MS);
             } else if (name.equals("wrapForInput")
-                    && place.matches("(Gzip|Snappy|Zstd)CompressionTest\\..*")) {
+                    && location.matches("(Gzip|Snappy|Zstd)CompressionTest\\..*")) {
                 callHook("decompress", "(Ljava/lang/Object;Ljava/nio/ByteBuffer;B"
                         + "Ljava/lang/Object;)Ljava/io/InputStream;");
             } else {
                 String target = name.equals("<init>") ? substitute(owner) : owner;
                 super.visitMethodInsn(code, target, name, type, isInterface);
                 if (replacesFactory && owner.equals(STOCK_FACTORY)
-                        && place.equals("SslFactory.instantiateSslEngineFactory")) {
+                        && location.equals("SslFactory.instantiateSslEngineFactory")) {
                     String factory = "Lorg/apache/kafka/common/security/auth/SslEngineFactory;";
                     visitVarInsn(ALOAD, 1);
                     visitVarInsn(ALOAD, 0);

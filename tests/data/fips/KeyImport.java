@@ -87,21 +87,21 @@ public final class KeyImport extends PKCS11 {
 
     /** Exports secret keys, which Java's TLS 1.3 needs. Private keys stay in the token. */
     @Override
-    public synchronized void C_GetAttributeValue(long caller, long key, CK_ATTRIBUTE[] wanted)
+    public synchronized void C_GetAttributeValue(long caller, long key, CK_ATTRIBUTE[] requested)
             throws PKCS11Exception {
         CK_ATTRIBUTE[] kind = {new CK_ATTRIBUTE(CKA_CLASS)};
         super.C_GetAttributeValue(caller, key, kind);
         boolean isSecret = kind[0].getLong() == CKO_SECRET_KEY;
-        if (isSecret && wanted[0].type == CKA_VALUE) {
+        if (isSecret && requested[0].type == CKA_VALUE) {
             createTransportKey(caller);
             byte[] value = C_WrapKey(caller, cbc, transportKey, key);
             C_DecryptInit(session, cbc, transportKey);
             int length = C_Decrypt(session, 0, value, 0, value.length, 0, value, 0, value.length);
-            wanted[0] = new CK_ATTRIBUTE(CKA_VALUE, Arrays.copyOf(value, length));
+            requested[0] = new CK_ATTRIBUTE(CKA_VALUE, Arrays.copyOf(value, length));
             return;
         }
-        super.C_GetAttributeValue(caller, key, wanted);
-        for (CK_ATTRIBUTE attribute : wanted) {
+        super.C_GetAttributeValue(caller, key, requested);
+        for (CK_ATTRIBUTE attribute : requested) {
             if (isSecret && attribute.type == CKA_SENSITIVE) {
                 attribute.pValue = false;
             }

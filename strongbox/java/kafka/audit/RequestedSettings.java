@@ -110,23 +110,26 @@ final class RequestedSettings {
         if (body instanceof CreateTopicsRequestData data) {
             isValidation = data.validateOnly();
             for (var topic : data.topics()) {
-                for (var it : topic.configs()) {
-                    add(ConfigResource.Type.TOPIC.id(), topic.name(), it.name(), SET, it.value());
+                for (var config : topic.configs()) {
+                    add(ConfigResource.Type.TOPIC.id(), topic.name(),
+                            config.name(), SET, config.value());
                 }
             }
         } else if (body instanceof AlterConfigsRequestData data) {
             isValidation = data.validateOnly();
-            for (var of : data.resources()) {
-                for (var it : of.configs()) {
-                    add(of.resourceType(), of.resourceName(), it.name(), SET, it.value());
+            for (var resource : data.resources()) {
+                for (var config : resource.configs()) {
+                    add(resource.resourceType(), resource.resourceName(),
+                            config.name(), SET, config.value());
                 }
             }
         } else if (body instanceof IncrementalAlterConfigsRequestData data) {
             isValidation = data.validateOnly();
-            for (var of : data.resources()) {
-                for (var it : of.configs()) {
-                    byte operation = it.configOperation();
-                    add(of.resourceType(), of.resourceName(), it.name(), operation, it.value());
+            for (var resource : data.resources()) {
+                for (var config : resource.configs()) {
+                    byte operation = config.configOperation();
+                    add(resource.resourceType(), resource.resourceName(),
+                            config.name(), operation, config.value());
                 }
             }
         }

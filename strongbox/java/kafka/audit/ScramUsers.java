@@ -78,14 +78,14 @@ final class ScramUsers extends Provider {
                 CallbackHandler handler)
                 throws SaslException {
             AtomicReference<String> user = new AtomicReference<>("");
-            CallbackHandler noting =
+            CallbackHandler recordingHandler =
                     callbacks -> {
                         handler.handle(callbacks);
                         user.set(findKnownUser(callbacks));
                     };
             try {
                 return new ScramSaslServer(
-                        ScramMechanism.forMechanismName(mechanism), props, noting) {
+                        ScramMechanism.forMechanismName(mechanism), props, recordingHandler) {
                     @Override
                     public byte[] evaluateResponse(byte[] response) throws SaslException {
                         try {

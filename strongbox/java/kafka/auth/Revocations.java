@@ -67,6 +67,7 @@ final class Revocations {
 
     private static boolean isRevoked(AccessControlEntry denial, Set<AclBinding> denials) {
         return REVOCABLE.matcher(denial.principal()).matches()
-                && RESOURCES.stream().allMatch(it -> denials.contains(new AclBinding(it, denial)));
+                && RESOURCES.stream()
+                        .allMatch(resource -> denials.contains(new AclBinding(resource, denial)));
     }
 }

@@ -42,8 +42,9 @@ final class GroupActivity {
         positions = query.positions();
         var byState = query.lag().entrySet().stream()
                 .sorted(Map.Entry.<String, Long>comparingByValue().reversed())
-                .map(it -> new Lag(
-                        it.getKey(), it.getValue(), lastActiveS.getOrDefault(it.getKey(), 0L)))
+                .map(entry -> new Lag(
+                        entry.getKey(), entry.getValue(),
+                        lastActiveS.getOrDefault(entry.getKey(), 0L)))
                 .collect(Collectors.groupingBy(lag -> classify(lag, nowS)));
         return byState.values().stream()
                 .flatMap(groups -> groups.stream().limit(MAX_GROUPS_PER_STATE))

@@ -52,7 +52,7 @@ final class CertificatesInUse {
         List<Use> uses =
                 USES.computeIfAbsent(
                         new Key(client.listener(), client.subject()), any -> new ArrayList<>());
-        Use use = uses.stream().filter(it -> it.client.equals(client)).findAny().orElse(null);
+        Use use = uses.stream().filter(known -> known.client.equals(client)).findAny().orElse(null);
         if (use == null) {
             if (uses.size() == MAX_PER_SUBJECT) {
                 uses.remove(Collections.min(uses, EVICTION_ORDER));

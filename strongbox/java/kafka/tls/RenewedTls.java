@@ -397,7 +397,7 @@ public class RenewedTls implements SslEngineFactory {
     private static String digestLine(String path) {
         try {
             return sha256(Files.readAllBytes(Path.of(path))) + "  " + path + "\n";
-        } catch (IOException | GeneralSecurityException gone) {
+        } catch (IOException | GeneralSecurityException unreadable) {
             return "";
         }
     }

@@ -32,14 +32,14 @@ final class Declaration {
     }
 
     /** Names the setting whose absence, or value {@code none}, leaves the topic without keys. */
-    String whyNotWritten() {
+    String describeMissingKeys() {
         return describeMissing(PropertyNames.KEYS, settings.keys.bestMatch(topic));
     }
 
     /** Names the setting whose absence, or value {@code none}, leaves the topic without writers. */
-    String whyNotRead() {
+    String describeMissingWriters() {
         return keys.isEmpty() && settings.keys.bestMatch(topic) != null
-                ? whyNotWritten()
+                ? describeMissingKeys()
                 : describeMissing(PropertyNames.WRITERS, settings.writers.bestMatch(topic));
     }
 

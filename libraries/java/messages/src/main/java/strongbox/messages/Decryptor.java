@@ -82,7 +82,8 @@ public class Decryptor {
                     Declaration declared = new Declaration(settings, origin);
                     if (declared.writers.isEmpty()) {
                         String setting = PropertyNames.RENAMED + mirror + " = " + origin;
-                        throw new ConfigException(setting + ": " + declared.whyNotRead());
+                        throw new ConfigException(
+                                setting + ": " + declared.describeMissingWriters());
                     }
                 });
         return Stream.concat(settings.writers.topics().stream(), settings.keys.topics().stream())
@@ -172,7 +173,7 @@ public class Decryptor {
         TopicDecryptor.Config config = new TopicDecryptor.Config();
         config.declared = declarationOf(topic);
         if (config.declared.writers.isEmpty()) {
-            throw new StoppedError(config.declared.whyNotRead());
+            throw new StoppedError(config.declared.describeMissingWriters());
         }
         config.domain = settings.domain;
         config.topic = TopicNames.quotable(topic); // a pattern can match an invalid name

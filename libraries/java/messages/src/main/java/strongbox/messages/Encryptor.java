@@ -145,7 +145,7 @@ public class Encryptor {
         if (keys.isEmpty() || !mayWrite(keys.get(0), settings)) {
             String problem =
                     keys.isEmpty()
-                            ? declared.whyNotWritten()
+                            ? declared.describeMissingKeys()
                             : AGE_RECIPIENTS + keys.get(0).id + " is missing";
             throw new ConfigException(
                     problem + ": the record was not sent, as it cannot be encrypted");

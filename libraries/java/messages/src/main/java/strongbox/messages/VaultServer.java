@@ -69,18 +69,18 @@ final class VaultServer {
      * @return the response, unless it rejects the token or shows that the server is unavailable.
      */
     HttpResponse<String> post(String path, String body, String description) throws NotServed {
-        Question question = new Question(description);
-        if (!question.token.equals(lastToken.text)
+        Operation operation = new Operation(description);
+        if (!operation.token.equals(lastToken.text)
                 || lastToken.isExpired()) { // an agent may have renewed it
-            question.isTokenAlive();
+            operation.isTokenAlive();
         }
-        HttpResponse<String> response = question.post(question.request(path), body);
-        if (response.statusCode() == 403 && appRole != null && !question.isTokenAlive()) {
-            question.logIn(question.token);
-            response = question.post(question.request(path), body);
+        HttpResponse<String> response = operation.post(operation.request(path), body);
+        if (response.statusCode() == 403 && appRole != null && !operation.isTokenAlive()) {
+            operation.logIn(operation.token);
+            response = operation.post(operation.request(path), body);
         }
         if (response.statusCode() == 403) {
-            throw question.explainForbidden();
+            throw operation.explainForbidden();
         }
         return response;
     }
@@ -104,12 +104,12 @@ final class VaultServer {
     }
 
     /** The HTTP requests for one operation, which share one token and one timeout. */
-    private final class Question {
+    private final class Operation {
         String token;
         private final String description;
         private final long deadline = System.nanoTime() + timeout.toNanos();
 
-        Question(String description) throws NotServed {
+        Operation(String description) throws NotServed {
             this.description = description;
             if (appRole != null) {
                 logIn("");

@@ -104,7 +104,7 @@ class ClientsTest {
             serializer.serialize("orders", "x");
             many.add(serializer);
         }
-        assertEquals(1, service.made);
+        assertEquals(1, service.createdKeys);
         many.forEach(EncryptingSerializer::close);
     }
 

@@ -63,9 +63,9 @@ class DeclarationsTest {
         assertEquals(text(vector, "clear"), outcome(reader, MESSAGE, topic), text(vector, "name"));
         assertEquals(text(vector, "signed"), outcome(reader, value, topic), text(vector, "name"));
         if (text(vector, "signed").equals("taken")) {
-            List<String> wanted = new ArrayList<>();
-            vector.get("headers").forEach(name -> wanted.add(name.asText()));
-            assertEquals(wanted, headersSeen(settings, value, topic));
+            List<String> expectedNames = new ArrayList<>();
+            vector.get("headers").forEach(name -> expectedNames.add(name.asText()));
+            assertEquals(expectedNames, headersSeen(settings, value, topic));
         }
     }
 

@@ -81,12 +81,12 @@ class LifecycleTest {
 
     private void failOnce() {
         AtomicBoolean hasFailed = new AtomicBoolean();
-        service.says = () -> hasFailed.getAndSet(true) ? null : Meaning.UNAVAILABLE;
+        service.failure = () -> hasFailed.getAndSet(true) ? null : Meaning.UNAVAILABLE;
     }
 
     /** Starts an outage, and returns once the call waits in another thread. */
     private <T> FutureTask<T> startWaiting(Callable<T> call) throws InterruptedException {
-        service.says(Meaning.UNAVAILABLE);
+        service.failWith(Meaning.UNAVAILABLE);
         FutureTask<T> task = new FutureTask<>(call);
         Thread thread = new Thread(task);
         thread.setDaemon(true);
@@ -128,7 +128,7 @@ class LifecycleTest {
         FutureTask<byte[]> other = startWaiting(() -> deserializer.deserialize("orders", value));
         deserializer.close();
         synchronized (service) {
-            service.says(null);
+            service.failWith(null);
         }
         assertArrayEquals(MESSAGE, other.get());
     }

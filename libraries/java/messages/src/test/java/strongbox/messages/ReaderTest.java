@@ -69,7 +69,7 @@ class ReaderTest {
     void waitsOutAKeyServiceOutage() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         long start = clock.now();
-        service.says = () -> clock.now() - start < Clock.HOUR ? Meaning.AWAY : null;
+        service.failure = () -> clock.now() - start < Clock.HOUR ? Meaning.AWAY : null;
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
         assertTrue(clock.pauses > 120, "it asks every half minute or sooner");
     }
@@ -77,7 +77,7 @@ class ReaderTest {
     @Test
     void waitsWhileTheKeyServiceDeniesAccess() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        service.says = () -> clock.pauses < 100 ? Meaning.DENIED : null;
+        service.failure = () -> clock.pauses < 100 ? Meaning.DENIED : null;
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
     }
 
@@ -97,13 +97,13 @@ class ReaderTest {
     void dataKeyThatCannotBeUnwrappedIsRefusedAtOnceAndCached() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         Decryptor reader = reader();
-        service.says(Meaning.CLOSED);
+        service.failWith(Meaning.CLOSED);
         for (int count = 0; count < 100; count++) {
             assertEquals("unwrap", refusal(reader, value));
         }
         assertEquals(1, service.opened);
         assertEquals(0, clock.pauses);
-        service.says(null);
+        service.failWith(null);
         assertEquals("unwrap", refusal(reader, value));
         clock.turn(TopicDecryptor.REFUSAL_TTL);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));
@@ -113,7 +113,7 @@ class ReaderTest {
     void refusesADisabledKeyBeforeItsConsumerLeavesItsGroup() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         long start = clock.now();
-        service.says(Meaning.DISABLED);
+        service.failWith(Meaning.DISABLED);
         assertEquals("unwrap", refusal(reader(), value));
         long waited = clock.now() - start;
         assertTrue(waited >= 180 * Clock.SECOND && waited < 211 * Clock.SECOND, "" + waited);
@@ -123,7 +123,7 @@ class ReaderTest {
     void outageRestartsTheGracePeriodOfADisabledKey() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         long start = clock.now();
-        service.says =
+        service.failure =
                 () -> {
                     long minutes = (clock.now() - start) / (60 * Clock.SECOND);
                     return minutes >= 20
@@ -191,7 +191,7 @@ class ReaderTest {
     @Test
     void unexpectedExceptionOfAKeyServiceClientIsAnOutage() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        service.says =
+        service.failure =
                 () -> {
                     if (clock.pauses < 10) {
                         throw new IllegalStateException("a bug");
@@ -234,7 +234,7 @@ class ReaderTest {
     @Timeout(value = 30, unit = TimeUnit.MINUTES)
     void closingOrInterruptingEndsAWait() throws Exception {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        service.says(Meaning.AWAY);
+        service.failWith(Meaning.AWAY);
         Decryptor reader = new Decryptor(new Settings(properties), providers, new Clock());
         for (boolean closes : new boolean[] {true, false}) {
             Waiter waiter = new Waiter();

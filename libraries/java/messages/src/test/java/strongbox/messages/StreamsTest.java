@@ -201,11 +201,11 @@ class StreamsTest {
         builder.stream("orders").to("joined");
         run();
         byte[] value = Encryptor.of(properties).encrypt("kept".getBytes(), "orders");
-        AtomicInteger asked = new AtomicInteger();
-        service.says = () -> asked.getAndIncrement() == 0 ? Meaning.AWAY : null;
+        AtomicInteger requests = new AtomicInteger();
+        service.failure = () -> requests.getAndIncrement() == 0 ? Meaning.AWAY : null;
         driver.createInputTopic("orders", new StringSerializer(), Serdes.ByteArray().serializer())
                 .pipeInput("o1", value);
         assertEquals(Map.of("o1", "kept"), joined());
-        assertTrue(asked.get() > 1);
+        assertTrue(requests.get() > 1);
     }
 }

@@ -36,18 +36,18 @@ final class TestOpenBao {
                 new ProcessBuilder(python, "src/test/resources/vault.py", folder.toString());
         builder.environment().put("PYTHONPATH", PROJECT + "/libraries/python/tests");
         process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
-        String said =
+        String output =
                 new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8))
                         .readLine();
-        assertNotNull(said, "OpenBao has not started");
-        address = said.split(" ")[0];
-        ca = said.split(" ")[1];
+        assertNotNull(output, "OpenBao has not started");
+        address = output.split(" ")[0];
+        ca = output.split(" ")[1];
         client = HttpClient.newBuilder().sslContext(TrustedCertificates.in(ca)).build();
     }
 
     /** Sends an administrator's request. In the JSON, ' stands for ". */
     JsonNode does(String method, String path, String body) throws Exception {
-        return asks("root-token", method, path, body);
+        return call("root-token", method, path, body);
     }
 
     /** Returns a new token that may use the transit key {@code orders}. */
@@ -57,7 +57,7 @@ final class TestOpenBao {
                 .asText();
     }
 
-    JsonNode asks(String token, String method, String path, String body) throws Exception {
+    JsonNode call(String token, String method, String path, String body) throws Exception {
         HttpResponse<String> answer =
                 client.send(
                         HttpRequest.newBuilder(URI.create(address + "/v1/" + path))

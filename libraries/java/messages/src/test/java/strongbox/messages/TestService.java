@@ -31,19 +31,19 @@ final class TestService implements Custodian {
     }
 
     /** Null while the service is available. */
-    Supplier<NotServed.Meaning> says = () -> null;
+    Supplier<NotServed.Meaning> failure = () -> null;
 
     String version = "1";
-    int made;
+    int createdKeys;
     int opened;
     private final Map<String, byte[]> keys = new HashMap<>();
 
     @Override
     public synchronized DataKey newKey(String keyId, String domain, String topic) throws NotServed {
-        made++;
+        createdKeys++;
         answer();
         byte[] key = SystemRandom.bytes(DataKey.LENGTH);
-        byte[] wrapped = {(byte) (made >> 8), (byte) made};
+        byte[] wrapped = {(byte) (createdKeys >> 8), (byte) createdKeys};
         keys.put(Arrays.toString(wrapped), key);
         return new DataKey(key, version, wrapped);
     }
@@ -55,12 +55,12 @@ final class TestService implements Custodian {
         return keys.get(Arrays.toString(key.wrapped));
     }
 
-    void says(NotServed.Meaning meaning) {
-        says = () -> meaning;
+    void failWith(NotServed.Meaning meaning) {
+        failure = () -> meaning;
     }
 
     private void answer() throws NotServed {
-        NotServed.Meaning meaning = says.get();
+        NotServed.Meaning meaning = failure.get();
         if (meaning != null) {
             throw new NotServed(meaning, "the service says " + meaning);
         }

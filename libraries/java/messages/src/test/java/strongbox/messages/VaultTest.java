@@ -89,11 +89,13 @@ class VaultTest {
         assertArrayEquals(key.open, vault.unwrap(wrapped(key, "orders")));
     }
 
-    private static void assertSays(Meaning meaning, String why, Custodian vault, WrappedKey key) {
+    private static void assertFailure(
+            Meaning meaning, String why, Custodian vault, WrappedKey key) {
         NotServed answer = assertThrows(NotServed.class, () -> vault.unwrap(key));
-        String said = answer.getMessage();
-        assertEquals(meaning, answer.meaning, said);
-        assertTrue(said.startsWith("decrypt with Vault key transit/") && said.contains(why), said);
+        String message = answer.getMessage();
+        assertEquals(meaning, answer.meaning, message);
+        assertTrue(
+                message.startsWith("decrypt with Vault key transit/") && message.contains(why), message);
     }
 
     @Test
@@ -106,7 +108,7 @@ class VaultTest {
         assertOpens(vault, first);
         assertOpens(vault, second);
         server.does("POST", "transit/keys/orders/config", "{'min_decryption_version':2}");
-        assertSays(Meaning.DISABLED, "min_decryption_version", vault, wrapped(first, "orders"));
+        assertFailure(Meaning.DISABLED, "min_decryption_version", vault, wrapped(first, "orders"));
         assertOpens(vault, second);
     }
 
@@ -114,11 +116,12 @@ class VaultTest {
     void unwrapErrorsNameWhatIsWrongWithTheKey() throws Exception {
         Custodian vault = vault("root-token");
         DataKey key = newKey(vault);
-        assertSays(Meaning.CLOSED, "was wrapped for another key", vault, wrapped(key, "invoices"));
+        assertFailure(
+                Meaning.CLOSED, "was wrapped for another key", vault, wrapped(key, "invoices"));
         for (String version : new String[] {"", "x", "-1", "+1", "1\"", "1\\", "9".repeat(19)}) {
             WrappedKey damaged =
                     new WrappedKey("production", "orders", ORDERS, version, key.wrapped);
-            assertSays(Meaning.CLOSED, "was wrapped for another key", vault, damaged);
+            assertFailure(Meaning.CLOSED, "was wrapped for another key", vault, damaged);
         }
         for (String[] other :
                 new String[][] {
@@ -126,9 +129,9 @@ class VaultTest {
                     {"transit/gone", "1", "does not know the key or this version"},
                     {"transit/x/orders", "1", "has no such mount"}
                 }) {
-            WrappedKey gone =
+            WrappedKey missingKey =
                     new WrappedKey("production", "orders", other[0], other[1], key.wrapped);
-            assertSays(Meaning.DENIED, other[2], vault, gone);
+            assertFailure(Meaning.DENIED, other[2], vault, missingKey);
         }
     }
 
@@ -138,7 +141,7 @@ class VaultTest {
         Custodian vault = vault("root-token");
         DataKey key = newKey(vault);
         server.does("DELETE", "transit/keys/orders/soft-delete", "");
-        assertSays(Meaning.DISABLED, "is soft-deleted", vault, wrapped(key, "orders"));
+        assertFailure(Meaning.DISABLED, "is soft-deleted", vault, wrapped(key, "orders"));
         server.does("POST", "transit/keys/orders/soft-delete-restore", "{}");
         assertOpens(vault, key);
     }
@@ -169,8 +172,8 @@ class VaultTest {
         server.does("POST", "sys/leases/revoke-prefix/auth/approle/login", "{'sync':true}");
         assertOpens(vault, key);
         WrappedKey other = new WrappedKey("production", "orders", "transit/x", "1", key.wrapped);
-        assertSays(Meaning.DENIED, "policy lacks this path", vault, other);
-        assertSays(Meaning.DENIED, "vault.approle", byRole("other"), wrapped(key, "orders"));
+        assertFailure(Meaning.DENIED, "policy lacks this path", vault, other);
+        assertFailure(Meaning.DENIED, "vault.approle", byRole("other"), wrapped(key, "orders"));
         assertThrows(ConfigException.class, () -> vault("root-token"));
     }
 
@@ -182,9 +185,9 @@ class VaultTest {
         Custodian vault = byRole("approle");
         for (int attempt = 0; attempt < 8; attempt++) {
             Files.writeString(file, "wr\"ong\\");
-            assertSays(Meaning.DENIED, "new secret ID", vault, wrapped(key, "orders"));
+            assertFailure(Meaning.DENIED, "new secret ID", vault, wrapped(key, "orders"));
             Files.writeString(file, right + "\nnotes");
-            assertSays(Meaning.AWAY, "one line", vault, wrapped(key, "orders"));
+            assertFailure(Meaning.AWAY, "one line", vault, wrapped(key, "orders"));
         }
         Files.writeString(file, right);
         assertOpens(vault, key);
@@ -214,33 +217,33 @@ class VaultTest {
         Custodian vault;
         Encryptor writer;
         DataKey key;
-        for (int life = 1; ; life *= 2) { // raised if one second is too short
+        for (int ttlSeconds = 1; ; ttlSeconds *= 2) { // raised if one second is too short
             try {
-                renewed = server.token("'ttl':'" + life + "s'");
+                renewed = server.token("'ttl':'" + ttlSeconds + "s'");
                 later = vault(renewed);
                 newKey(later);
-                server.asks(renewed, "POST", "auth/token/renew-self", "{'increment':'1h'}");
-                vault = vault(server.token("'ttl':'" + life + "s'"));
+                server.call(renewed, "POST", "auth/token/renew-self", "{'increment':'1h'}");
+                vault = vault(server.token("'ttl':'" + ttlSeconds + "s'"));
                 key = newKey(vault);
                 writer = new Encryptor(new Settings(properties), Map.of("vault", vault), clock);
                 writer.encrypt(new byte[1], "orders");
                 break;
             } catch (NotServed | NoKeyException | AssertionError e) {
-                if (life > 60) {
+                if (ttlSeconds > 60) {
                     throw e;
                 }
             }
         }
         WrappedKey orders = wrapped(key, "orders");
-        for (boolean lives = true; lives; ) {
+        for (boolean isTokenValid = true; isTokenValid; ) {
             try {
                 vault.unwrap(orders);
                 Thread.sleep(20);
             } catch (NotServed e) {
-                lives = false;
+                isTokenValid = false;
             }
         }
-        assertSays(Meaning.AWAY, "the token has expired: renew " + TOKEN_FILE, vault, orders);
+        assertFailure(Meaning.AWAY, "the token has expired: renew " + TOKEN_FILE, vault, orders);
         for (int minutes = 0; minutes < 60; minutes += 10) {
             clock.turn(600 * Clock.SECOND);
             writer.encrypt(new byte[1], "orders");
@@ -248,9 +251,9 @@ class VaultTest {
 
         // The other client saw the token's first expiry, and then its renewal.
         WrappedKey bills = new WrappedKey("production", "bills", "transit/bills", "1", key.wrapped);
-        assertSays(Meaning.DENIED, "policy lacks this path", later, bills);
-        server.asks(renewed, "POST", "auth/token/revoke-self", "{}");
-        assertSays(Meaning.DENIED, "the token was revoked or is wrong", later, orders);
+        assertFailure(Meaning.DENIED, "policy lacks this path", later, bills);
+        server.call(renewed, "POST", "auth/token/revoke-self", "{}");
+        assertFailure(Meaning.DENIED, "the token was revoked or is wrong", later, orders);
         Files.writeString(folder.resolve(renewed), server.token("'ttl':'1h'"));
         assertOpens(later, key);
     }
@@ -273,7 +276,7 @@ class VaultTest {
     void untrustedVaultCertificateIsAnOutage() throws Exception {
         DataKey key = newKey(vault("root-token"));
         properties.remove("strongbox.vault.ca.file");
-        assertSays(
+        assertFailure(
                 Meaning.AWAY,
                 "no answer (SSLHandshakeException): check strongbox.vault.ca.file",
                 vault("root-token"),
@@ -286,9 +289,9 @@ class VaultTest {
         Custodian vault = vault("root-token");
         WrappedKey key = wrapped(newKey(vault), "orders");
         server.does("POST", "sys/seal", "");
-        assertSays(Meaning.AWAY, "Vault is sealed", vault, key);
+        assertFailure(Meaning.AWAY, "Vault is sealed", vault, key);
         server.end();
-        assertSays(Meaning.AWAY, "check the network and strongbox.vault.address", vault, key);
+        assertFailure(Meaning.AWAY, "check the network and strongbox.vault.address", vault, key);
     }
 
     /** Responses that OpenBao's test server never gives. */
@@ -328,7 +331,7 @@ class VaultTest {
             vault("token");
             Duration timeout = Duration.ofMillis(answer == null ? 300 : 10_000);
             Custodian vault = new Vault(new Settings(properties).all, timeout);
-            assertSays(
+            assertFailure(
                     Meaning.AWAY,
                     why,
                     vault,

@@ -72,7 +72,7 @@ class VectorsTest {
                 String reason = refusal(Arrays.copyOf(value, length), "orders");
                 int head =
                         value.length - "hello".length() - SessionHeader.TAG - SessionHeader.NONCE;
-                String wanted =
+                String expectedResult =
                         length < 3
                                 ? "clear"
                                 : length < 4
@@ -80,7 +80,7 @@ class VectorsTest {
                                         : length < head + SessionHeader.NONCE + SessionHeader.TAG
                                                 ? "malformed"
                                                 : "content";
-                assertEquals(wanted, reason, "cut to " + length);
+                assertEquals(expectedResult, reason, "cut to " + length);
             }
             reader.decrypt(value, "orders");
         }

@@ -45,7 +45,7 @@ class WriterTest {
             clock.turn(60 * Clock.SECOND);
         }
         assertTrue(sessions.size() >= 8 && sessions.size() <= 10, sessions.size() + " sessions");
-        assertTrue(service.made >= 10 * 24 * 60 / 6, service.made + " questions");
+        assertTrue(service.createdKeys >= 10 * 24 * 60 / 6, service.createdKeys + " questions");
     }
 
     @Test
@@ -72,10 +72,10 @@ class WriterTest {
     @Test
     void blocksOnlyOnceOnAKeyServiceThatIsDown() {
         String before = session();
-        service.says(Meaning.AWAY);
+        service.failWith(Meaning.AWAY);
         clock.turn(Clock.HOUR);
         assertEquals(before, session());
-        service.says(null);
+        service.failWith(null);
         service.version = "2";
         clock.turn(Clock.HOUR);
         assertEquals(before, session()); // starts a background request
@@ -86,13 +86,13 @@ class WriterTest {
     void keepsItsDataKeyFor48HoursOfOutage() {
         long start = clock.now();
         String before = session();
-        service.says(Meaning.AWAY);
+        service.failWith(Meaning.AWAY);
         while (clock.now() - start < 48 * Clock.HOUR) {
             assertEquals(before, session());
             clock.turn(600 * Clock.SECOND);
         }
         assertTrue(noKey().contains("the service says AWAY"));
-        service.says(null);
+        service.failWith(null);
         clock.turn(TopicEncryptor.FAILURE_TTL);
         assertFalse(before.equals(session()));
     }
@@ -100,7 +100,7 @@ class WriterTest {
     @Test
     void stopsAtTheNextKeyCheckWhenItsKeyIsDisabled() {
         session();
-        service.says(Meaning.DISABLED);
+        service.failWith(Meaning.DISABLED);
         clock.turn(TopicEncryptor.REQUEST_INTERVAL);
         session(); // starts a background request
         assertTrue(noKey().startsWith("topic orders: the record was not sent"));
@@ -109,10 +109,10 @@ class WriterTest {
     @Test
     void stopsWhenItWasDeniedForFiveMinutes() {
         session();
-        service.says(Meaning.DENIED);
+        service.failWith(Meaning.DENIED);
         clock.turn(TopicEncryptor.REQUEST_INTERVAL);
-        long told = clock.now();
-        while (clock.now() - told < 300 * Clock.SECOND) {
+        long deniedAt = clock.now();
+        while (clock.now() - deniedAt < 300 * Clock.SECOND) {
             session();
             clock.turn(30 * Clock.SECOND);
         }
@@ -122,16 +122,16 @@ class WriterTest {
 
     @Test
     void withoutAKeyThrowsAndDoesNotRetryForEachRecord() {
-        service.says(Meaning.AWAY);
+        service.failWith(Meaning.AWAY);
         for (int count = 0; count < 100; count++) {
             noKey();
         }
-        assertEquals(1, service.made);
+        assertEquals(1, service.createdKeys);
     }
 
     @Test
     void writerForStreamsAndConnectWaitsForItsKey() {
-        service.says = () -> clock.pauses < 100 ? Meaning.CLOSED : null;
+        service.failure = () -> clock.pauses < 100 ? Meaning.CLOSED : null;
         byte[] value = writer.encrypt(MESSAGE, "orders", new Waiter());
         Decryptor reader = new Decryptor(new Settings(properties), providers, clock);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));
@@ -143,7 +143,7 @@ class WriterTest {
         String before = session();
         writer.forTopic("orders").reset();
         assertFalse(before.equals(session()));
-        assertEquals(1, service.made);
+        assertEquals(1, service.createdKeys);
     }
 
     @Test

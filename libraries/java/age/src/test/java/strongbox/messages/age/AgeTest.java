@@ -141,7 +141,8 @@ class AgeTest {
         DataKey key = writer(ann).newKey("set", "production", "orders");
         Custodian reader = reader("ann");
         for (String lacking : new String[] {"SunEC", "SunJCE"}) { // X25519, and ChaCha20-Poly1305
-            int place = List.of(Security.getProviders()).indexOf(Security.getProvider(lacking)) + 1;
+            int position =
+                    List.of(Security.getProviders()).indexOf(Security.getProvider(lacking)) + 1;
             Provider provider = Security.getProvider(lacking);
             Security.removeProvider(lacking);
             try {
@@ -152,7 +153,7 @@ class AgeTest {
                     assertTrue(why.startsWith("age needs X25519 and ChaCha20-Poly1305"), why);
                 }
             } finally {
-                Security.insertProviderAt(provider, place);
+                Security.insertProviderAt(provider, position);
             }
         }
         assertArrayEquals(key.open, reader.unwrap(wrapped(key, key.wrapped)));

@@ -104,11 +104,12 @@ class ExamplesTest {
             }
         } else if (words[0].equals("kafka-console-consumer.sh")) {
             Class<?> tool = Class.forName("org.apache.kafka.tools.consumer.ConsoleConsumer");
-            assertEquals(ORDER, said(() -> main(tool, words, 1)));
+            assertEquals(ORDER, captureOutput(() -> main(tool, words, 1)));
         } else if (command.startsWith("java -jar ")) {
             assertTrue(words[2].endsWith("-[0-9]*.jar"), command);
-            Class<?> made = words[2].contains("-age-") ? NewIdentity.class : NewSigningKey.class;
-            printed.put(parts[1], said(() -> main(made, words, 3)));
+            Class<?> generator =
+                    words[2].contains("-age-") ? NewIdentity.class : NewSigningKey.class;
+            printed.put(parts[1], captureOutput(() -> main(generator, words, 3)));
         } else { // build and shell commands
             assertTrue(command.matches("(make|mvn|jars=|export|java -cp) ?.*"), command);
         }
@@ -127,7 +128,7 @@ class ExamplesTest {
                 Files.writeString(Path.of("messages.properties"), settings);
                 break;
             case "java of Producer and consumer":
-                assertEquals(ORDER, said(() -> main(example(text), new String[0], 0)));
+                assertEquals(ORDER, captureOutput(() -> main(example(text), new String[0], 0)));
                 break;
             case "properties of Spring":
                 exchange(
@@ -143,7 +144,7 @@ class ExamplesTest {
                 }
                 break;
             case "java of Kafka Streams":
-                assertTrue(said(() -> runStreams(text)).endsWith(": o1, 12"));
+                assertTrue(captureOutput(() -> runStreams(text)).endsWith(": o1, 12"));
                 break;
             case "properties of Kafka Connect":
                 convert(
@@ -238,8 +239,8 @@ class ExamplesTest {
     }
 
     private Class<?> example(String text) throws Exception {
-        URL[] here = {Path.of("").toUri().toURL()};
-        return new URLClassLoader(here).loadClass(classes.get(text));
+        URL[] classPath = {Path.of("").toUri().toURL()};
+        return new URLClassLoader(classPath).loadClass(classes.get(text));
     }
 
     private void runStatements(String text, Object... values) throws Exception {
@@ -261,16 +262,16 @@ class ExamplesTest {
     }
 
     /** Returns what the action prints. */
-    private static String said(Executable example) throws Exception {
+    private static String captureOutput(Executable example) throws Exception {
         PrintStream ours = System.out;
-        ByteArrayOutputStream said = new ByteArrayOutputStream();
-        System.setOut(new PrintStream(said, true, UTF_8));
+        ByteArrayOutputStream output = new ByteArrayOutputStream();
+        System.setOut(new PrintStream(output, true, UTF_8));
         try {
             assertDoesNotThrow(example);
         } finally {
             System.setOut(ours);
         }
-        return said.toString(UTF_8).strip();
+        return output.toString(UTF_8).strip();
     }
 
     /** Input that throws at its end, where the console producer would exit the process. */

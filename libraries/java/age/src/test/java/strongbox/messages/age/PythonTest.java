@@ -52,15 +52,15 @@ class PythonTest {
 
         Path script = LIBRARIES.resolve("java/age/src/test/resources/peer.py");
         Process peer = python(script, settings("python", writers, recipients));
-        try (PrintStream questions = new PrintStream(peer.getOutputStream(), true, US_ASCII);
+        try (PrintStream requests = new PrintStream(peer.getOutputStream(), true, US_ASCII);
                 BufferedReader answers = answers(peer)) {
             Random random = new Random(7);
             for (int length : new int[] {1, 100, 1024, 100_000}) {
                 byte[] message = new byte[length];
                 random.nextBytes(message);
-                questions.println("decrypt " + text(writer.encrypt(message, "orders")));
+                requests.println("decrypt " + text(writer.encrypt(message, "orders")));
                 assertArrayEquals(message, Base64.getDecoder().decode(answers.readLine()));
-                questions.println("encrypt " + text(message));
+                requests.println("encrypt " + text(message));
                 byte[] value = Base64.getDecoder().decode(answers.readLine());
                 assertArrayEquals(message, reader.decrypt(value, "orders"));
             }

@@ -36,7 +36,8 @@ class SnapshotTest {
         assertEquals(0, process.waitFor(), printed);
         printed.lines()
                 .map(line -> line.split(" "))
-                .forEach(it -> DRAWN.computeIfAbsent(it[0], name -> new ArrayList<>()).add(it[1]));
+                .forEach(fields ->
+                        DRAWN.computeIfAbsent(fields[0], name -> new ArrayList<>()).add(fields[1]));
     }
 
     @ParameterizedTest

@@ -64,7 +64,7 @@ final class AwsKms implements Custodian {
     @Override
     public DataKey newKey(String keyId, String domain, String topic) throws NotServed {
         GenerateDataKeyResponse answer =
-                ask(
+                callKms(
                         "kms:GenerateDataKey",
                         keyId,
                         kms ->
@@ -77,7 +77,7 @@ final class AwsKms implements Custodian {
         byte[] open = plaintext(answer.plaintext(), "kms:GenerateDataKey", keyId);
         check(answer.keyId(), keyId);
         if (open.length != DataKey.LENGTH) {
-            throw odd("kms:GenerateDataKey with " + keyId);
+            throw invalidResponse("kms:GenerateDataKey with " + keyId);
         }
         String version = answer.keyMaterialId() == null ? "" : answer.keyMaterialId();
         return new DataKey(open, version, answer.ciphertextBlob().asByteArray());
@@ -89,7 +89,7 @@ final class AwsKms implements Custodian {
             throw notIts("kms:Decrypt with " + key.keyId);
         }
         DecryptResponse answer =
-                ask(
+                callKms(
                         "kms:Decrypt",
                         key.keyId,
                         kms ->
@@ -107,7 +107,7 @@ final class AwsKms implements Custodian {
 
     private static byte[] plaintext(SdkBytes answer, String action, String arn) throws NotServed {
         if (answer == null) {
-            throw odd(action + " with " + arn);
+            throw invalidResponse(action + " with " + arn);
         }
         return answer.asByteArray();
     }
@@ -120,7 +120,7 @@ final class AwsKms implements Custodian {
                         + "domain or topic");
     }
 
-    private static NotServed odd(String what) {
+    private static NotServed invalidResponse(String what) {
         return new NotServed(
                 Meaning.UNAVAILABLE,
                 what + ": the response is not from AWS KMS: check strongbox.aws.endpoint");
@@ -130,21 +130,22 @@ final class AwsKms implements Custodian {
         return Map.of("strongbox:domain", domain, "strongbox:topic", topic);
     }
 
-    private static void check(String answered, String asked) throws NotServed {
-        if (!asked.equals(answered)) {
+    private static void check(String returnedKey, String requestedKey) throws NotServed {
+        if (!requestedKey.equals(returnedKey)) {
             throw new NotServed(
                     Meaning.DENIED,
                     String.format(
                             "the response for KMS key %s names another key: check "
                                     + "strongbox.aws.endpoint",
-                            asked));
+                            requestedKey));
         }
     }
 
-    private <T> T ask(String action, String arn, Function<KmsClient, T> question) throws NotServed {
+    private <T> T callKms(String action, String arn, Function<KmsClient, T> operation)
+            throws NotServed {
         String what = action + " with " + arn;
         try {
-            return question.apply(clients.computeIfAbsent(arn.split(":")[3], this::client));
+            return operation.apply(clients.computeIfAbsent(arn.split(":")[3], this::client));
         } catch (KmsException e) {
             throw refusal(e, what, arn);
         } catch (SdkException e) { // also when STS returns no credentials
@@ -172,8 +173,9 @@ final class AwsKms implements Custodian {
         // Ignore AWS_ENDPOINT_URL: only the settings choose the endpoint.
         KmsEndpointProvider regional = KmsEndpointProvider.defaultProvider();
         return builder.endpointProvider(
-                        wanted ->
-                                regional.resolveEndpoint(wanted.toBuilder().endpoint(null).build()))
+                        parameters ->
+                                regional.resolveEndpoint(
+                                        parameters.toBuilder().endpoint(null).build()))
                 .build();
     }
 
@@ -185,7 +187,7 @@ final class AwsKms implements Custodian {
                     Meaning.UNAVAILABLE, what + ": KMS is temporarily unavailable (" + code + ")");
         }
         if (code == null || code.isEmpty()) {
-            return odd(what);
+            return invalidResponse(what);
         }
         if (e.isClockSkewException()) {
             return new NotServed(

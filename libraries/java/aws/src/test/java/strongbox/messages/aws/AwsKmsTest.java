@@ -34,7 +34,7 @@ class AwsKmsTest {
     private Custodian kms;
     private int status;
     private String answer;
-    private String asked;
+    private String lastRequest;
 
     /** Keeps the SDK from finding real credentials or contacting the metadata service. */
     @BeforeAll
@@ -62,7 +62,7 @@ class AwsKmsTest {
     }
 
     private void serve(HttpExchange exchange) throws IOException {
-        asked =
+        lastRequest =
                 exchange.getRequestHeaders().getFirst("X-Amz-Target")
                         + new String(exchange.getRequestBody().readAllBytes(), UTF_8);
         byte[] data = answer.getBytes(UTF_8);
@@ -90,12 +90,12 @@ class AwsKmsTest {
                         "{'KeyId':'%s','Plaintext':'%s','CiphertextBlob':'d3JhcHBlZA==','KeyMaterialId':'a1'}",
                         ARN, plain));
         DataKey key = kms.newKey(ARN, "production", "orders");
-        assertTrue(asked.startsWith("TrentService.GenerateDataKey{"));
+        assertTrue(lastRequest.startsWith("TrentService.GenerateDataKey{"));
         assertContext();
         assertEquals("a1", key.version);
         assertArrayEquals(KEY, key.open);
         assertArrayEquals(KEY, kms.unwrap(wrapped()));
-        assertTrue(asked.startsWith("TrentService.Decrypt{"));
+        assertTrue(lastRequest.startsWith("TrentService.Decrypt{"));
         assertContext();
     }
 
@@ -104,15 +104,15 @@ class AwsKmsTest {
         answers(400, "{'__type':'ValidationException'}");
         for (int length : new int[] {6144, 6145}) {
             WrappedKey key = new WrappedKey("production", "orders", ARN, "", new byte[length]);
-            NotServed said = assertThrows(NotServed.class, () -> kms.unwrap(key));
-            assertEquals(length > 6144 ? Meaning.CLOSED : Meaning.DENIED, said.meaning);
+            NotServed failure = assertThrows(NotServed.class, () -> kms.unwrap(key));
+            assertEquals(length > 6144 ? Meaning.CLOSED : Meaning.DENIED, failure.meaning);
         }
     }
 
     private void assertContext() {
-        assertTrue(asked.contains("\"KeyId\":\"" + ARN + "\""), asked);
-        assertTrue(asked.contains("\"strongbox:domain\":\"production\""), asked);
-        assertTrue(asked.contains("\"strongbox:topic\":\"orders\""), asked);
+        assertTrue(lastRequest.contains("\"KeyId\":\"" + ARN + "\""), lastRequest);
+        assertTrue(lastRequest.contains("\"strongbox:domain\":\"production\""), lastRequest);
+        assertTrue(lastRequest.contains("\"strongbox:topic\":\"orders\""), lastRequest);
     }
 
     @ParameterizedTest
@@ -156,8 +156,8 @@ class AwsKmsTest {
                 Meaning.AWAY,
                 assertThrows(NotServed.class, () -> kms.newKey(ARN, "production", "orders"))
                         .meaning);
-        for (String odd : new String[] {"{}", "<html>", ""}) {
-            answers(200, odd);
+        for (String invalidBody : new String[] {"{}", "<html>", ""}) {
+            answers(200, invalidBody);
             assertEquals(
                     Meaning.AWAY,
                     assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
