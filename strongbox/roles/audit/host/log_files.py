@@ -10,6 +10,7 @@ from __future__ import annotations
 import calendar
 import gzip
 import json
+import math
 import os
 import re
 import shutil
@@ -112,37 +113,75 @@ def apply_log_retention(config: Mapping[str, Any], folder: str, part: int, gib: 
        only copy, so the last day counts for a tenth of the limit at most, and a flood cannot
        displace more than that.
     """
-    limit, yesterday = log_size_limit(folder, gib, part), time.time() - _DAY_S
+    limit = log_size_limit(folder, gib, part)
+    yesterday = time.time() - _DAY_S
+    has_siem = bool(config["receiver"])
     stats = _stat_log_files(folder)
-    # The writer continues the chain from the last line, so that file stays as it is.
-    closed = [name for name in uncompressed_log_names(folder) if name in stats]
-    while closed and not _read_last_line(Path(folder, closed.pop())):
-        pass
-    if config["receiver"]:
-        arrived, _ = read_delivery_offsets(Path(config["places"])).get(folder, ("", 0))
-        closed = [name for name in closed if name < arrived]
+
+    closed = _list_closed_files(folder, stats)
+    if has_siem:
+        being_delivered, _ = read_delivery_offsets(Path(config["places"])).get(folder, ("", 0))
+        closed = [name for name in closed if name < being_delivered]
     elif sum(stat.st_size for stat in stats.values()) <= PRUNED_ABOVE * limit:
         closed = [name for name in closed if stats[name].st_mtime < yesterday]
-    # Days that have events are counted, so a clock that jumps ahead deletes nothing.
-    days = sorted({stat.st_mtime // _DAY_S for stat in stats.values()})
-    oldest = min(days[-config["keep"]["days"] - 1 :], default=0)
-    for name in sorted(stats):
-        if stats[name].st_mtime // _DAY_S < oldest and (name in closed or name.endswith(".gz")):
-            Path(folder, name).unlink(missing_ok=True)
+
+    _delete_expired_files(folder, stats, closed, keep_days=config["keep"]["days"])
     try:
         for name in closed:
             if Path(folder, name).exists():
                 _gzip_log_file(Path(folder, name))
     finally:  # also if the volume is too full to compress
-        stats = _stat_log_files(folder)
-        recent = [] if config["receiver"] else [n for n in stats if stats[n].st_mtime >= yesterday]
-        used_bytes = sum(stats[name].st_size for name in stats if name not in recent)
-        used_bytes += min(sum(stats[name].st_size for name in recent), int(limit * _DAILY_SHARE))
-        for name in sorted(name for name in stats if name in closed or name.endswith(".gz")):
-            if used_bytes <= PRUNED_ABOVE * limit or name in recent:
-                break
-            used_bytes -= stats[name].st_size
-            Path(folder, name).unlink()
+        protected_since = math.inf if has_siem else yesterday
+        _delete_files_over_limit(folder, closed, limit=limit, protected_since=protected_since)
+
+
+def _list_closed_files(folder: str, stats: Mapping[str, os.stat_result]) -> list[str]:
+    """Return the uncompressed files before the one with the log's last line, the oldest first.
+
+    The writer continues the chain from that line, so its file stays as it is.
+    """
+    names = [name for name in uncompressed_log_names(folder) if name in stats]
+    while names:
+        newest = names.pop()
+        if _read_last_line(Path(folder, newest)):
+            break
+    return names
+
+
+def _list_deletable_files(stats: Mapping[str, os.stat_result], closed: list[str]) -> list[str]:
+    """Return the compressed files and those in *closed*, the oldest first."""
+    return sorted(name for name in stats if name in closed or name.endswith(".gz"))
+
+
+def _delete_expired_files(
+    folder: str, stats: Mapping[str, os.stat_result], closed: list[str], *, keep_days: int
+) -> None:
+    # Days that have events are counted, so a clock that jumps ahead deletes nothing.
+    days = sorted({stat.st_mtime // _DAY_S for stat in stats.values()})
+    oldest_kept_day = min(days[-keep_days - 1 :], default=0)
+    for name in _list_deletable_files(stats, closed):
+        if stats[name].st_mtime // _DAY_S < oldest_kept_day:
+            Path(folder, name).unlink(missing_ok=True)
+
+
+def _delete_files_over_limit(
+    folder: str, closed: list[str], *, limit: float, protected_since: float
+) -> None:
+    """Delete the oldest files until the log is back within `PRUNED_ABOVE` of its size limit.
+
+    :param protected_since: files modified since this time are not deleted, and together count for
+        `_DAILY_SHARE` of the limit at most.
+    """
+    stats = _stat_log_files(folder)
+    protected = {name for name, stat in stats.items() if stat.st_mtime >= protected_since}
+    protected_bytes = sum(stats[name].st_size for name in protected)
+    other_bytes = sum(stat.st_size for name, stat in stats.items() if name not in protected)
+    used_bytes = other_bytes + min(protected_bytes, int(limit * _DAILY_SHARE))
+    for name in _list_deletable_files(stats, closed):
+        if used_bytes <= PRUNED_ABOVE * limit or name in protected:
+            break
+        used_bytes -= stats[name].st_size
+        Path(folder, name).unlink()
 
 
 def _stat_log_files(folder: str) -> dict[str, os.stat_result]:
