@@ -83,7 +83,7 @@ class ChangeRequest(NamedTuple):
 
 def create_topics_request(topics: Mapping[str, Topic], dry: bool) -> ChangeRequest:
     """Build a CreateTopics request. Undeclared values take the brokers' defaults."""
-    entries = [
+    entries: list[tuple[object, ...]] = [
         (name, topic.partitions or -1, topic.replicas or -1, [], topic.settings.items())
         for name, topic in topics.items()
     ]
