@@ -107,7 +107,7 @@ class ServiceFolders:
             ManagedDirectory("/etc/strongbox", "root", "root", "755"),
             ManagedDirectory(self.config, "root", user, "750"),
             *marker,
-        ]  # fmt: skip
+        ]
 
 
 def load_role_templates(folder: Path) -> Environment:
@@ -310,29 +310,42 @@ class ServiceFileRenderer:
         :param files: the files whose change needs a restart.
         """
         name = self.host.layout.service
+        template = f"{name}.service"
+        unit_path = f"/etc/systemd/system/{name}.service"
         # The unit is hashed twice: as a file, and as systemd has loaded it, which differs until
         # daemon-reload. A digest cannot contain itself, so the loaded unit is hashed without the
         # command that records it. Both leave out the timeout, which a running process is past.
-        template = f"{name}.service"
-        loaded = (
-            f"unit {sha256(self.render_template(template, record='', timeout_s=0)).hexdigest()}"
-        )
-        path = f"/etc/systemd/system/{name}.service"
-        recorded = f"/run/strongbox-{name}/started-with"
-        record = (
-            f"/bin/sh -c 'umask 077; {{ echo {loaded}; "
-            f"sha256sum {' '.join(file.path for file in files)}; "
-            f"grep -av {_TIMEOUT_LINE} {path}; }} "
-            f'| sha256sum | sed "s/ .*//; s/^/config /" >{recorded}; '
-            f'echo "{STORES} $({keystores_digest_command(self.host)})" >>{recorded}\''
-        )
+        bare_unit = self.render_template(template, record="", timeout_s=0)
+        loaded_unit_line = f"unit {sha256(bare_unit).hexdigest()}"
+        record = _record_digests_command(self.host, loaded_unit_line, files, unit_path)
         unit = self.render_template(
             template,
             record=record.replace("$", "$$"),  # systemd would take $( for one of its own variables
             timeout_s=max(_MIN_UNIT_TIMEOUT_S, self.host.settings.start_timeout_s),
         )
-        text = f"{loaded}\n" + "".join(f"{file.sha256}  {file.path}\n" for file in files)
-        text += re.sub(f"(?m){_TIMEOUT_LINE}.*\n", "", unit.decode())
-        all_files = [*files, ManagedFile(path, unit, "root", "root", "644")]
-        digest = sha256(text.encode()).hexdigest()
+        all_files = [*files, ManagedFile(unit_path, unit, "root", "root", "644")]
+        digest = _compute_config_digest(loaded_unit_line, files, unit)
         return all_files, {"config": digest, **self.host.log.startup_digests}
+
+
+def _record_digests_command(
+    host: JavaServiceHost, loaded_unit_line: str, files: Sequence[ManagedFile], unit_path: str
+) -> str:
+    """Return the command with which a unit records, at each start, the digests of its
+    configuration and keystores. `host.service_state.read_startup_digests` reads them.
+    """
+    record_path = f"/run/strongbox-{host.layout.service}/started-with"
+    return (
+        f"/bin/sh -c 'umask 077; {{ echo {loaded_unit_line}; "
+        f"sha256sum {' '.join(file.path for file in files)}; "
+        f"grep -av {_TIMEOUT_LINE} {unit_path}; }} "
+        f'| sha256sum | sed "s/ .*//; s/^/config /" >{record_path}; '
+        f'echo "{STORES} $({keystores_digest_command(host)})" >>{record_path}\''
+    )
+
+
+def _compute_config_digest(loaded_unit_line: str, files: Sequence[ManagedFile], unit: bytes) -> str:
+    """Return the digest that `_record_digests_command` records on a host with these files."""
+    file_lines = "".join(f"{file.sha256}  {file.path}\n" for file in files)
+    unit_without_timeout = re.sub(f"(?m){_TIMEOUT_LINE}.*\n", "", unit.decode())
+    return sha256(f"{loaded_unit_line}\n{file_lines}{unit_without_timeout}".encode()).hexdigest()

@@ -1,6 +1,27 @@
 """Starts a clustered service, gives it a rolling restart, and has it load new certificates.
 
-A role describes its service in a `ServiceLifecycle`. `restart_order` decides the order of hosts.
+A role describes its service in a `ServiceLifecycle`. The broker's is ``KAFKA``, in
+`roles.kafka.operations`.
+
+A deploy restarts a running service because it is *outdated*:
+
+1. At each start, the unit records a digest of itself and of the service's configuration files under
+   ``/run`` (`java_service.ServiceFileRenderer`). The unit names Java, its options, Kafka's release
+   and strongbox's classes, so these count too. The process adds a digest of its log redaction.
+2. A run renders the same files from the declaration, and compares their digests with the recorded
+   ones (`ServiceLifecycle.needs_restart`). Whether this run has changed a file does not matter, so
+   the next run makes the restarts that a killed one left.
+3. Outdated hosts take turns (`ServiceLifecycle.rolling_restart`), in the order of `restart_order`.
+   Each is stopped only if the health check in its role's ``restart_safety`` allows it, and must be
+   ready before the next turn.
+
+New keystores do not make a service outdated, as it reloads them. A broker is restarted for them
+only after certificates have expired (`ServiceLifecycle.restart_all`). ZooKeeper is also restarted
+if it fails to reload them (`ensure_keystores_loaded`), and to close a revoked host's connections
+(`roles.zookeeper.restart_request`).
+
+Patching, the swap of an EBS volume and the crash tests stop a service for their own work: see
+`roles.patches`, `roles.ebs` and `roles.evidence`.
 """
 
 from __future__ import annotations
@@ -30,7 +51,6 @@ from strongbox.engine.file_plan import (
 )
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
-    Command,
     Commands,
     barrier,
     count_changes,
@@ -44,6 +64,17 @@ from strongbox.engine.operations import (
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io._change import Change
 from strongbox.protocol.polling import poll
+from strongbox.services._awaited_services import (
+    get_unchecked_services,
+    is_awaited,
+    track_until_ready,
+)
+from strongbox.services._awaited_services import (
+    hosts_awaiting_readiness as hosts_awaiting_readiness,
+)
+from strongbox.services._awaited_services import (
+    require_services_checked as require_services_checked,
+)
 from strongbox.services.java_service import RENEWED, JavaServiceHost, keystores_digest_command
 from strongbox.services.restart_batch_executor import BatchSchedule
 from strongbox.services.restart_batches import ReplicaPlacement
@@ -100,24 +131,14 @@ def poll_until_no_problem(
     """
     with track_wait_status(condition):
         for _ in poll(SETTLES_S if patience_s is None else patience_s, 1, gevent.sleep):
-            if not (why := problem()):
+            last_problem = problem()
+            if not last_problem:
                 break
-    return why
+    return last_problem
 
 
-def hosts_awaiting_readiness(unit: str = "") -> set[str]:
-    """Return the hosts on which this run has stopped a service, and has not seen it ready since.
-
-    Such a service must be waited for even if it answers: systemd may have started it at boot, or
-    ``--retry`` may be repeating a failed wait, while a broker is still outside its ISRs.
-
-    :param unit: the service; by default, the next one that is started on the host.
-    """
-    return once_per_run(f"hosts awaiting {unit}", set[str])
-
-
-def _is_awaited(node: JavaServiceHost) -> bool:
-    return host.name in hosts_awaiting_readiness(node.layout.service) | hosts_awaiting_readiness()
+def _is_serving(observed: ServiceState) -> bool:
+    return observed.running and not observed.silent
 
 
 def default_start_action(seen: ServiceState, outdated: bool) -> StartAction:
@@ -146,9 +167,11 @@ class BatchRestartHooks(Generic[Node]):
 
 
 @accepts_former_fields(
-    wanted="render_files", question="make_probe", fills="describe_disk_use",
+    wanted="render_files",
+    question="make_probe",
+    fills="describe_disk_use",
     overfills="explain_lack_of_space",
-)  # fmt: skip
+)
 @dataclass(frozen=True)
 class ServiceLifecycle(Generic[Node, Seen]):
     """Configures, starts and restarts one clustered service, using the functions that its role
@@ -159,6 +182,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     :param title: the service's name in output.
     :param render_files: returns its folders, configuration and unit.
+    :param started_with: returns the digests that it records when it starts with those files.
     :param make_probe: returns the query for its state on a host.
     :param ready: returns the check that it serves.
     :param to_start: decides how to get it serving, from its state and whether it is outdated.
@@ -209,12 +233,14 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     def needs_restart(self, seen: Seen, node: Node) -> bool:
         """Return whether the service is known to run with a configuration other than the
-        declared one.
+        declared one: the digests that it recorded at its start are not those of the declared files.
+
+        Without Kafka's archive, the declared unit is unknown, and no restart follows.
         """
         return node.is_software_known and self._may_be_outdated(seen, node)
 
-    def _may_be_outdated(self, seen: Seen, node: Node) -> bool:
-        return seen.running and seen.configuration != self._get_start_digests(node)
+    def _may_be_outdated(self, observed: Seen, node: Node) -> bool:
+        return observed.running and observed.configuration != self._get_start_digests(node)
 
     def _get_start_digests(self, node: Node) -> Mapping[str, str]:
         """Return `started_with`, rendered once, although every host asks about every other."""
@@ -228,8 +254,8 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
         That is so if an earlier release started it, or its listeners differ from the declared ones.
         """
-        renews = RENEWED in seen.started_with and seen.has_current_keystores
-        return self.renews and self._may_be_outdated(seen, node) and not renews
+        is_reloading = RENEWED in seen.started_with and seen.has_current_keystores
+        return self.renews and self._may_be_outdated(seen, node) and not is_reloading
 
     @accepts_former_args(**_HOSTS)
     def require_safe_to_stop(self, name: str, hosts: Mapping[str, Node]) -> None:
@@ -238,8 +264,9 @@ class ServiceLifecycle(Generic[Node, Seen]):
         :raises OperationError: if the other nodes still cannot do without it after 30 seconds.
         """
         condition = f"the other nodes to be in sync before {self.title} is stopped"
-        if why := poll_until_no_problem(lambda: self.refuses(name, hosts), condition=condition):
-            raise OperationError(str(why))
+        refusal = poll_until_no_problem(lambda: self.refuses(name, hosts), condition=condition)
+        if refusal:
+            raise OperationError(str(refusal))
 
     def start_and_wait(self, node: Node, verb: str) -> Commands:
         """Return the commands that start or restart the service (*verb*) and wait until
@@ -249,12 +276,12 @@ class ServiceLifecycle(Generic[Node, Seen]):
         return start_unit_commands(
             node.layout.service,
             verb,
-            self.ready(node),
-            node.settings.start_timeout_s,
-            f"look at {node.layout.logs} and journalctl -u {node.layout.service}",
-            node.layout.logs,
-            node.log.redact,
-            f"{node.settings.prefix}_start_timeout_s",
+            ready=self.ready(node),
+            timeout_s=node.settings.start_timeout_s,
+            hint=f"look at {node.layout.logs} and journalctl -u {node.layout.service}",
+            logs=node.layout.logs,
+            redact=node.log.redact,
+            setting=f"{node.settings.prefix}_start_timeout_s",
         )
 
     def observe_all(
@@ -311,18 +338,19 @@ class ServiceLifecycle(Generic[Node, Seen]):
             host had before this run.
         :param restart_follows: see `ensure_service_started`.
         """
-        for line in self.list_nearly_full_volumes(host.name, hosts) if host.name in hosts else ():
-            host.log(line, logger.warning)
+        if host.name in hosts:
+            for line in self.list_nearly_full_volumes(host.name, hosts):
+                host.log(line, logger.warning)
         servers = [
             TurnCandidate(name, starts=True, waits=name in later, due=False) for name in hosts
         ]
         for names in loop_with_barriers(
             predict_restart_sequence(servers), lambda _: f"{self.title} is ready"
         ):
-            what = self.without_data if names[0] in later else "stopped nodes"
+            group = self.without_data if names[0] in later else "stopped nodes"
             if host.name in names:
                 ensure_service_started(
-                    name=f"{self.title}: start {what}",
+                    name=f"{self.title}: start {group}",
                     service=self,
                     hosts=hosts,
                     askable=askable(host.name),
@@ -364,17 +392,18 @@ class ServiceLifecycle(Generic[Node, Seen]):
             for name in filter(is_host_in_limit, hosts)
             if self.needs_restart(states[name], hosts[name]) or states[name].under_way
         ]
-        rounds = self.get_restart_batch_schedule(hosts, outdated, "restart")
-        turns = rounds.steps if rounds else range(len(outdated))
+        batches = self.get_restart_batch_schedule(hosts, outdated, work="restart")
+        turns = batches.steps if batches else range(len(outdated))
+        # Every outdated host gets a step in each turn. Whose turn it is, is decided in that step.
         for turn in loop_with_barriers(turns, lambda _: f"{self.title} is ready"):
-            if host.name in outdated and rounds:
+            if host.name in outdated and batches:
                 restart_in_batch(
-                    name=f"{self.title}: restart {rounds.step_label(turn)}",
+                    name=f"{self.title}: restart {batches.step_label(turn)}",
                     service=self,
                     hosts=hosts,
-                    rounds=rounds,
+                    rounds=batches,
                     step=turn,
-                    _parallel=rounds.parallelism,
+                    _parallel=batches.parallelism,
                 )
             elif host.name in outdated:
                 restart_if_outdated(
@@ -397,43 +426,53 @@ class ServiceLifecycle(Generic[Node, Seen]):
         key = f"{self.title}: batches to {work} {', '.join(sorted(of))}"
         return once_per_run(key, lambda: self._plan_batches(hosts, of))
 
-    def _plan_batches(self, hosts: Mapping[str, Node], of: Collection[str]) -> BatchSchedule | None:
+    def _plan_batches(
+        self, hosts: Mapping[str, Node], due: Collection[str]
+    ) -> BatchSchedule | None:
+        """Return the batches for the hosts that are *due*, or None if they would save no turn."""
         batching = self.batching
-        if batching is None or len(of) < 2:
+        if batching is None or len(due) < 2:
             return None
-        # Even where no partition needs them, the remaining hosts must take over the clients.
-        most = min(batching.most(hosts), len(hosts) // 2)
-        # Hosts beyond pyinfra's pool would stop after the others, even if those had failed.
-        if most > (parallel := state.config.PARALLEL):
-            logger.warning(
-                f"{self.title}: batches are limited to the {parallel} hosts that pyinfra handles "
-                f"at once: for larger ones, add --parallel {most}"
-            )
-            most = parallel
-        if most < 2:
+        batch_size = self._limit_batch_size(batching.most(hosts), len(hosts))
+        if batch_size < 2:
             return None
-        if (placement := batching.placement(hosts)) is None:
+        placement = batching.placement(hosts)
+        if placement is None:
             logger.warning(
                 f"{self.title}: one host at a time in this run, as the placement of replicas could "
                 "not be read"
             )
             return None
         states = self.observe_all(hosts)
-        servers = [
-            TurnCandidate(name, serves=states[name].running and not states[name].silent)
-            for name in of
-        ]
+        servers = [TurnCandidate(name, serves=_is_serving(states[name])) for name in due]
 
-        def refuses(batch: Sequence[str]) -> str:
+        def explain_unsafe_stop(batch: Sequence[str]) -> str:
             condition = f"the other nodes to be in sync before {self.title} is stopped"
             return poll_until_no_problem(
                 lambda: batching.refuses(batch, hosts), condition=condition
             )
 
-        rounds = BatchSchedule(
-            servers, most, placement, partial(batching.placement, hosts), refuses
+        schedule = BatchSchedule(
+            servers,
+            most=batch_size,
+            placement=placement,
+            look=partial(batching.placement, hosts),
+            refuses=explain_unsafe_stop,
         )
-        return rounds if len(rounds.planned) < len(of) else None
+        return schedule if len(schedule.planned) < len(due) else None
+
+    def _limit_batch_size(self, declared_size: int, host_count: int) -> int:
+        # Even where no partition needs them, the remaining hosts must take over the clients.
+        size = min(declared_size, host_count // 2)
+        # Hosts beyond pyinfra's pool would stop after the others, even if those had failed.
+        pool_size: int = state.config.PARALLEL
+        if size > pool_size:
+            logger.warning(
+                f"{self.title}: batches are limited to the {pool_size} hosts that pyinfra handles "
+                f"at once: for larger ones, add --parallel {size}"
+            )
+            return pool_size
+        return size
 
     def restart_order(self, hosts: Mapping[str, Node], of: Collection[str]) -> list[str]:
         """Return the hosts *of* in the order in which they will restart, as far as that is known
@@ -451,29 +490,26 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """
 
         def choose_host() -> str:
-            remaining = {*of} - {
-                self.host_at_restart_position(hosts, of, before) for before in range(turn)
-            }
-            states = {
-                name: self.observe_host_state(name, hosts)
-                if status.under_way and name in remaining
-                else status
-                for name, status in self.observe_all(hosts).items()
-            }
-            serving = {
-                name for name, status in states.items() if status.running and not status.silent
-            }
-            leader = self.leader(hosts) if len(remaining) > 1 else None
-            (name,) = choose_next_servers_to_restart(
-                TurnCandidate(name, serves=name in serving, leads=name == leader)
-                for name in remaining
-            )
-            return name
+            done = {self.host_at_restart_position(hosts, of, earlier) for earlier in range(turn)}
+            return self._choose_next_host(hosts, remaining={*of} - done)
 
         host_list = ", ".join(sorted(of))
         return once_per_run(
             f"{self.title}: turn {turn} of {host_list}, {state.is_executing}", choose_host
         )
+
+    def _choose_next_host(self, hosts: Mapping[str, Node], remaining: Collection[str]) -> str:
+        serving = set()
+        for name, observed in self.observe_all(hosts).items():
+            if observed.under_way and name in remaining:  # it may have come up since
+                observed = self.observe_host_state(name, hosts)
+            if _is_serving(observed):
+                serving.add(name)
+        leader = self.leader(hosts) if len(remaining) > 1 else None
+        (next_host,) = choose_next_servers_to_restart(
+            TurnCandidate(name, serves=name in serving, leads=name == leader) for name in remaining
+        )
+        return next_host
 
     @accepts_former_args("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
     def reload_certificates(
@@ -485,8 +521,10 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """Have every host's service load the keystores and truststores on disk; one at a time if
         that may need restarts.
         """
-        together = [sorted(hosts)] if hosts else []
-        turns = together if self.renews else [[name] for name in self.restart_order(hosts, hosts)]
+        if self.renews:
+            turns = [sorted(hosts)] if hosts else []
+        else:
+            turns = [[name] for name in self.restart_order(hosts, hosts)]
         for names in loop_with_barriers(turns, lambda names: f"{self.title} on {', '.join(names)}"):
             if host.name in names:
                 self.reload_certs_on_current_host(hosts, stores_due, differs)
@@ -518,9 +556,15 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
 
 @accepts_former_args(
-    "service", "hosts", "stores_change", "askable", "after_others", "was_closed",
-    **_HOSTS, stores_usable="askable",
-)  # fmt: skip
+    "service",
+    "hosts",
+    "stores_change",
+    "askable",
+    "after_others",
+    "was_closed",
+    **_HOSTS,
+    stores_usable="askable",
+)
 @operation()
 def ensure_service_started(
     service: ServiceLifecycle[Node, Seen],
@@ -546,63 +590,83 @@ def ensure_service_started(
       the failure to `require_services_checked`
     """
     node = hosts[host.name]
-
-    def choose_action(seen: Seen) -> StartAction:
-        action = service.to_start(seen, service.needs_restart(seen, node))
-        if restart_follows or action is StartAction.RESTART:
-            return action
-        return service.to_start(seen, False)
-
-    seen = service.observe_fresh_if_change_due(
-        node, lambda seen: choose_action(seen) is not StartAction.NOTHING
+    choose_action = partial(_choose_start_action, service, node, restart_follows=restart_follows)
+    observed = service.observe_fresh_if_change_due(
+        node, due=lambda cached: choose_action(cached) is not StartAction.NOTHING
     )
-    step = choose_action(seen)
-    if step is StartAction.START and service.needs_restart(seen, node) and not _is_awaited(node):
+    action = choose_action(observed)
+    is_left_to_rolling_restart = (
+        action is StartAction.START
+        and service.needs_restart(observed, node)
+        and not is_awaited(node)
+    )
+    if is_left_to_rolling_restart:
         report_change(f"enable {service.title}")
         yield StringCommand(f"systemctl enable --quiet {node.layout.service}.service")
         return
-    if step is StartAction.NOTHING and _is_awaited(node):
-        step = StartAction.WAIT
+    if action is StartAction.NOTHING and is_awaited(node):
+        action = StartAction.WAIT
     # During planning, the stores needed to query it may be missing; they are written before this
     # step.
-    unknown = step is StartAction.WAIT and not (askable and seen.askable) and not state.is_executing
-    if step is StartAction.NOTHING or unknown:
+    has_stores = askable and observed.askable
+    if action is StartAction.WAIT and not has_stores and not state.is_executing:
+        action = StartAction.NOTHING
+    if action is StartAction.NOTHING:
         host.noop(f"{service.title} is running")
         return
-    report_change(step.value.format(service.title))
-    if state.is_executing and not seen.running:
-        if was_closed and not seen.has_data:
-            raise OperationError(empty_volumes_error_message(host.name))
-        if not (seen.has_data or node.is_software_known):
-            raise OperationError(
-                f"{host.name}: {service.title} has no data, and its first start needs Kafka's "
-                "archive: download it, then run again"
-            )
-        if not seen.has_data:
+    report_change(action.value.format(service.title))
+    if state.is_executing and not observed.running:
+        if not observed.has_data:
+            _require_first_start_possible(service, node, was_closed=was_closed)
             yield from service.prepare(hosts, after_others)
-        if why := service.explain_lack_of_space(host.name, hosts):
-            raise OperationError(why)
-    verb = "restart" if step is StartAction.RESTART else "start"
-    commands = _start_and_wait_if_reachable(service, hosts, seen, verb, needs_stores_to_wait)
-    yield from _awaiting_readiness(node, commands)
+        if lack_of_space := service.explain_lack_of_space(host.name, hosts):
+            raise OperationError(lack_of_space)
+    verb = "restart" if action is StartAction.RESTART else "start"
+    commands = _start_and_wait_if_reachable(
+        service, hosts, observed, verb, needs_stores=needs_stores_to_wait
+    )
+    yield from track_until_ready(node, commands)
+
+
+def _choose_start_action(
+    service: ServiceLifecycle[Node, Seen], node: Node, observed: Seen, *, restart_follows: bool
+) -> StartAction:
+    action = service.to_start(observed, service.needs_restart(observed, node))
+    if restart_follows or action is StartAction.RESTART:
+        return action
+    # No rolling restart will take care of it, so treat it as if it were up to date.
+    return service.to_start(observed, False)
+
+
+def _require_first_start_possible(
+    service: ServiceLifecycle[Node, Seen], node: Node, *, was_closed: bool
+) -> None:
+    """Refuse to start a service without data if the plan counted on data, or has no archive."""
+    if was_closed:
+        raise OperationError(empty_volumes_error_message(host.name))
+    if not node.is_software_known:
+        raise OperationError(
+            f"{host.name}: {service.title} has no data, and its first start needs Kafka's "
+            "archive: download it, then run again"
+        )
 
 
 def _start_and_wait_if_reachable(
     service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
-    seen: Seen,
+    observed: Seen,
     verb: str,
     needs_stores: bool,
 ) -> Commands:
     start, _wait = service.start_and_wait(hosts[host.name], verb)
     yield start
-    yield from _wait_if_reachable(service, hosts, seen, needs_stores)
+    yield from _wait_if_reachable(service, hosts, observed, needs_stores)
 
 
 def _wait_if_reachable(
     service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
-    seen: Seen,
+    observed: Seen,
     needs_stores: bool = False,
 ) -> Commands:
     """Wait until this host's service serves, unless the readiness check cannot reach it.
@@ -611,10 +675,12 @@ def _wait_if_reachable(
     keystores that the host has. The check uses the declared ones, also those of the services that
     were started before.
     """
-    node, unchecked = hosts[host.name], _get_unchecked_services()
+    node = hosts[host.name]
+    unchecked = get_unchecked_services()
     _start, wait = service.start_and_wait(node, "start")
-    is_reachable = seen.askable and service.has_declared_port(seen, node)
-    if state.is_executing and (not is_reachable or unchecked.keys() - {service.title}):
+    is_reachable = observed.askable and service.has_declared_port(observed, node)
+    follows_unchecked_service = bool(unchecked.keys() - {service.title})
+    if state.is_executing and (not is_reachable or follows_unchecked_service):
         started = service.observe_host_state(host.name, hosts, now=True)
         if started.running and started.configuration != service.started_with(node):
             unchecked.setdefault(service.title, set()).add(host.name)
@@ -633,24 +699,6 @@ def _wait_if_reachable(
     yield wait
 
 
-def _get_unchecked_services() -> dict[str, set[str]]:
-    """Return the hosts on which this run has not waited for a service, by its title."""
-    return once_per_run("services not waited for", dict)
-
-
-@operation()
-def require_services_checked() -> Commands:
-    """Fail if this run could not wait for one of this host's services. Call it last, so that the
-    other services are started all the same.
-    """
-    if titles := [it for it, names in _get_unchecked_services().items() if host.name in names]:
-        raise OperationError(
-            f"{host.name}: it is unknown whether {' and '.join(titles)} can serve, as the declared "
-            "ports or keystores are not on the hosts yet: run deploys/site.py"
-        )
-    yield from ()
-
-
 def advise_revoking_predecessor(hostname: str) -> None:
     """Have the run end with the last step of a replacement. Call it when a server joins empty."""
     add_next_step(
@@ -661,22 +709,13 @@ def advise_revoking_predecessor(hostname: str) -> None:
 
 def _bring_up(service: ServiceLifecycle[Node, Seen], node: Node, verb: str) -> Commands:
     """Start or restart this host's service, and wait until it is ready."""
-    return _awaiting_readiness(node, service.start_and_wait(node, verb))
+    return track_until_ready(node, service.start_and_wait(node, verb))
 
 
 def _wait_until_ready(service: ServiceLifecycle[Node, Seen], node: Node) -> Commands:
     """Wait until this host's service, which is already starting, is ready."""
     _start, wait = service.start_and_wait(node, "start")
-    return _awaiting_readiness(node, [wait])
-
-
-def _awaiting_readiness(node: JavaServiceHost, commands: Iterable[Command]) -> Commands:
-    """Yield the commands. This host awaits readiness until the last of them has succeeded."""
-    if state.is_executing:
-        hosts_awaiting_readiness(node.layout.service).add(host.name)
-    yield from commands
-    for unit in (node.layout.service, ""):
-        hosts_awaiting_readiness(unit).discard(host.name)
+    return track_until_ready(node, [wait])
 
 
 @accepts_former_args(**_HOSTS)
@@ -697,9 +736,8 @@ def restart_if_outdated(
     if of and service.host_at_restart_position(hosts, of, turn) != host.name:
         host.noop("another host restarts in this step")
         return
-    yield from _restart_commands(
-        service, hosts, partial(service.require_safe_to_stop, host.name, hosts), has_turn=bool(of)
-    )
+    require_safe_to_stop = partial(service.require_safe_to_stop, host.name, hosts)
+    yield from _restart_commands(service, hosts, require_safe_to_stop, has_turn=bool(of))
 
 
 @operation()
@@ -718,40 +756,50 @@ def restart_in_batch(
     if host.name not in rounds.hosts_in_step(step):
         host.noop("other hosts restart in this step")
         return
-    yield from _restart_commands(
-        service, hosts, partial(rounds.require_safe_to_stop, step), has_turn=True
-    )
+    require_safe_to_stop = partial(rounds.require_safe_to_stop, step)
+    yield from _restart_commands(service, hosts, require_safe_to_stop, has_turn=True)
 
 
 def _restart_commands(
     service: ServiceLifecycle[Node, Seen],
     hosts: Mapping[str, Node],
-    gate: Callable[[], None],
+    require_safe_to_stop: Callable[[], None],
     has_turn: bool,
 ) -> Commands:
+    """Restart this host's service if it is still outdated, and the health check passes."""
     node = hosts[host.name]
-    seen = service.observe_fresh_if_change_due(node, lambda seen: service.needs_restart(seen, node))
-    if not service.needs_restart(seen, node):
-        # A service in a crash loop may have crashed again since it was left for its turn. One that
-        # was stopped on purpose meanwhile stays down.
-        may_start = has_turn and state.is_executing and (seen.running or seen.under_way)
-        step = service.to_start(seen, False) if may_start else StartAction.NOTHING
-        if step is StartAction.NOTHING and _is_awaited(node):
-            step = StartAction.WAIT if seen.running else StartAction.START
-        if step is StartAction.NOTHING:
-            host.noop(f"{service.title} runs with the declared configuration")
-        else:
-            report_change(step.value.format(service.title))
-            yield from _bring_up(service, node, "start")
+    observed = service.observe_fresh_if_change_due(
+        node, due=lambda cached: service.needs_restart(cached, node)
+    )
+    if not service.needs_restart(observed, node):
+        yield from _bring_up_if_not_serving(service, node, observed, has_turn=has_turn)
         return
-    if not state.is_executing and service.to_start(seen, True) is StartAction.RESTART:
+    if state.is_executing:
+        # Not during planning, when other nodes may be down that are started before this turn.
+        require_safe_to_stop()
+    elif service.to_start(observed, True) is StartAction.RESTART:
         host.noop(f"{service.title} was already restarted, because it was not ready")
         return
-    # During planning, other nodes may be down that are started before this turn.
-    if state.is_executing:
-        gate()
     report_change("its configuration changed")
     yield from _bring_up(service, node, "restart")
+
+
+def _bring_up_if_not_serving(
+    service: ServiceLifecycle[Node, Seen], node: Node, observed: Seen, *, has_turn: bool
+) -> Commands:
+    """Start or wait for a service that turns out to need no restart when its turn comes."""
+    action = StartAction.NOTHING
+    # A service in a crash loop may have crashed again since it was left for its turn. One that was
+    # stopped on purpose meanwhile stays down.
+    if has_turn and state.is_executing and (observed.running or observed.under_way):
+        action = service.to_start(observed, False)
+    if action is StartAction.NOTHING and is_awaited(node):
+        action = StartAction.WAIT if observed.running else StartAction.START
+    if action is StartAction.NOTHING:
+        host.noop(f"{service.title} runs with the declared configuration")
+        return
+    report_change(action.value.format(service.title))
+    yield from _bring_up(service, node, "start")
 
 
 @operation()
@@ -779,16 +827,18 @@ def ensure_keystores_loaded(
     + stores_change: this run writes new keystores or truststores on this host
     """
     node = hosts[host.name]
-    if _is_awaited(node):
+    if is_awaited(node):
         report_change(StartAction.WAIT.value.format(service.title))
         yield from _bring_up(service, node, "start")
-    seen = service.observe_fresh_if_change_due(node, lambda seen: not seen.has_current_keystores)
-    due = not seen.has_current_keystores
+    observed = service.observe_fresh_if_change_due(
+        node, due=lambda cached: not cached.has_current_keystores
+    )
+    must_load = not observed.has_current_keystores
     if not state.is_executing:
         # A restart, which comes before this step, loads them too.
-        due = (due or stores_change) and not service.needs_restart(seen, node)
-    if not seen.running or not due:
-        if state.is_executing and seen.silent:
+        must_load = (must_load or stores_change) and not service.needs_restart(observed, node)
+    if not observed.running or not must_load:
+        if state.is_executing and observed.silent:
             report_change(StartAction.WAIT.value.format(service.title))
             yield from _wait_until_ready(service, node)
         else:
@@ -797,31 +847,47 @@ def ensure_keystores_loaded(
     # The service may load them by itself before this step.
     text = f"wait until {service.title} has loaded the new certificates"
     report_change(Change(text, depends_on_run=not state.is_executing))
-    unit, digest = node.layout.service, keystores_digest_command(node)
     # A service that is still starting loads them by itself; a restart would make it begin again.
-    patience_s = node.settings.start_timeout_s if seen.silent else RELOAD_TIMEOUT_S
+    patience_s = node.settings.start_timeout_s if observed.silent else RELOAD_TIMEOUT_S
     if service.renews:
-        yield wait_for_keystore_reload_command(unit, digest, patience_s)
-        if seen.silent:
+        digest_command = keystores_digest_command(node)
+        yield wait_for_keystore_reload_command(node.layout.service, digest_command, patience_s)
+        if observed.silent:
             yield from _wait_until_ready(service, node)
-        return
+    else:
+        yield from _restart_unless_certificates_served(service, hosts, differs, patience_s)
+
+
+def _restart_unless_certificates_served(
+    service: ServiceLifecycle[Node, Seen],
+    hosts: Mapping[str, Node],
+    differs: Differs,
+    patience_s: float,
+) -> Commands:
+    """Wait until this host's ports present the certificates on disk; if they do not, restart."""
+    node = hosts[host.name]
+    unit = node.layout.service
     yield StringCommand(":")  # planning stops here; the rest runs only during execution
     with track_wait_status(f"{unit} to load the new certificates"):
-        why = differs(host.name, patience_s)
-    if why:
+        difference = differs(host.name, patience_s)
+    if difference:
         service.require_safe_to_stop(host.name, hosts)
-        warning = f"restarting {service.title}, because it did not load its new certificates: {why}"
-        host.log(warning, logger.warning)
-        yield from _bring_up(service, node, "restart")
-        why = differs(host.name, RELOAD_TIMEOUT_S)
-    if why:
-        # Its start recorded that it uses the stores. Clear that, so that the next run checks again.
-        yield record_loaded_keystores_command(unit, ":")
-        raise OperationError(
-            f"{host.name}: {why}, even after a restart: check the logs in {node.layout.logs} and "
-            "whether another process has that port (ss -ltnp), then run again"
+        host.log(
+            f"restarting {service.title}, because it did not load its new certificates: "
+            f"{difference}",
+            logger.warning,
         )
-    yield record_loaded_keystores_command(unit, digest)
+        yield from _bring_up(service, node, "restart")
+        difference = differs(host.name, RELOAD_TIMEOUT_S)
+    if difference:
+        # Its start recorded that it uses the stores. Clear that, so that the next run checks again.
+        yield record_loaded_keystores_command(unit, digest=":")
+        raise OperationError(
+            f"{host.name}: {difference}, even after a restart: check the logs in "
+            f"{node.layout.logs} and whether another process has that port (ss -ltnp), then run "
+            "again"
+        )
+    yield record_loaded_keystores_command(unit, digest=keystores_digest_command(node))
 
 
 def decide_next_migration_phase(find: Callable[[], Next | str]) -> Next:
@@ -849,9 +915,11 @@ def wait_until_migration_phase_done(problem: Callable[[], str], timeout_s: float
     + problem: returns what is still missing, or an empty string
     + timeout_s: how long to wait
     """
-    if state.is_executing and (
-        why := poll_until_no_problem(problem, timeout_s, "the phase to be complete")
-    ):
-        raise OperationError(f"{why}. Run again, or roll back: --data migrate_rollback=True")
+    if state.is_executing:
+        missing = poll_until_no_problem(problem, timeout_s, "the phase to be complete")
+        if missing:
+            raise OperationError(
+                f"{missing}. Run again, or roll back: --data migrate_rollback=True"
+            )
     host.noop("the phase is complete")
     yield from ()

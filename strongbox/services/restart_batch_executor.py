@@ -42,9 +42,12 @@ class BatchSchedule:
         look: Callable[[], ReplicaPlacement | None],
         refuses: Callable[[Sequence[str]], str],
     ) -> None:
-        self._servers, self._most, self._look, self._refuses = [*servers], most, look, refuses
+        self._servers = [*servers]
+        self._batch_size = most
+        self._read_placement = look
+        self._explain_unsafe_stop = refuses
         self.planned = plan_restart_batches(self._servers, placement, most)
-        self._left = self.planned
+        self._remaining = self.planned
         self._begun: list[list[str]] = []
         self._checks = 0
         self._refusal = ""
@@ -85,18 +88,20 @@ class BatchSchedule:
         return self._begun[step]
 
     def _take_next_batch(self) -> list[str]:
-        if not self._left:
+        if not self._remaining:
             return []
         if len(self._begun) == self.steps[-1]:
-            names = sorted(name for batch in self._left for name in batch)
+            names = sorted(name for batch in self._remaining for name in batch)
             raise OperationError(
                 f"{abbreviate(names)}: left out, as replicas or the leader moved during the run, "
                 "which now needs more batches than it planned: run the same command again"
             )
         # If the placement is unknown, keep the plan: the health check then refuses the batch.
-        if placement := self._look():
-            self._left = replan_batches_if_stale(self._left, self._servers, placement, self._most)
-        batch, *self._left = self._left
+        if placement := self._read_placement():
+            self._remaining = replan_batches_if_stale(
+                self._remaining, self._servers, placement, self._batch_size
+            )
+        batch, *self._remaining = self._remaining
         return batch
 
     def require_safe_to_stop(self, step: int) -> None:
@@ -111,7 +116,7 @@ class BatchSchedule:
         finished = self._checks
         with self._checking:
             if not self._refusal and self._checks == finished:
-                self._refusal = self._refuses(self.hosts_in_step(step))
+                self._refusal = self._explain_unsafe_stop(self.hosts_in_step(step))
                 self._checks += 1
         if self._refusal:
             raise OperationError(self._refusal)

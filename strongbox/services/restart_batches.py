@@ -58,9 +58,14 @@ def _colour_graph(names: Iterable[str], placement: ReplicaPlacement, most: int) 
     batches: list[list[str]] = []
     while excluded:
         name = max(excluded, key=lambda name: (len(excluded[name]), degree[name]))
-        closed = excluded.pop(name)
-        usable = (at for at, batch in enumerate(batches) if at not in closed and len(batch) < most)
-        if (number := next(usable, len(batches))) == len(batches):
+        with_neighbour = excluded.pop(name)
+        usable = (
+            index
+            for index, batch in enumerate(batches)
+            if index not in with_neighbour and len(batch) < most
+        )
+        number = next(usable, len(batches))
+        if number == len(batches):
             batches.append([])
         batches[number].append(name)
         for other in excluded.keys() & placement.neighbours[name]:

@@ -60,16 +60,22 @@ def choose_next_servers_to_restart(servers: Iterable[TurnCandidate[Name]]) -> li
     restart, and none when all are done.
     """
     servers = sorted(servers, key=_restart_order_sort_key)
-    if starting := [server for server in servers if server.starts]:
-        return [server.name for server in starting if not server.waits] or [
-            server.name for server in starting
-        ]
+    starting = [server for server in servers if server.starts]
+    if starting:
+        with_data = [server for server in starting if not server.waits]
+        return [server.name for server in with_data or starting]
     return [server.name for server in servers if server.due][:1]
 
 
-def _restart_order_sort_key(server: TurnCandidate[Name]) -> tuple[bool, bool, bool, Name]:
+def _rank_server(server: TurnCandidate[Name]) -> tuple[bool, bool, bool]:
+    """Return a server's rank by rules 3 to 5. Lower ranks go first."""
     # A leader that does not serve has lost its leadership, or is about to.
-    return (not server.begun, server.serves, server.serves and server.leads, server.name)
+    is_active_leader = server.serves and server.leads
+    return (not server.begun, server.serves, is_active_leader)
+
+
+def _restart_order_sort_key(server: TurnCandidate[Name]) -> tuple[bool, bool, bool, Name]:
+    return (*_rank_server(server), server.name)
 
 
 def predict_restart_sequence(servers: Iterable[TurnCandidate[Name]]) -> Sequence[list[Name]]:
@@ -99,15 +105,14 @@ def plan_restart_batches(
 
     No batch holds two replicas of a partition. The leader is alone in the last one.
     """
-    due = (replace(it, leads=it.name == placement.leader) for it in servers if it.due)
-    return [
-        batch
-        for _, alike in groupby(
-            sorted(due, key=_restart_order_sort_key),
-            key=lambda it: _restart_order_sort_key(it)[:-1],
-        )
-        for batch in divide_into_batches((it.name for it in alike), placement, most)
+    due = [
+        replace(server, leads=server.name == placement.leader) for server in servers if server.due
     ]
+    batches = []
+    # Only servers that rules 3 to 5 rank equally may share a batch.
+    for _, same_rank in groupby(sorted(due, key=_restart_order_sort_key), key=_rank_server):
+        batches += divide_into_batches([server.name for server in same_rank], placement, most)
+    return batches
 
 
 def replan_batches_if_stale(

@@ -37,12 +37,12 @@ def wait_for_keystore_reload_command(unit: str, digest: str, timeout_s: float) -
     status_file = f"/run/strongbox-{unit}/stores"  # systemd recreates the folder at each start
     timeout = f"{timeout_s:.0f}"
     # Prints the state and CPU ticks of RenewedTls.java's thread, whose name Java shortens.
-    look = (
+    print_loader_thread = (
         f"cat /proc/$(systemctl show -P MainPID {unit}.service 2>/dev/null)/task/*/stat "
         """2>/dev/null | awk '$2 ~ /^.strongb.*store/ { print $3, $14 + $15; exit }'"""
     )
-    judge = (
-        f"set -- $({look}); busy=; case ${{1:-}} in "
+    assess_loader_thread = (
+        f"set -- $({print_loader_thread}); busy=; case ${{1:-}} in "
         f'"") seen="it is stopped, or still starting: see journalctl -u {unit}";; '
         f'[Tt]) seen="it is frozen (systemctl kill --signal CONT {unit})";; '
         "[RD]) busy=1;; "
@@ -53,13 +53,13 @@ def wait_for_keystore_reload_command(unit: str, digest: str, timeout_s: float) -
         f'[ -z "$busy" ] || [ {UPTIME} -ge $last ] || ends=$(({UPTIME} + {timeout}))'
     )
     return WaitCommand(
-        f"set -- $({look}); ticks=${{2:-0}}; "
+        f"set -- $({print_loader_thread}); ticks=${{2:-0}}; "
         f"last=$(({UPTIME} + {_LONGEST_RELOAD_S})); "
         f"ends=$(({UPTIME} + {timeout})); stores=$({digest}); "
         f'until timeout 5 grep -qsx "{RENEWED} $stores" {status_file}; do '
         f'why=$(timeout 5 sed -n "s/^refused $stores //p" {status_file} 2>/dev/null | head -n 1 | '
         "tr -cd '[:print:]' | cut -c 1-300); "
-        f"now={UPTIME}; if [ $now -ge $ends ]; then {judge}; fi; "
+        f"now={UPTIME}; if [ $now -ge $ends ]; then {assess_loader_thread}; fi; "
         'if [ -n "$why" ] || [ $now -ge $ends ]; then '
         f'echo "$(uname -n): {unit} does not use the certificates on disk: '
         '${why:-it gives no reason. Last seen: $seen}" >&2; exit 1; fi; '

@@ -15,16 +15,16 @@ from strongbox.engine.host.path_probes import open_nofollow, sha256_of_file
 from strongbox.engine.host.probe_helpers import command_stdout
 
 STORES = "stores"
-"""What a unit calls the digest over the key and trust stores that its process uses."""
+"""The name of the digest of the keystores and truststores that a unit records at its start."""
 RENEWED = "renewed"
-"""The same as a process says it that reads them again by itself."""
+"""The name of that digest as a process records it, each time that it reloads them."""
 
-_RUNS = ("active", "reloading")
-_UNDER_WAY = ("activating", "deactivating")
+_RUNNING = ("active", "reloading")
+_STARTING_OR_STOPPING = ("activating", "deactivating")
 NEARLY_FULL = 85  # percent
 #: How long a server may take to load changed keystores or revocations before that is reported.
 RELOAD_S = 30
-_MOST_READ = 1 << 16
+_MAX_READ_BYTES = 1 << 16
 
 
 @dataclass(frozen=True)
@@ -77,8 +77,8 @@ def read_common_service_state(unit: str, data: list[str], stores: list[str]) -> 
     """
     unit_properties = read_unit_properties(unit, "ActiveState", "UnitFileState")
     return {
-        "running": unit_properties["ActiveState"] in _RUNS,
-        "under_way": unit_properties["ActiveState"] in _UNDER_WAY,
+        "running": unit_properties["ActiveState"] in _RUNNING,
+        "under_way": unit_properties["ActiveState"] in _STARTING_OR_STOPPING,
         "enabled": unit_properties["UnitFileState"] == "enabled",
         "started_with": read_startup_digests(unit),
         "stores": compute_keystores_digest(stores),
@@ -129,7 +129,7 @@ def read_runtime_file(unit: str, name: str) -> str:
     """
     try:
         with open_nofollow(f"/run/strongbox-{unit}/{name}") as file:
-            return (file.read(_MOST_READ) or b"").decode(errors="replace")
+            return (file.read(_MAX_READ_BYTES) or b"").decode(errors="replace")
     except OSError:
         return ""
 
