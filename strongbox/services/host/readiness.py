@@ -8,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from strongbox.engine.host.probe_helpers import CallError, call_with_timeout, command_stdout
@@ -26,13 +26,20 @@ class NotReadyError(Exception):
 
     :param remaining: how much work is left, in any unit, if that is known.
     :param measure: returns a number that grows as that work proceeds. It is called rarely.
+    :param is_recovered: the service's log recovery is over, even if it cannot count the work left.
     """
 
     def __init__(
-        self, missing: str, remaining: int | None = None, measure: Callable[[], int] = int
+        self,
+        missing: str,
+        remaining: int | None = None,
+        measure: Callable[[], int] = int,
+        *,
+        is_recovered: bool = False,
     ) -> None:
         super().__init__(missing)
         self.remaining, self.measure = remaining, measure
+        self.is_recovered = is_recovered or remaining is not None
 
 
 @dataclass(frozen=True)
@@ -65,53 +72,93 @@ class _MainProcess:
     written_bytes: int = 0
 
 
+@dataclass
+class _StartProgress:
+    """What a starting service has achieved so far. The times are those of the monotonic clock.
+
+    :param highest_measure: since the remaining work last decreased.
+    :param pids: the main processes that the unit has had.
+    """
+
+    progressed_at: float
+    sampled_at: float
+    is_recovered: bool = False
+    least_remaining: float = math.inf
+    highest_measure: int = 0
+    process: _MainProcess = field(default_factory=_MainProcess)
+    is_busy: bool = False
+    pids: set[str] = field(default_factory=set)
+
+    def note_remaining_work(self, missing: NotReadyError, now: float) -> None:
+        """Count it as progress if log recovery has just ended, or less work is left than ever."""
+        remaining = math.inf if missing.remaining is None else missing.remaining
+        has_just_recovered = missing.is_recovered and not self.is_recovered
+        if has_just_recovered or remaining < self.least_remaining:
+            self.is_recovered = True
+            self.least_remaining = remaining
+            self.highest_measure = 0
+            self.progressed_at = now
+
+    def sample_process(self, unit: str, missing: NotReadyError, now: float) -> None:
+        """Count it as progress if the unit's first process is recovering or copying data."""
+        before, self.process = self.process, _read_main_process(unit)
+        self.is_busy, is_reading = _assess_activity(before, self.process, now - self.sampled_at)
+        if self.process.pid:
+            self.pids.add(self.process.pid)
+        measured = _try_measure(missing)
+        has_advanced = measured > self.highest_measure if self.is_recovered else is_reading
+        if has_advanced and len(self.pids) == 1:
+            self.progressed_at = now
+        self.sampled_at = now
+        self.highest_measure = max(self.highest_measure, measured)
+
+
 def wait_until_ready(wait: StartWait, is_ready: Callable[[], bool]) -> None:
     """Call *is_ready* about twice a second until it returns true. An exception counts as false.
 
     The timeout begins again with any progress: `NotReadyError` reports less remaining work than
-    ever before, or its measure reaches a new high. While it reports no work, as in log recovery,
-    reading from disk is progress; later, clients cause that too. Once the process was restarted,
-    only the remaining work counts, as a crash loop repeats the rest.
+    ever before, its measure reaches a new high, or log recovery ends. Until then, reading from disk
+    is progress; later, clients cause that too. Once the process was restarted, the measure and the
+    reading no longer count, as a crash loop repeats them.
 
     A process that uses a quarter of a CPU or its disk may be slow, or may only spin and log. It
     gets six times the timeout.
 
     :raises CallError: if the unit has failed, or the time is over; then with what was last seen.
     """
-    began = looked = progressed = time.monotonic()
-    asked, process, is_busy = began - _UNIT_QUERY_S, _MainProcess(), False
-    least, most, pids = math.inf, 0, set()
+    began = time.monotonic()
+    progress = _StartProgress(progressed_at=began, sampled_at=began)
+    unit_queried_at = began - _UNIT_QUERY_S
     while True:
         missing = _try_check(is_ready)
         if missing is None:
             return
         now = time.monotonic()
-        if missing.remaining is not None and missing.remaining < least:
-            least, most, progressed = missing.remaining, 0, now
-        if now - looked >= min(20, wait.timeout_s // 3):
-            before, process = process, _read_main_process(wait.unit)
-            is_busy, is_reading = _assess_activity(before, process, now - looked)
-            pids.add(process.pid)
-            measured = _try_measure(missing)
-            has_advanced = is_reading if least == math.inf else measured > most
-            if has_advanced and len(pids - {""}) == 1:
-                progressed = now
-            looked, most = now, max(most, measured)
-        if now - asked >= _UNIT_QUERY_S:
-            asked = now
+        progress.note_remaining_work(missing, now)
+        if now - progress.sampled_at >= min(20, wait.timeout_s // 3):
+            progress.sample_process(wait.unit, missing, now)
+        if now - unit_queried_at >= _UNIT_QUERY_S:
+            unit_queried_at = now
             if _has_unit_failed(wait.unit):
                 raise _start_error(wait, "has failed")
-        if now - progressed >= wait.timeout_s * (_BUSY_FACTOR if is_busy else 1):
-            if process.is_frozen:
-                cause = f", as it is frozen (systemctl kill --signal CONT {wait.unit})"
-            else:
-                seen = [str(missing), _describe_process(process, len(pids - {""}), is_busy)]
-                cause = f" (last seen: {'; '.join(filter(None, seen))})"
-            if wait.setting:
-                limit = f"{wait.setting} is {wait.timeout_s}"
-                cause += f"; no progress for {now - progressed:.0f} s, and {limit}"
+        stalled_s = now - progress.progressed_at
+        if stalled_s >= wait.timeout_s * (_BUSY_FACTOR if progress.is_busy else 1):
+            cause = _explain_timeout(wait, progress, missing, stalled_s)
             raise _start_error(wait, f"did not come back within {now - began:.0f} s{cause}")
         time.sleep(_READY_PAUSE_S)
+
+
+def _explain_timeout(
+    wait: StartWait, progress: _StartProgress, missing: NotReadyError, stalled_s: float
+) -> str:
+    if progress.process.is_frozen:
+        cause = f", as it is frozen (systemctl kill --signal CONT {wait.unit})"
+    else:
+        activity = _describe_process(progress.process, len(progress.pids), progress.is_busy)
+        cause = f" (last seen: {'; '.join(filter(None, [str(missing), activity]))})"
+    if wait.setting:
+        cause += f"; no progress for {stalled_s:.0f} s, and {wait.setting} is {wait.timeout_s}"
+    return cause
 
 
 def _assess_activity(before: _MainProcess, now: _MainProcess, seconds: float) -> tuple[bool, bool]:

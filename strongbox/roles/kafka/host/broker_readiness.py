@@ -16,9 +16,6 @@ from strongbox.roles.kafka.host.partition_state import (
 from strongbox.services.host.readiness import NotReadyError, StartWait, wait_until_ready
 
 _HANDSHAKE_S = 5
-# The remaining work of a broker that serves, but cannot count it. Its log recovery is over, and
-# reporting any work keeps the reads of its clients from passing for progress.
-_UNCOUNTED = 1 << 62
 
 
 @dataclass(frozen=True)
@@ -77,11 +74,11 @@ def _require_ready(listeners: list[TlsListener], access: BrokerAccess) -> bool:
     """Test what `is_broker_ready` tests, and raise NotReadyError with what is missing."""
     for index, listener in enumerate(listeners):
         if not are_listeners_serving([listener]):
-            work = _UNCOUNTED if index else None
-            raise NotReadyError("a listener completes no TLS handshake", work)
+            # Once any listener serves, log recovery is over.
+            raise NotReadyError("a listener completes no TLS handshake", is_recovered=index > 0)
     remaining = count_isrs_to_join(access)
     if remaining is None:
-        raise NotReadyError("it does not report itself as a live broker", _UNCOUNTED)
+        raise NotReadyError("it does not report itself as a live broker", is_recovered=True)
     if remaining:
         raise NotReadyError(
             f"partitions not in sync: {remaining}",
