@@ -51,41 +51,48 @@ def note_replaced_host(here: HostContext) -> None:
     """
     if _is_replacement(here):
         _list_certificates(name="TLS: note the replaced host", hosts=[here], is_replacement=True)
-    elif (earlier := _find_unlisted_hosts(here)) and here.name not in earlier:
-        advise_revoking_predecessor(here.node.common.hostname)
-    elif not earlier and not _load(here).list_unrevoked(()):
-        _list_new_host(name="TLS: note the new host", here=here)
+        return
+    unlisted = _find_unlisted_hosts(here)
+    if unlisted:
+        if here.name not in unlisted:
+            advise_revoking_predecessor(here.node.common.hostname)
+    elif not _load_listing(here).list_unrevoked(()):
+        _list_new_host(name="TLS: note the new host", context=here)
 
 
-def _find_unlisted_hosts(here: HostContext) -> list[str]:
+def _find_unlisted_hosts(context: HostContext) -> list[str]:
     """Return the hosts that may have certificates, if only earlier releases have deployed them."""
-    cluster = here.cluster
+    cluster = context.cluster
 
     def find() -> list[str]:
         anchor = former_hosts.locate_cluster_anchor(cluster)
         if trust_anchor.list_subjects(anchor, certified_hosts.KIND):
             return []
-        seen = {name: _has_keystore(it) for name, it in here.cluster_context.hosts.items()}
-        return [name for name in seen if seen[name] is not False] if any(seen.values()) else []
+        hosts = context.cluster_context.hosts
+        has_keystore = {name: _has_keystore(other) for name, other in hosts.items()}
+        if not any(has_keystore.values()):
+            return []
+        return [name for name in hosts if has_keystore[name] is not False]
 
     return once_per_run("unlisted hosts", find)
 
 
-def _has_keystore(of: HostContext) -> bool | None:
+def _has_keystore(context: HostContext) -> bool | None:
     """Return None if that is unknown. A host outside the run must not stop it."""
-    if _is_in_run(of):
-        return any(
-            it.keystore for it in get_keystores_at_run_start(of.certificates).stores.values()
-        )
-    if of.name not in of.cluster.excluded_down_hosts:
+    if _is_in_run(context):
+        stores = get_keystores_at_run_start(context.certificates).stores
+        return any(store.keystore for store in stores.values())
+    if context.name not in context.cluster.excluded_down_hosts:
         with suppress(HostCallError):
-            if report := get_cached_or_query(make_keystores_probe(of.certificates), of.name):
-                return any(it.keystore for it in report.stores.values())
+            report = get_cached_or_query(make_keystores_probe(context.certificates), context.name)
+            if report:
+                return any(store.keystore for store in report.stores.values())
     return None
 
 
-def _is_in_run(of: HostContext) -> bool:
-    return of.name not in of.cluster.excluded_down_hosts and is_host_in_limit(of.name)
+def _is_in_run(context: HostContext) -> bool:
+    is_skipped = context.name in context.cluster.excluded_down_hosts
+    return not is_skipped and is_host_in_limit(context.name)
 
 
 def list_host_certificates(here: HostContext) -> None:
@@ -94,65 +101,68 @@ def list_host_certificates(here: HostContext) -> None:
     The first run after an upgrade also adds the hosts that it leaves out: one that is down may be
     replaced or removed before any run reaches it.
     """
-    earlier = [here.cluster_context.hosts[name] for name in _find_unlisted_hosts(here)]
-    if earlier:
+    unlisted = [here.cluster_context.hosts[name] for name in _find_unlisted_hosts(here)]
+    if unlisted:
         add_next_step(
             "for each host that was removed before this run, and is not revoked yet: strongbox "
             "revoke -i INVENTORY --host HOST"
         )
-    if not _load(here).holds.issuperset(_map_subjects(here).values()):
-        hosts = [here, *(it for it in earlier if not _is_in_run(it))]
+    if not _load_listing(here).holds.issuperset(_map_subjects(here).values()):
+        hosts = [here, *(other for other in unlisted if not _is_in_run(other))]
         _list_certificates(name="TLS: list the host in the trust anchor", hosts=hosts)
 
 
-def _map_subjects(here: HostContext) -> dict[str, str]:
-    return former_hosts.map_listed_subjects(here.certificates)
+def _map_subjects(context: HostContext) -> dict[str, str]:
+    return former_hosts.map_listed_subjects(context.certificates)
 
 
-def _load(here: HostContext) -> certified_hosts.CertifiedHost:
-    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+def _load_listing(context: HostContext) -> certified_hosts.CertifiedHost:
+    anchor = former_hosts.locate_cluster_anchor(context.cluster)
     try:
-        return certified_hosts.load_certified_host(anchor, here.node.common.hostname)
+        return certified_hosts.load_certified_host(anchor, context.node.common.hostname)
     except OperatorError as error:
         raise host_error(str(error)) from None
 
 
-def _is_replacement(here: HostContext) -> bool:
+def _is_replacement(context: HostContext) -> bool:
     """Whether the host has no trace of the keystores that a host of its name was given."""
-    held = _load(here).holds
-    bases = [base for base, subject in _map_subjects(here).items() if subject in held]
-    stores = (get_keystores_at_run_start(here.certificates).stores[it] for it in bases)
-    return bool(bases) and not any(it.keystore or it.truststore or it.left_over for it in stores)
+    held = _load_listing(context).holds
+    bases = [base for base, subject in _map_subjects(context).items() if subject in held]
+    stores = (get_keystores_at_run_start(context.certificates).stores[base] for base in bases)
+    has_trace = any(store.keystore or store.truststore or store.left_over for store in stores)
+    return bool(bases) and not has_trace
 
 
 @operation()
 def _list_certificates(hosts: list[HostContext], is_replacement: bool = False) -> Commands:
     anchor = former_hosts.locate_cluster_anchor(hosts[0].cluster)
-    for here in hosts if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists() else ():
-        listed = _load(here)
-        if is_replacement:
-            listed.replaced |= listed.holds
-        else:
-            listed.holds.update(_map_subjects(here).values())
-            listed.pending -= listed.holds
-        _save(here, listed)
+    if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists():
+        for context in hosts:
+            listed = _load_listing(context)
+            if is_replacement:
+                listed.replaced |= listed.holds
+            else:
+                listed.holds.update(_map_subjects(context).values())
+                listed.pending -= listed.holds
+            _save_listing(context, listed)
     host.noop("nothing to do on the host")
     yield from ()
 
 
 @operation()
-def _list_new_host(here: HostContext) -> Commands:
-    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+def _list_new_host(context: HostContext) -> Commands:
+    anchor = former_hosts.locate_cluster_anchor(context.cluster)
     if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists():
-        _save(here, replace(_load(here), pending={*_map_subjects(here).values()}))
+        listed = _load_listing(context)
+        _save_listing(context, replace(listed, pending={*_map_subjects(context).values()}))
     host.noop("nothing to do on the host")
     yield from ()
 
 
-def _save(here: HostContext, listed: certified_hosts.CertifiedHost) -> None:
-    anchor = former_hosts.locate_cluster_anchor(here.cluster)
+def _save_listing(context: HostContext, listed: certified_hosts.CertifiedHost) -> None:
+    anchor = former_hosts.locate_cluster_anchor(context.cluster)
     try:
-        certified_hosts.save_certified_host(anchor, here.node.common.hostname, listed)
+        certified_hosts.save_certified_host(anchor, context.node.common.hostname, listed)
     except OperatorError as error:
         raise host_error(str(error)) from None
     add_next_step(f"commit {anchor}")
@@ -163,8 +173,10 @@ def revoke_former_certificates(here: HostContext) -> None:
     once all services run with their current keystores.
     """
     cluster = here.cluster
-    in_run = [it for _, it in sorted(here.cluster_context.hosts.items()) if _is_in_run(it)]
-    if not (due := once_per_run("former certificates", lambda: _plan_revocations(cluster, in_run))):
+    hosts = here.cluster_context.hosts
+    in_run = [hosts[name] for name in sorted(hosts) if _is_in_run(hosts[name])]
+    due = once_per_run("former certificates", lambda: _plan_revocations(cluster, in_run))
+    if not due:
         return
     barrier(name="wait for all hosts: services are up to date", label="services are up to date")
     if host.name == in_run[0].name:
@@ -173,33 +185,35 @@ def revoke_former_certificates(here: HostContext) -> None:
 
 def _plan_revocations(cluster: Cluster, in_run: list[HostContext]) -> list[Departure]:
     """Return the revocations that the run will make, and report those that it postpones."""
-    departures = {it.hostname: it for it in _find_departures(cluster)}
-    for hostname in (it.node.common.hostname for it in in_run if _is_replacement(it)):
-        known = departures.get(hostname, Departure(hostname, (), False, True))
+    departures = {departure.hostname: departure for departure in _find_departures(cluster)}
+    for context in filter(_is_replacement, in_run):
+        hostname = context.node.common.hostname
+        unlisted = Departure(hostname, subjects=(), is_removed=False, is_replaced=True)
+        known = departures.get(hostname, unlisted)
         departures[hostname] = replace(known, is_replaced=True)
     due = []
-    for item in departures.values():
-        if not _is_in_scope(cluster, in_run, item):
-            add_next_step(f"revoke {item}: {item.command}")
+    for departure in departures.values():
+        if not _is_in_scope(cluster, in_run, departure):
+            add_next_step(f"revoke {departure}: {departure.command}")
             continue
         # The run stops a service that has left a host, but neither a removed host nor a connector.
-        target = _make_target(cluster, item)
-        may_stop_users = bool(target.subjects) and not item.is_removed
-        if reason := revocation._foresee_refusal(_connect(cluster), target, may_stop_users):
-            _report_refusal(item, reason)
+        target = _make_target(cluster, departure)
+        may_stop_users = bool(target.subjects) and not departure.is_removed
+        if reason := revocation._predict_refusal(_connect(cluster), target, may_stop_users):
+            _report_refusal(departure, reason)
         else:
-            due.append(item)
+            due.append(departure)
     return due
 
 
-def _is_in_scope(cluster: Cluster, in_run: list[HostContext], item: Departure) -> bool:
+def _is_in_scope(cluster: Cluster, in_run: list[HostContext], departure: Departure) -> bool:
     """A run with ``--limit`` revokes only the predecessors of the hosts that it names."""
     if inventory.get_override_data().get(stale_folder.CONFIRM):  # type: ignore[no-untyped-call]
         return False  # the folder may lack a worker
-    is_in_run = any(it.node.common.hostname == item.hostname for it in in_run)
+    is_in_run = any(context.node.common.hostname == departure.hostname for context in in_run)
     if len(in_run) < len(cluster.nodes.keys() - cluster.excluded_down_hosts):
-        return is_in_run and item.is_replaced
-    return is_in_run or item.is_removed
+        return is_in_run and departure.is_replaced
+    return is_in_run or departure.is_removed
 
 
 def _connect(cluster: Cluster) -> HostConnections:
@@ -208,9 +222,9 @@ def _connect(cluster: Cluster) -> HostConnections:
     return RunConnections(cluster, state)
 
 
-def _report_refusal(item: Departure, reason: str) -> None:
+def _report_refusal(departure: Departure, reason: str) -> None:
     reason = reason.removesuffix(f" {revocation.UNCHANGED}")
-    line = f"{item} are not revoked: {reason} To revoke them afterwards: {item.command}"
+    line = f"{departure} are not revoked: {reason} To revoke them afterwards: {departure.command}"
     if get_run_options().dry:  # it prints no next steps
         logger.warning(line)
     else:
@@ -227,37 +241,40 @@ def _find_departures(cluster: Cluster) -> list[Departure]:
 @operation()
 def _revoke(cluster: Cluster, due: list[Departure]) -> Commands:
     if state.is_executing:
-        current = {it.hostname: it for it in _find_departures(cluster)}
-        due = [it for it in due if it.hostname in current]
-        due = [it for it in due if _is_possible(cluster, current[it.hostname])]
+        current = {departure.hostname: departure for departure in _find_departures(cluster)}
+        due = [
+            departure
+            for departure in due
+            if departure.hostname in current and _is_possible(cluster, current[departure.hostname])
+        ]
     if not due:
         host.noop("no revocation is possible yet")
         return
     changes = []
-    for item in due:
+    for departure in due:
         # Whether a replaced host still uses its certificates shows only after the restarts.
-        may_be_postponed = not (state.is_executing or item.is_removed)
+        may_be_postponed = not (state.is_executing or departure.is_removed)
         changes.append(
             Change(
-                f"revoke {item}",
+                f"revoke {departure}",
                 is_destructive=True,
                 is_cluster_wide=True,
                 depends_on_run=may_be_postponed,
             )
         )
     _report_changes(changes)
-    yield FunctionCommand(_revoke_all, (cluster, [it.hostname for it in due]), {})
+    yield FunctionCommand(_revoke_all, (cluster, [departure.hostname for departure in due]), {})
 
 
-def _is_possible(cluster: Cluster, item: Departure) -> bool:
+def _is_possible(cluster: Cluster, departure: Departure) -> bool:
     """Make a revocation's checks, so that none is announced and then refused."""
-    target, now = _make_target(cluster, item), datetime.datetime.now(datetime.UTC)
+    target, now = _make_target(cluster, departure), datetime.datetime.now(datetime.UTC)
     try:
         revocation.revoke_target(
             _connect(cluster), target, cluster.excluded_down_hosts, now, dry=True
         )
     except OperatorError as error:
-        _report_refusal(item, str(error))
+        _report_refusal(departure, str(error))
         return False
     return True
 
@@ -265,37 +282,47 @@ def _is_possible(cluster: Cluster, item: Departure) -> bool:
 def _revoke_all(state: Any, host: Any, cluster: Cluster, hostnames: Collection[str]) -> bool:
     for hostname in hostnames:
         # One worker's revocation may settle the others'.
-        for item in (it for it in _find_departures(cluster) if it.hostname == hostname):
+        for departure in _find_departures(cluster):
+            if departure.hostname != hostname:
+                continue
             try:
-                _revoke_departure(_connect(cluster), item)
+                _revoke_departure(_connect(cluster), departure)
             except OperatorError as error:  # the cluster has changed since the checks
-                fail_at_end(f"{item} are not revoked: {error}. To revoke them: {item.command}")
+                fail_at_end(
+                    f"{departure} are not revoked: {error}. To revoke them: {departure.command}"
+                )
     for line in former_hosts.describe_zookeeper_exposure(cluster):
         add_next_step(line)
     return True
 
 
-def _make_target(cluster: Cluster, item: Departure) -> revocation.RevocationTarget:
-    own = revoked_hosts.list_own_subjects(cluster.name, item.hostname)
-    if not (item.is_removed or item.is_replaced):
-        own = [it for it in own if it in item.subjects]
-    shared = revocation.select_shared_subjects(cluster, item.subjects)
-    return revocation.RevocationTarget(item.hostname, own, shared, item.is_removed, is_in_run=True)
+def _make_target(cluster: Cluster, departure: Departure) -> revocation.RevocationTarget:
+    own = revoked_hosts.list_own_subjects(cluster.name, departure.hostname)
+    if not (departure.is_removed or departure.is_replaced):
+        own = [subject for subject in own if subject in departure.subjects]
+    shared = revocation.select_shared_subjects(cluster, departure.subjects)
+    return revocation.RevocationTarget(
+        departure.hostname,
+        subjects=own,
+        shared=shared,
+        is_removed_host=departure.is_removed,
+        is_in_run=True,
+    )
 
 
-def _revoke_departure(hosts: HostConnections, item: Departure) -> None:
+def _revoke_departure(hosts: HostConnections, departure: Departure) -> None:
     cluster, now = hosts.cluster, datetime.datetime.now(datetime.UTC)
-    target = _make_target(cluster, item)
+    target = _make_target(cluster, departure)
     result = revocation.revoke_target(hosts, target, cluster.excluded_down_hosts, now)
     if result.failures:
-        add_next_step(f"{item} may still work ({result.failures[0]}): {item.command}")
+        add_next_step(f"{departure} may still work ({result.failures[0]}): {departure.command}")
     elif result.kept:
-        logger.info(f"revoked {item}")
+        logger.info(f"revoked {departure}")
     for line in result.warnings:
         add_next_step(line)
-    was_broker = any(",OU=brokers," in it for it in item.subjects)
+    was_broker = any(",OU=brokers," in subject for subject in departure.subjects)
     if was_broker and cluster.any_host.tls.client_issuer == "external":
-        add_next_step(f"have the external CA revoke {item}, which applications still accept")
+        add_next_step(f"have the external CA revoke {departure}, which applications still accept")
     add_next_step(f"commit {former_hosts.locate_cluster_anchor(cluster)}")
 
 

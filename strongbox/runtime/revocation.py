@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import datetime
 import ipaddress
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -25,7 +25,7 @@ from strongbox.engine.host_calls import (
 )
 from strongbox.engine.host_identity import get_pin, list_pin_paths
 from strongbox.engine.run_session import LOCK
-from strongbox.inventory.cluster import Cluster
+from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.controller.facts import make_quorum_probe
@@ -61,7 +61,7 @@ from strongbox.roles.tls.revocation_plan import (
     plan_revocations,
 )
 from strongbox.services.broker_confirmation import is_new_host_error
-from strongbox.wiring import get_host_context
+from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring._membership import Membership, classify_hosts
 from strongbox.wiring._membership_evidence import build_evidence
 from strongbox.wiring.client_certificates import build_revocation_scope, format_worker_subject
@@ -70,6 +70,7 @@ from strongbox.wiring.former_hosts import find_departures, locate_cluster_anchor
 if TYPE_CHECKING:  # importing it monkey-patches the standard library
     from strongbox.runtime.cli_host_queries import HostConnections
 
+_Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 _LIMIT_S = 60
 _READ = (
     host_call(read_host_revocations).within(_LIMIT_S),
@@ -80,6 +81,10 @@ _MAX_HOSTS_TRIED = 3
 _SITE = "pyinfra INVENTORY deploys/site.py"
 UNCHANGED = "Nothing was changed"
 ROTATE = "pyinfra INVENTORY deploys/rotate_certs.py --data rotate=ca"
+_FINISH_REMOVAL = (
+    "run `git pull`, or finish its removal. If it is an intruder, add --force to `strongbox "
+    f"revoke`. {UNCHANGED}"
+)
 
 
 class RevokeError(OperatorError):
@@ -131,63 +136,110 @@ class RevocationOutcome:
     is_known: bool
 
 
+@dataclass(frozen=True)
+class _HostReport:
+    """The results of `_READ` on one host.
+
+    :param uses: the certificates with which clients have connected, if it is a broker.
+    :param clock_s: its time, in seconds since the epoch.
+    """
+
+    revocations: HostRevocations
+    uses: Sequence[CertificateUse]
+    clock_s: float
+
+
 def revoke_target(
-    hosts: HostConnections, target: RevocationTarget, skipped: Collection[str],
-    now: datetime.datetime, *, force: bool = False, dry: bool = False,
-) -> RevocationOutcome:  # fmt: skip
+    hosts: HostConnections,
+    target: RevocationTarget,
+    skipped: Collection[str],
+    now: datetime.datetime,
+    *,
+    force: bool = False,
+    dry: bool = False,
+) -> RevocationOutcome:
     """Add the entries to the trust anchor and to the hosts.
 
     :param now: a time before the hosts are read, so that a later run issues later certificates.
     :raises RevokeError: before any change, if the cluster may still need the certificates.
     """
     cluster = hosts.cluster
-    applications = {format_worker_subject(cluster, it) for it in list_applications(cluster, now)}
+    applications = {
+        format_worker_subject(cluster, name) for name in list_applications(cluster, now)
+    }
     kept, warnings = _select_kept_certificates(hosts, target, skipped, applications)
     entries = {_make_entry(subject, kept[subject], now) for subject in kept}
+
     scope = build_revocation_scope(cluster)
-    replies = hosts.query_all(scope.hosts, lambda host: run_calls(host, *_READ))
-    read = {host: it for host, it in replies.items() if isinstance(it, list)}
-    _require_right_clock([it[2].seconds for it in read.values()], now)
-    uses = [use for host in read.keys() & scope.brokers for use in read[host][1]]
+    replies = hosts.query_all(scope.hosts, _read_host_report)
+    reports = {name: reply for name, reply in replies.items() if isinstance(reply, _HostReport)}
+    _require_right_clock([report.clock_s for report in reports.values()], now)
+    uses = [use for name in reports.keys() & scope.brokers for use in reports[name].uses]
     if not force:
-        _require_no_other_user(cluster, entries, uses)
-        if _may_be_server(target):
-            _require_departed(hosts, target, read)
-        if target.is_in_run:
-            _require_no_unknown_worker(cluster, entries, uses)
-    seen = {host: it[0] for host, it in read.items()}
-    if not any(it.is_damaged for it in seen.values()):  # CRLs are needed only for a repair
-        scope = replace(scope, crls={})
+        _require_no_longer_needed(hosts, target, entries, uses, reachable=reports)
+
+    on_hosts = {name: report.revocations for name, report in reports.items()}
+    if not any(revocations.is_damaged for revocations in on_hosts.values()):
+        scope = replace(scope, crls={})  # CRLs are needed only for a repair
     assert scope.anchor
     is_listed = target.name in trust_anchor.list_subjects(scope.anchor, certified_hosts.KIND)
     if not dry:
         revoked_hosts.add_revoked_host(scope.anchor, target.name, entries)
-    plan = plan_revocations(scope, seen, now)
+    plan = plan_revocations(scope, on_hosts, now)
     failures = []
     if not dry:
-        failures = deliver_revocations(hosts, plan, seen, replies, skipped)
+        failures = deliver_revocations(hosts, plan, on_hosts, replies, skipped)
         record_revocation(cluster, target.name, {*kept, *applications.intersection(target.shared)})
-    if pin := _find_unused_pin(hosts, target.name) if target.is_removed_host else None:
+
+    unused_pin = _find_unused_pin(hosts, target.name) if target.is_removed_host else None
+    if unused_pin:
         warnings.append(
             f"{target.name}'s TPM is still enrolled, so a run would trust that machine if it were "
-            f"listed again: delete {pin}"
+            f"listed again: delete {unused_pin}"
         )
-    is_known = is_listed or bool(pin) or any(it.subject in target.subjects for it in uses)
-    return RevocationOutcome(kept, failures, plan.problems, warnings, is_known)
+    was_used = any(use.subject in target.subjects for use in uses)
+    return RevocationOutcome(
+        kept=kept,
+        failures=failures,
+        problems=plan.problems,
+        warnings=warnings,
+        is_known=is_listed or bool(unused_pin) or was_used,
+    )
+
+
+def _read_host_report(host: Any) -> _HostReport:
+    revocations, uses, clock = run_calls(host, *_READ)
+    return _HostReport(revocations, uses, clock.seconds)
+
+
+def _require_no_longer_needed(
+    hosts: HostConnections,
+    target: RevocationTarget,
+    entries: Collection[RevocationEntry],
+    uses: Sequence[CertificateUse],
+    reachable: Collection[str],
+) -> None:
+    """Refuse entries that may cut off a client, server or worker. ``--force`` skips this."""
+    _require_no_other_user(hosts.cluster, entries, uses)
+    if _may_be_server(target):
+        _require_departed(hosts, target, reachable)
+    if target.is_in_run:
+        _require_no_unknown_worker(hosts.cluster, entries, uses)
 
 
 def _may_be_server(target: RevocationTarget) -> bool:
     return target.is_removed_host or bool(target.is_in_run and target.subjects)
 
 
-def _foresee_refusal(hosts: HostConnections, target: RevocationTarget, may_stop_users: bool) -> str:
+def _predict_refusal(hosts: HostConnections, target: RevocationTarget, may_stop_users: bool) -> str:
     """Return why a deploy that is being planned could not revoke a target at its end, or "".
 
     What cannot be checked yet is no reason, as the deploy may start servers and write keystores.
 
     :param may_stop_users: the deploy may stop whatever uses the certificates now.
     """
-    skipped, now = hosts.cluster.excluded_down_hosts, datetime.datetime.now(datetime.UTC)
+    skipped = hosts.cluster.excluded_down_hosts
+    now = datetime.datetime.now(datetime.UTC)
     try:
         if _may_be_server(target):
             _require_departed(hosts, target, hosts.cluster.nodes.keys() - skipped)
@@ -202,7 +254,9 @@ def _foresee_refusal(hosts: HostConnections, target: RevocationTarget, may_stop_
 
 def select_shared_subjects(cluster: Cluster, subjects: Collection[str]) -> list[str]:
     """Return the subjects that are those of all workers, or of a connector."""
-    return sorted(it for it in subjects if it.endswith(f",OU=clients,O={cluster.name}"))
+    return sorted(
+        subject for subject in subjects if subject.endswith(f",OU=clients,O={cluster.name}")
+    )
 
 
 def deliver_revocations(
@@ -223,7 +277,7 @@ def deliver_revocations(
         failures.append(str(error))
     names = [name for name in seen if plan.can_rewrite(name, seen[name])]
     results = hosts.query_all(
-        names, lambda it: plan.plan_host(it.name, seen[it.name])[1].run_on(it)
+        names, lambda host: plan.plan_host(host.name, seen[host.name])[1].run_on(host)
     )
     for name, result in {**replies, **seen, **results}.items():
         if name in skipped:
@@ -244,10 +298,11 @@ def list_applications(cluster: Cluster, now: datetime.datetime) -> set[str]:
         *issued_client_certs.load_superseded_certificates(cluster.ca_folder, now),
     )
     trusted = TrustedRecords.locate(cluster.ca_folder, cluster.any_host.tls.trust_dir)
+    connectors = cluster.all_connectors
     return {
-        *(it.principal for it in records),
-        *(it.partition("/")[0] for it in trusted.list_bundle_names()),
-        *(name for name, it in cluster.all_connectors.items() if it.same_as_certificate),
+        *(record.principal for record in records),
+        *(bundle.partition("/")[0] for bundle in trusted.list_bundle_names()),
+        *(name for name, connector in connectors.items() if connector.same_as_certificate),
     }
 
 
@@ -260,7 +315,7 @@ def _find_unused_pin(hosts: HostConnections, hostname: str) -> Path | None:
         "tls_trust_dir": tls.trust_dir,
     }
     (path,) = list_pin_paths(hostname, data)
-    in_use = {pin.path for host in hosts.state.inventory if (pin := get_pin(host))}
+    in_use = {pin.path for pin in map(get_pin, hosts.state.inventory) if pin}
     return path if path.exists() and path not in in_use else None
 
 
@@ -269,7 +324,8 @@ def find_holders(cluster: Cluster, subjects: Collection[str]) -> dict[str, dict[
     holders: dict[str, dict[str, str]] = {}
     for name in cluster.nodes:
         for base, store in get_host_context(cluster, name).certificates.stores.items():
-            if (subject := store.spec.subject.rfc4514_string()) in subjects:
+            subject = store.spec.subject.rfc4514_string()
+            if subject in subjects:
                 holders.setdefault(name, {})[base] = subject
     return holders
 
@@ -282,38 +338,49 @@ def _select_kept_certificates(
 ) -> tuple[dict[str, list[x509.Certificate]], list[str]]:
     """Return the subjects to revoke with their certificates on declared hosts, and warnings."""
     cluster = hosts.cluster
-    shared = [it for it in target.shared if it not in applications]
-    warnings = [
-        f"{it} stays valid, as an application shares it: to end a worker's copy, run `{ROTATE} "
-        "--data rotate_ca=clients`"
-        for it in target.shared
-        if it in applications
-    ]
-    holders = find_holders(cluster, [*target.subjects, *shared])
+    subjects = [*target.subjects]
+    warnings = []
+    for subject in target.shared:
+        if subject in applications:
+            warnings.append(
+                f"{subject} stays valid, as an application shares it: to end a worker's copy, run "
+                f"`{ROTATE} --data rotate_ca=clients`"
+            )
+        else:
+            subjects.append(subject)
+    holders = find_holders(cluster, subjects)
     replies = hosts.query_all(
-        holders, lambda it: _read_loaded(it, cluster, holders, target.is_in_run)
+        holders, lambda host: _read_loaded(host, cluster, holders, has_lock=target.is_in_run)
     )
-    kept: dict[str, list[x509.Certificate]] = {it: [] for it in (*target.subjects, *shared)}
+    kept: dict[str, list[x509.Certificate]] = {subject: [] for subject in subjects}
     for name, reply in replies.items():
         if isinstance(reply, dict):
             for base, certificate in reply.items():
-                kept.get(holders[name][base], []).append(certificate)
+                subject = holders[name][base]
+                if subject in kept:
+                    kept[subject].append(certificate)
             continue
-        problem = str(reply)
-        if isinstance(reply, NoResponseError):
-            problem += advise_making_reachable(reply)
-        is_needed = any(it in target.subjects for it in holders[name].values())
+        is_needed = any(subject in target.subjects for subject in holders[name].values())
         if is_needed or name not in skipped:
-            other = "" if is_needed else f". If it is down, add --skip-hosts {name}"
-            raise RevokeError(
-                f"the certificates that {name} needs are unknown: {problem}{other}. {UNCHANGED}"
-            )
+            raise _make_unknown_certificates_error(name, reply, may_be_skipped=not is_needed)
+        # A skipped worker still needs its shared certificates, so none of those is revoked.
         kept = {subject: kept[subject] for subject in target.subjects}
         warnings.append(
             f"if {target.name} was a worker, its certificates for Kafka stay valid, as those of "
             f"{name} are unknown: run this again when {name} is back"
         )
     return kept, warnings
+
+
+def _make_unknown_certificates_error(
+    name: str, cause: object, *, may_be_skipped: bool
+) -> RevokeError:
+    problem = str(cause)
+    if isinstance(cause, NoResponseError):
+        problem += advise_making_reachable(cause)
+    if may_be_skipped:
+        problem += f". If it is down, add --skip-hosts {name}"
+    return RevokeError(f"the certificates that {name} needs are unknown: {problem}. {UNCHANGED}")
 
 
 def _as_call(query: HostQuery[Any]) -> HostCall[Any]:
@@ -325,34 +392,39 @@ def _read_loaded(
     host: Any, cluster: Cluster, holders: Mapping[str, Mapping[str, str]], has_lock: bool
 ) -> dict[str, x509.Certificate] | str:
     """Return a holder's certificates by base path, or why its services may use others."""
-    here = get_host_context(cluster, host.name)
-    services = [it.service.life.make_probe(it.service_role_input) for it in here.services]
-    queries = map(_as_call, (make_keystores_probe(here.certificates), *services))
-    is_in_run, report, *states = run_calls(host, host_call(is_locked, LOCK), *queries)
-    if is_in_run and not has_lock:
+    context = get_host_context(cluster, host.name)
+    service_probes = [
+        service.service.life.make_probe(service.service_role_input) for service in context.services
+    ]
+    calls = map(_as_call, (make_keystores_probe(context.certificates), *service_probes))
+    is_deploy_running, report, *states = run_calls(host, host_call(is_locked, LOCK), *calls)
+    if is_deploy_running and not has_lock:
         return "a deploy is running there, and may renew them: wait until it has ended"
-    for unit, state in zip(here.node.units, states, strict=True):
+    for unit, state in zip(context.node.units, states, strict=True):
         if not state.has_current_keystores:
             return f"{unit} has not loaded its current keystores: run `{_SITE}`"
     cas = cluster_cas.load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
-    stores, found = parse_host_keystore_report(report).stores, {}
-    for base, subject in holders[here.name].items():
+    stores = parse_host_keystore_report(report).stores
+    certificates = {}
+    for base, subject in holders[context.name].items():
         leaf = stores[base].leaf_certificate if base in stores else None
         if leaf is None:
             return f"{base} has no readable keystore: run `{_SITE}`"
         has_subject = leaf.subject.rfc4514_string() == subject
-        is_own = any(is_issued_by(leaf, it) for it in cas.all_certificates())
-        if not ((has_subject and is_own) or here.certificates.is_externally_signed(base)):
+        is_own = any(is_issued_by(leaf, ca) for ca in cas.all_certificates())
+        if not ((has_subject and is_own) or context.certificates.is_externally_signed(base)):
             return f"{base} is not its certificate from this folder's CAs: `git pull`, or `{_SITE}`"
         if has_subject:
-            found[base] = leaf
-    return found
+            certificates[base] = leaf
+    return certificates
 
 
 def _make_entry(
     subject: str, kept: Collection[x509.Certificate], now: datetime.datetime
 ) -> RevocationEntry:
-    serials = sorted({f"{it.serial_number:x}" for it in kept}) or [revoked_hosts.NO_SERIAL]
+    """Return an entry that revokes a subject's certificates up to *now*, except those *kept*."""
+    serials = sorted({f"{certificate.serial_number:x}" for certificate in kept})
+    serials = serials or [revoked_hosts.NO_SERIAL]
     entry = RevocationEntry(subject, "", int(now.timestamp()), tuple(serials))
     if parse_revocation_entry(str(entry)) != entry:  # hosts would drop it
         raise RevokeError(
@@ -367,36 +439,47 @@ def _require_right_clock(readings: Collection[float], start: datetime.datetime) 
 
     One host that agrees is enough, so that no other can prevent a revocation.
     """
-    earliest, latest = start - CLOCK_SKEW, datetime.datetime.now(datetime.UTC) + CLOCK_SKEW
-    if readings and not any(earliest.timestamp() <= it <= latest.timestamp() for it in readings):
+    earliest = (start - CLOCK_SKEW).timestamp()
+    latest = (datetime.datetime.now(datetime.UTC) + CLOCK_SKEW).timestamp()
+    if readings and not any(earliest <= reading <= latest for reading in readings):
         raise RevokeError(
             f"this machine's clock differs from the hosts': set it (timedatectl). {UNCHANGED}"
         )
 
 
-def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def parse_address(text: str) -> _Address | None:
     try:
         return ipaddress.ip_address(text.partition("%")[0])
     except ValueError:
         return None
 
 
+def _find_known_addresses(
+    nodes: Iterable[DeclaredHost],
+    entries: Collection[RevocationEntry],
+    uses: Sequence[CertificateUse],
+) -> set[_Address | None]:
+    """Return the hosts' declared addresses, and those that use a certificate which stays valid."""
+    kept = {(entry.subject, serial) for entry in entries for serial in entry.kept}
+    addresses = [address for node in nodes for address in node.common.addresses]
+    addresses += [use.address for use in uses if (use.subject, use.serial) in kept]
+    return {*map(parse_address, addresses)}
+
+
 def _require_no_other_user(
     cluster: Cluster, entries: Collection[RevocationEntry], uses: Sequence[CertificateUse]
 ) -> None:
     """Refuse to cut off a worker, connector or application that only a newer folder has."""
-    kept = {(it.subject, serial) for it in entries for serial in it.kept}
-    # A worker's connections outlive a renewal, and then open again with the new certificate.
-    workers = {
-        *(it for node in cluster.connect_workers.values() for it in node.common.addresses),
-        *(it.address for it in uses if (it.subject, it.serial) in kept),
+    worker_addresses = _find_known_addresses(cluster.connect_workers.values(), entries, uses)
+    renewed_subjects = {
+        entry.subject for entry in entries if {*entry.kept} - {revoked_hosts.NO_SERIAL}
     }
-    known = {*map(parse_address, workers)}
-    renewed = {subject for subject, serial in kept if serial != revoked_hosts.NO_SERIAL}
     for use in uses:
-        identity = _identify_use(use)
-        is_renewed = use.subject in renewed and parse_address(use.address) in known
-        if use.connections and not is_renewed and any(it.revokes(*identity) for it in entries):
+        # A worker's connections outlive a renewal, and then open again with the new certificate.
+        is_renewed = (
+            use.subject in renewed_subjects and parse_address(use.address) in worker_addresses
+        )
+        if use.connections and not is_renewed and _is_revoked(use, entries):
             raise _StillUsedError(
                 f"{use.address} is connected with certificate {use.serial} of {use.subject}, which "
                 "this folder declares nowhere: run `git pull`, or stop it. If it is an intruder, "
@@ -411,81 +494,128 @@ def _require_no_unknown_worker(
 
     Brokers remember closed connections for a day. Each removed worker explains one unknown user.
     """
-    kept = {(it.subject, serial) for it in entries for serial in it.kept}
-    addresses = [it for node in cluster.nodes.values() for it in node.common.addresses]
-    addresses += [it.address for it in uses if (it.subject, it.serial) in kept]
-    known = {*map(parse_address, addresses)}
-    listed = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster)).values()
-    earlier = [entry for of_name in listed for entry in of_name if entry]
+    known_addresses = _find_known_addresses(cluster.nodes.values(), entries, uses)
+    earlier_entries = _load_anchored_entries(cluster)
     departures = find_departures(cluster)
-    for subject in select_shared_subjects(cluster, {it.subject for it in entries}):
-        unknown = [
+    for subject in select_shared_subjects(cluster, {entry.subject for entry in entries}):
+        unknown_uses = [
             use
             for use in uses
-            if use.subject == subject and parse_address(use.address) not in known
-            if not any(it.revokes(*_identify_use(use)) for it in earlier)
+            if use.subject == subject
+            and parse_address(use.address) not in known_addresses
+            and not _is_revoked(use, earlier_entries)
         ]
+        serials = {use.serial for use in unknown_uses}
+        addresses = {use.address for use in unknown_uses}
         # A worker may have had several certificates, or several addresses.
-        users = min(len({it.serial for it in unknown}), len({it.address for it in unknown}))
-        if users > sum(subject in it.subjects for it in departures):
+        unknown_workers = min(len(serials), len(addresses))
+        removed_workers = sum(subject in departure.subjects for departure in departures)
+        if unknown_workers > removed_workers:
             raise _StillUsedError(
-                f"{subject} was used from {abbreviate(sorted({it.address for it in unknown}))}, "
-                "which is more workers than have left this folder: run `git pull`, or get the "
-                f"newest copy. {UNCHANGED}"
+                f"{subject} was used from {abbreviate(sorted(addresses))}, which is more workers "
+                f"than have left this folder: run `git pull`, or get the newest copy. {UNCHANGED}"
             )
 
 
-def _identify_use(use: CertificateUse) -> tuple[str, str, int]:
-    return use.subject, use.serial, infer_issue_time(use.not_before, use.not_after)
+def _load_anchored_entries(cluster: Cluster) -> list[RevocationEntry]:
+    entries_by_name = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster))
+    return [entry for entries in entries_by_name.values() for entry in entries if entry]
+
+
+def _is_revoked(use: CertificateUse, entries: Iterable[RevocationEntry]) -> bool:
+    issued_at = infer_issue_time(use.not_before, use.not_after)
+    return any(entry.revokes(use.subject, use.serial, issued_at) for entry in entries)
 
 
 def _require_departed(
     hosts: HostConnections, target: RevocationTarget, reachable: Collection[str]
 ) -> None:
     """Refuse to cut off a server that has not left the cluster, or that only a newer folder has."""
-    cluster, hostname = hosts.cluster, target.name
-
-    def ask(group: Collection[str], make: Any, what: str) -> Any:
-        def read(host: Any) -> Any:
-            if reply := _as_call(make(get_host_context(cluster, host.name))).run_on(host):
-                return reply
-            raise NoResponseError("no active controller answers")
-
-        names = [it for it in group if it in reachable][:_MAX_HOSTS_TRIED]
-        try:
-            return hosts.query_first_available(names, read)[1]
-        except NoResponseError as error:
-            reason = str(error).partition("\n")[0] or "no host answers"
-            raise RevokeError(
-                f"{hostname} may still be among the {what}, which could not be listed ({reason}): "
-                f"see `strongbox status INVENTORY` or, if it has left, add --force. {UNCHANGED}"
-            ) from None
-
-    fix = (
-        "run `git pull`, or finish its removal. If it is an intruder, add --force to `strongbox "
-        f"revoke`. {UNCHANGED}"
-    )
-    if cluster.brokers and all(it.common.hostname != hostname for it in cluster.brokers.values()):
-        members = ask(cluster.brokers, lambda it: make_members_probe(it.broker), "brokers")
-        standings = classify_hosts(build_evidence(cluster, brokers=members))
-        if live := [it.broker_id for it in standings if it.hostname == hostname and it.is_live]:
-            raise _StillMemberError(f"{hostname} is still the live broker {live[0]}: {fix}")
-        down = [it.broker_id for it in standings if it.has_replicas and not it.is_live]
-        classes = {it.membership for it in standings if it.hostname == hostname}
-        # A broker that is only down may have been left out of the inventory to get a run through.
-        if down and target.is_in_run and classes & {Membership.UNDECLARED, Membership.FOREIGN}:
-            raise _StillMemberError(
-                f"it may be broker {down[0]}, which is down and still has replicas: put it back "
-                f"into the inventory, and see `strongbox help scaling`. {UNCHANGED}"
-            )
+    cluster = hosts.cluster
+    broker_hostnames = {broker.common.hostname for broker in cluster.brokers.values()}
+    if cluster.brokers and target.name not in broker_hostnames:
+        _require_no_longer_broker(hosts, target, reachable)
     if cluster.controllers and not cluster.are_controllers_idle:
-        declared = {it.controller.id for it in cluster.controllers.values() if it.controller}
-        quorum = ask(
-            cluster.controllers,
-            lambda it: make_quorum_probe(it.controllers[it.name].quorum),
-            "KRaft voters",
-        )
-        if others := sorted({it.id for it in quorum.voters} - declared):
+        _require_no_undeclared_voter(hosts, target, reachable)
+
+
+def _require_no_longer_broker(
+    hosts: HostConnections, target: RevocationTarget, reachable: Collection[str]
+) -> None:
+    members = _query_members(
+        hosts,
+        names=[name for name in hosts.cluster.brokers if name in reachable],
+        make_probe=_make_members_probe,
+        suspicion=f"{target.name} may still be among the brokers",
+    )
+    standings = classify_hosts(build_evidence(hosts.cluster, brokers=members))
+    of_target = [standing for standing in standings if standing.hostname == target.name]
+    for standing in of_target:
+        if standing.is_live:
             raise _StillMemberError(
-                f"the inventory lacks the KRaft voter {others[0]}, which may be {hostname}: {fix}"
+                f"{target.name} is still the live broker {standing.broker_id}: {_FINISH_REMOVAL}"
             )
+    # A broker that is only down may have been left out of the inventory to get a run through.
+    may_be_left_out = any(
+        standing.membership in (Membership.UNDECLARED, Membership.FOREIGN) for standing in of_target
+    )
+    if not (target.is_in_run and may_be_left_out):
+        return
+    for standing in standings:
+        if standing.has_replicas and not standing.is_live:
+            raise _StillMemberError(
+                f"it may be broker {standing.broker_id}, which is down and still has replicas: put "
+                f"it back into the inventory, and see `strongbox help scaling`. {UNCHANGED}"
+            )
+
+
+def _make_members_probe(context: HostContext) -> HostQuery[Any]:
+    assert context.broker
+    return make_members_probe(context.broker)
+
+
+def _require_no_undeclared_voter(
+    hosts: HostConnections, target: RevocationTarget, reachable: Collection[str]
+) -> None:
+    controllers = hosts.cluster.controllers
+    declared_ids = {node.controller.id for node in controllers.values() if node.controller}
+    quorum = _query_members(
+        hosts,
+        names=[name for name in controllers if name in reachable],
+        make_probe=lambda context: make_quorum_probe(context.controllers[context.name].quorum),
+        suspicion=f"{target.name} may still be among the KRaft voters",
+    )
+    undeclared_ids = {voter.id for voter in quorum.voters} - declared_ids
+    if undeclared_ids:
+        raise _StillMemberError(
+            f"the inventory lacks the KRaft voter {min(undeclared_ids)}, which may be "
+            f"{target.name}: {_FINISH_REMOVAL}"
+        )
+
+
+def _query_members(
+    hosts: HostConnections,
+    names: Sequence[str],
+    make_probe: Callable[[HostContext], HostQuery[Any]],
+    suspicion: str,
+) -> Any:
+    """Return the brokers or voters, as the first of the named hosts that knows them lists them.
+
+    :param suspicion: the beginning of the refusal if none does.
+    """
+
+    def read_members(host: Any) -> Any:
+        probe = make_probe(get_host_context(hosts.cluster, host.name))
+        if members := _as_call(probe).run_on(host):
+            return members
+        raise NoResponseError("no active controller answers")
+
+    try:
+        _, members = hosts.query_first_available(names[:_MAX_HOSTS_TRIED], read_members)
+    except NoResponseError as error:
+        reason = str(error).partition("\n")[0] or "no host answers"
+        raise RevokeError(
+            f"{suspicion}, which could not be listed ({reason}): see `strongbox status INVENTORY` "
+            f"or, if it has left, add --force. {UNCHANGED}"
+        ) from None
+    return members
