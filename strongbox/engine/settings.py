@@ -284,32 +284,45 @@ class Settings(BaseModel):
         }
 
 
-def _coerce_value(value: Any, wanted: Any, *told: Any) -> Any:
-    """Convert a value to the type *wanted* if that is unambiguous; otherwise return it unchanged.
+def _coerce_value(value: Any, annotation: Any, *metadata: Any) -> Any:
+    """Convert a value to a field's type if that is unambiguous; otherwise return it unchanged.
 
-    :param told: the metadata of an annotated type.
+    :param metadata: that of an annotated type.
     """
-    if get_origin(wanted) is Annotated:
-        return _coerce_value(value, *get_args(wanted), *told)
-    if any(isinstance(item, BeforeValidator) for item in told):  # the field does its own conversion
-        return value
-    if get_origin(wanted) in (Union, UnionType):
-        candidates = (_coerce_value(value, kind) for kind in get_args(wanted))
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        return _coerce_value(value, *arguments, *metadata)
+    if any(isinstance(item, BeforeValidator) for item in metadata):
+        return value  # the field does its own conversion
+    if origin in (Union, UnionType):
+        candidates = (_coerce_value(value, member) for member in arguments)
         return next((item for item in candidates if item is not value), value)
-    kind, inner = get_origin(wanted) or wanted, get_args(wanted)
+    kind = origin or annotation
     if kind is dict and isinstance(value, dict):
-        return {name: _coerce_value(item, inner[1]) for name, item in value.items()}
+        return {name: _coerce_value(item, arguments[1]) for name, item in value.items()}
     if kind is tuple and isinstance(value, list | tuple):
-        return type(value)(_coerce_value(item, inner[0]) for item in value)
-    if kind is tuple and isinstance(value, str):
-        return (value,) if value else ()
-    if kind is bool and isinstance(value, str):
-        return _YES_NO.get(value.lower(), value)
-    if kind in _NUMBERS and isinstance(value, str) and _NUMBERS[kind].fullmatch(value):
-        return kind(value)
+        return type(value)(_coerce_value(item, arguments[0]) for item in value)
+    if isinstance(value, str):
+        return _coerce_text(value, kind)
+    return _coerce_number(value, kind)
+
+
+def _coerce_text(text: str, kind: Any) -> Any:
+    if kind is tuple:
+        return (text,) if text else ()
+    if kind is bool:
+        return _YES_NO.get(text.lower(), text)
+    if kind in _NUMBERS and _NUMBERS[kind].fullmatch(text):
+        return kind(text)
+    return text
+
+
+def _coerce_number(value: Any, kind: Any) -> Any:
     if kind is int and isinstance(value, float) and value.is_integer():  # as 3.6e6 is
         return int(value)
-    return str(value) if kind is str and type(value) is int else value  # a serial number, say
+    if kind is str and type(value) is int:  # a serial number, say
+        return str(value)
+    return value
 
 
 @dataclasses.dataclass(frozen=True)

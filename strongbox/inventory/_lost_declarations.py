@@ -64,38 +64,68 @@ def find_lost_declarations(inventory: Any, path: str, folders: Sequence[Path]) -
     lines = [*_check_source(Path(path), tree)]
     settings = {key for role in ROLES for key in role.field_names_by_key()}
     places: dict[str, list[_Place]] = {}
-    for group in dict.fromkeys(["all", *(it for host in inventory for it in host.groups)]):
+    for group in dict.fromkeys(["all", *(name for host in inventory for name in host.groups)]):
         places[group] = []
         if group in written:
-            data = written[group].data
-            if group == "all":
-                # What an inventory computes for all hosts are defaults, as in the lab's.
-                data = {key: data[key] for key in _list_keys_written_for_all(tree) if key in data}
+            data = _select_written_data(group, written[group], tree)
             places[group].append(_Place(f"the group {group} of {path}", group, data))
-        merged = inventory.get_data() if group == "all" else inventory.get_group_data(group)
-        for file in (folder / "group_data" / f"{group}.py" for folder in folders):
-            if variables := VARIABLES.get(file.resolve()):
-                data = {key: it for key, it in variables.items() if key in merged}
-                places[group].append(_Place(os.path.relpath(file), group, data))
-                hosts = inventory if group == "all" else inventory.groups[group]
-                overridden = _list_overridden(data, hosts)
-                lines += _check_source(file, _parse(file), settings, overridden)
+        for file, data in _list_group_data_files(inventory, group, folders):
+            places[group].append(_Place(os.path.relpath(file), group, data))
+            hosts = inventory if group == "all" else inventory.groups[group]
+            lines += _check_source(file, _parse(file), settings, _list_overridden(data, hosts))
+    return lines + _check_hosts(inventory, path, places, written)
+
+
+def _select_written_data(group: str, written: WrittenGroup, tree: ast.Module) -> _Data:
+    """Return the settings that an inventory, given as its syntax *tree*, declares for a group."""
+    if group != "all":
+        return written.data
+    # What an inventory computes for all hosts are defaults, as in the lab's.
+    keys = _list_keys_written_for_all(tree)
+    return {key: written.data[key] for key in keys if key in written.data}
+
+
+def _list_group_data_files(
+    inventory: Any, group: str, folders: Sequence[Path]
+) -> Iterator[tuple[Path, _Data]]:
+    """Yield each group_data file that was run for a group, with the settings taken from it."""
+    merged = inventory.get_data() if group == "all" else inventory.get_group_data(group)
+    for folder in folders:
+        file = folder / "group_data" / f"{group}.py"
+        if variables := VARIABLES.get(file.resolve()):
+            yield file, {key: value for key, value in variables.items() if key in merged}
+
+
+def _check_hosts(
+    inventory: Any,
+    path: str,
+    places: Mapping[str, Sequence[_Place]],
+    written: Mapping[str, WrittenGroup],
+) -> list[str]:
+    """Return the warnings about the hosts' groups and entries, each with the hosts it concerns."""
     entries: dict[str, list[tuple[str, _Data]]] = {}
     for group, declared in written.items():
         for name, data in declared.entries:
             entries.setdefault(name, []).append((group, data))
     hosts_by_text: dict[str, list[str]] = {}
     for host in inventory:
-        # A connector may name a group twice, and its last place counts.
-        groups = [*dict.fromkeys(it for it in reversed(host.groups) if it != "all"), "all"]
-        own = [it for group in reversed(groups) for it in places[group]]
+        own_places = [
+            place for group in _sort_by_precedence(host.groups) for place in places[group]
+        ]
         for text in (
-            *_compare_groups(inventory, host.name, own),
+            *_compare_groups(inventory, host.name, own_places),
             *_compare_entries(inventory, host.name, entries.get(host.name, ()), path),
             *_compare_terraform_entries(inventory, host.name),
         ):
             hosts_by_text.setdefault(text, []).append(host.name)
-    return lines + _name_hosts(hosts_by_text)
+    return _name_hosts(hosts_by_text)
+
+
+def _sort_by_precedence(groups: Sequence[str]) -> list[str]:
+    """Return a host's groups from the lowest precedence to the highest."""
+    # A connector may name a group twice, and its last place counts.
+    highest_first = dict.fromkeys(group for group in reversed(groups) if group != "all")
+    return ["all", *reversed(highest_first)]
 
 
 def find_ineffective_settings(cluster: Cluster) -> list[str]:

@@ -410,10 +410,10 @@ def build_cluster(
     problems: list[str] = []
     loaded: dict[str, DeclaredHost] = {}
     # Groups that hold every host, such as the one named after the inventory file.
-    everywhere = set.intersection(*({*declared.groups} for declared in hosts.values()))
+    groups_of_all_hosts = set.intersection(*({*declared.groups} for declared in hosts.values()))
     for name, declared in sorted(hosts.items()):
         if not {*GROUPS} & {*declared.groups}:
-            own = ", ".join(sorted({*declared.groups} - everywhere))
+            own = ", ".join(sorted({*declared.groups} - groups_of_all_hosts))
             remedy = (
                 f"rename {own}, or prefix it with _ if it is not a group"
                 if own
@@ -478,52 +478,90 @@ def _merge_host_problems(problems: Sequence[str], names: Collection[str]) -> lis
 
 
 def _cross_host_problems(cluster: Cluster) -> list[str]:
-    def settings_by_host(role: str) -> dict[str, Any]:
-        return {name: getattr(node, role) for name, node in cluster.nodes.items()}
+    """Return the errors of settings that are valid alone, but not together."""
+    common = _settings_by_host(cluster, "common")
+    hostnames = {name: settings.hostname for name, settings in common.items()}
+    problems = _differing_setting_problems(cluster)
+    problems += _connector_problems(cluster)
+    problems += _topic_and_acl_problems(cluster)
+    problems += _key_exchange_problems(cluster)
+    problems += find_key_custody_problems(cluster)
+    for node in cluster.nodes.values():
+        problems += _port_problems(node)
+    problems += ebs_settings.problems(
+        _settings_by_host(cluster, "ebs"), cluster.any_host.custody.kms_key
+    )
+    problems += find_duplicate_values(common, "hostname")
+    problems += find_shared_volumes_hosts(cluster)
+    problems += _duplicate_address_problems(common)
+    problems += tls_settings.problems(_settings_by_host(cluster, "tls"), hostnames)
+    problems += _unknown_host_problems(cluster)
+    problems += _password_listener_problems(cluster)
+    problems += _service_problems(cluster)
+    problems += _metadata_store_problems(cluster)
+    problems += _duplicate_node_id_problems(cluster)
+    problems += _connect_worker_problems(cluster)
+    return problems
 
-    common, problems = settings_by_host("common"), []
-    first = cluster.any_host
-    if len(names := {item.cluster for item in common.values()}) > 1:
+
+def _settings_by_host(cluster: Cluster, role: str) -> dict[str, Any]:
+    return {name: getattr(node, role) for name, node in cluster.nodes.items()}
+
+
+def _differing_setting_problems(cluster: Cluster) -> list[str]:
+    """Return errors for the settings that must be the same on all hosts, and are not."""
+    problems = []
+    names = {node.common.cluster for node in cluster.nodes.values()}
+    if len(names) > 1:
         problems.append(f"common_cluster differs between hosts ({', '.join(sorted(names))})")
     for role, fields in (
         ("tls", ("store_type", "key_type")),
         ("evidence", ("dir", "requirements", "accepted", "cryptoperiod_days", "key_dates")),
     ):
-        problems += [
-            f"{role}_{name} differs between hosts: set it for all of them"
-            for name in find_differing_settings(settings_by_host(role), fields)
-        ]
-    problems += [
-        f"{role}_… settings differ between hosts: set them for all of them, in group_data/all.py"
-        for role in ("access", "messages")
-        if any(item != getattr(first, role) for item in settings_by_host(role).values())
-    ]
-    problems += _connector_problems(cluster)
-    problems += _topic_and_acl_problems(cluster)
-    problems += _key_exchange_problems(cluster)
-    problems += find_key_custody_problems(cluster)
-    problems += [line for node in cluster.nodes.values() for line in _port_problems(node)]
-    problems += ebs_settings.problems(settings_by_host("ebs"), first.custody.kms_key)
-    problems += find_duplicate_values(common, "hostname")
-    problems += find_shared_volumes_hosts(cluster)
-    problems += _duplicate_address_problems(common)
-    problems += tls_settings.problems(
-        settings_by_host("tls"), {name: item.hostname for name, item in common.items()}
-    )
+        for name in find_differing_settings(_settings_by_host(cluster, role), fields):
+            problems.append(f"{role}_{name} differs between hosts: set it for all of them")
+    for role in ("access", "messages"):
+        expected = getattr(cluster.any_host, role)
+        if any(settings != expected for settings in _settings_by_host(cluster, role).values()):
+            problems.append(
+                f"{role}_… settings differ between hosts: set them for all of them, in "
+                "group_data/all.py"
+            )
+    return problems
+
+
+def _unknown_host_problems(cluster: Cluster) -> list[str]:
+    """Return errors for the settings of one run that name a host which the inventory lacks."""
+    problems = []
     for setting, named in cluster.hosts_named_by_run_settings.items():
-        candidates = cluster.brokers if setting == "move_off" else cluster.nodes
+        names_brokers = setting == "move_off"
+        candidates = cluster.brokers if names_brokers else cluster.nodes
+        kind = "broker" if names_brokers else "host"
         for name in sorted({*named} - candidates.keys()):
             hint = _suggest_host(name, candidates)
-            what = "host" if candidates is cluster.nodes else "broker"
-            problems.append(f"{setting}: there is no {what} {name!r}{hint}")
-    problems += [
-        f"{name}: kafka_listeners: {item.name} cannot require both a certificate and a password "
-        "while tls_client_issuer is 'external': the broker tests passwords by logging in to "
-        "itself, and has no certificate that this listener accepts; use 'scram'"
-        for name, node in cluster.brokers.items()
-        for item in (node.kafka.scram_listeners if node.kafka else ())
-        if item.certificate and node.tls.client_issuer == "external"
-    ]
+            problems.append(f"{setting}: there is no {kind} {name!r}{hint}")
+    return problems
+
+
+def _password_listener_problems(cluster: Cluster) -> list[str]:
+    """Return errors for the listeners on which a broker could not test passwords."""
+    problems = []
+    for name, node in cluster.brokers.items():
+        if not node.kafka or node.tls.client_issuer != "external":
+            continue
+        problems += [
+            f"{name}: kafka_listeners: {listener.name} cannot require both a certificate and a "
+            "password while tls_client_issuer is 'external': the broker tests passwords by logging "
+            "in to itself, and has no certificate that this listener accepts; use 'scram'"
+            for listener in node.kafka.scram_listeners
+            if listener.certificate
+        ]
+    return problems
+
+
+def _service_problems(cluster: Cluster) -> list[str]:
+    """Return the errors that each service finds among its own hosts."""
+    problems: list[str] = []
     for service in SERVICES:
         nodes = [node for node in cluster.service_nodes if node.unit == service.settings.unit]
         if nodes:
@@ -531,12 +569,7 @@ def _cross_host_problems(cluster: Cluster) -> list[str]:
                 {node.name: node.service for node in nodes},
                 {node.name: node.common.addresses for node in nodes},
             )
-    return (
-        problems
-        + _metadata_store_problems(cluster)
-        + _duplicate_node_id_problems(cluster)
-        + _connect_worker_problems(cluster)
-    )
+    return problems
 
 
 def _evidence_accepted_problems(evidence: EvidenceSettings) -> list[str]:
@@ -592,25 +625,36 @@ def _metadata_store_problems(cluster: Cluster) -> list[str]:
     """Return errors if the brokers have neither ZooKeeper nor controllers, or these clash with a
     takeover.
     """
-    if joins := cluster.joins:
-        return ([
-            "kafka_joins: the brokers join a cluster that has its own ZooKeeper or controllers: "
-            "remove the group 'zookeepers' from the inventory"
-        ] if cluster.zookeepers else []) + [
-            f"{name}: controller_listener ({item.listener}) and controller_port ({item.port}) "
-            "must both differ from those of the old controllers: choose others"
-            for name, node in cluster.controllers.items()
-            if (item := node.controller)
-            and (item.listener == joins.controllers_listener
-                 or joins.controllers.endswith(f":{item.port}"))
-            and joins.controllers
-        ]  # fmt: skip
+    if cluster.joins:
+        return _takeover_problems(cluster, cluster.joins)
     if cluster.zookeepers or cluster.controllers:
         return []
     return [
         f"neither group {ZOOKEEPERS!r} nor {CONTROLLERS!r} has a host: brokers need one of them, "
         "so add KRaft controllers or ZooKeeper servers to the inventory"
     ]
+
+
+def _takeover_problems(cluster: Cluster, adopted: AdoptedCluster) -> list[str]:
+    problems = []
+    if cluster.zookeepers:
+        problems.append(
+            "kafka_joins: the brokers join a cluster that has its own ZooKeeper or controllers: "
+            "remove the group 'zookeepers' from the inventory"
+        )
+    for name, node in cluster.controllers.items():
+        controller = node.controller
+        if not (controller and adopted.controllers):
+            continue
+        has_old_listener = controller.listener == adopted.controllers_listener
+        has_old_port = adopted.controllers.endswith(f":{controller.port}")
+        if has_old_listener or has_old_port:
+            problems.append(
+                f"{name}: controller_listener ({controller.listener}) and controller_port "
+                f"({controller.port}) must both differ from those of the old controllers: choose "
+                "others"
+            )
+    return problems
 
 
 def _key_exchange_problems(cluster: Cluster) -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from itertools import chain
 from pathlib import Path
 from traceback import walk_tb
@@ -21,6 +21,9 @@ from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.service_catalog import GROUPS
 from strongbox.inventory.shared_hosts import ENTRIES
 from strongbox.operator_io.text import decode_text
+
+# A group's hosts, each with its own settings.
+_Hosts = list[tuple[str, Any]]
 
 
 def patch_inventory_reader() -> None:
@@ -86,42 +89,66 @@ def _read_inventory_groups(file: str) -> dict[str, Any]:
 
     :raises PyinfraError: also where pyinfra would silently drop a group, a host or a setting.
     """
-    variables, text = _exec_settings_file(file, return_locals=True), _open_decoded(file).read()
-    for name in (key for role in ROLES for key in role.field_names_by_key() if key in variables):
-        if re.search(rf"^{name}\b", text, re.M) and len(re.findall(rf"\b{name}\b", text)) == 1:
+    variables = _exec_settings_file(file, return_locals=True)
+    _warn_of_misplaced_settings(file, variables)
+    groups = {}
+    for name, value in variables.items():
+        hosts = None if name.startswith("_") else _parse_group_hosts(value)
+        if hosts is not None:
+            groups[name] = hosts
+    for group in GROUPS:
+        if group in groups:
+            _check_group_hosts(file, group, groups)
+        elif variables.get(group):
+            raise PyinfraError(f"{file}: {group} has to be a list: [(HOST, {{SETTINGS}}), …]")
+    _record_written_groups(file, variables, groups)
+    for_pyinfra = {name: variables[name] for name in groups}
+    entries = {group: dict(groups.get(group, [])) for group in GROUPS}
+    if _has_shared_host(entries):
+        for_pyinfra[ENTRIES] = ([], entries)
+    return for_pyinfra
+
+
+def _warn_of_misplaced_settings(file: str, variables: Mapping[str, Any]) -> None:
+    """Warn of each setting that an inventory assigns as a variable, and does not use."""
+    text = _open_decoded(file).read()
+    settings = [key for role in ROLES for key in role.field_names_by_key() if key in variables]
+    for name in settings:
+        is_assigned = re.search(rf"^{name}\b", text, re.M)
+        if is_assigned and len(re.findall(rf"\b{name}\b", text)) == 1:
             place = f"group_data/{Path(file).stem}.py"
             logger.warning(f"{file}: {name} has no effect here: move it to {place}")
-    groups = {
-        name: _parse_group_hosts(value)
-        for name, value in variables.items()
-        if not name.startswith("_")
-    }
-    everyone = dict(groups.get("all") or [])
+
+
+def _check_group_hosts(file: str, group: str, groups: Mapping[str, _Hosts]) -> None:
+    """Refuse two different hosts of one name in a group, and warn of those that ``all`` lacks."""
+    listed_in_all = dict(groups.get("all", []))
     # A name with an @ may expand to other hosts, which pyinfra gets from a connector.
-    lists_all = bool(everyone) and not any("@" in host for host in everyone)
-    for group in GROUPS:
-        hosts = groups.get(group) or []
-        if groups.get(group) is None and variables.get(group):
-            raise PyinfraError(f"{file}: {group} has to be a list: [(HOST, {{SETTINGS}}), …]")
-        last = dict(hosts)
-        for name, settings in hosts:
-            if any(last[name].get(key, value) != value for key, value in settings.items()):
-                raise PyinfraError(f"{file}: {group} has two hosts named {name}: rename one")
-            if lists_all and name not in everyone:
-                logger.warning(f"{file}: {name} is ignored, as it is missing from the list `all`")
-    found = {name: variables[name] for name, hosts in groups.items() if hosts is not None}
-    _lost_declarations.WRITTEN_GROUPS[Path(file).resolve()] = {
-        name: _lost_declarations.WrittenGroup(
-            groups[name] or [], dict(group[1]) if isinstance(group, tuple) else {}
-        )
-        for name, group in found.items()
-    }
-    entries = {group: dict(groups.get(group) or []) for group in GROUPS}
-    is_shared = len({*chain(*entries.values())}) < sum(map(len, entries.values()))
-    return found | ({ENTRIES: ([], entries)} if is_shared else {})
+    is_all_complete = bool(listed_in_all) and not any("@" in name for name in listed_in_all)
+    last_entries = dict(groups[group])
+    for name, settings in groups[group]:
+        if any(last_entries[name].get(key, value) != value for key, value in settings.items()):
+            raise PyinfraError(f"{file}: {group} has two hosts named {name}: rename one")
+        if is_all_complete and name not in listed_in_all:
+            logger.warning(f"{file}: {name} is ignored, as it is missing from the list `all`")
 
 
-def _parse_group_hosts(group: Any) -> list[tuple[str, Any]] | None:
+def _record_written_groups(
+    file: str, variables: Mapping[str, Any], groups: Mapping[str, _Hosts]
+) -> None:
+    written = {}
+    for name, hosts in groups.items():
+        shared_settings = dict(variables[name][1]) if isinstance(variables[name], tuple) else {}
+        written[name] = _lost_declarations.WrittenGroup(hosts, shared_settings)
+    _lost_declarations.WRITTEN_GROUPS[Path(file).resolve()] = written
+
+
+def _has_shared_host(hosts_by_group: Mapping[str, Collection[str]]) -> bool:
+    names = [*chain(*hosts_by_group.values())]
+    return len({*names}) < len(names)
+
+
+def _parse_group_hosts(group: Any) -> _Hosts | None:
     """Return a group's hosts, each with its own settings; None if the value is not a group.
 
     A group is a list of hosts, or a pair of hosts and the settings that they share.
@@ -136,6 +163,6 @@ def _parse_group_hosts(group: Any) -> list[tuple[str, Any]] | None:
     return None
 
 
-def _make_file_error(file: str, line: int | None, said: str) -> PyinfraError:
+def _make_file_error(file: str, line: int | None, problem: str) -> PyinfraError:
     hint = "" if file.endswith(".py") else "; it has to be Python, as `strongbox new` writes it"
-    return PyinfraError(f"{file}, line {line}: {said}{hint}")
+    return PyinfraError(f"{file}, line {line}: {problem}{hint}")

@@ -29,6 +29,8 @@ WRONG_FOLDER_HINT = "there is no config.py here: run this in the cluster folder"
 # Names that Ansible and other tools give to folders of settings, and to the files in them.
 _FOLDER = re.compile(r"(group|host)s?[_-]?(data|vars?)", re.IGNORECASE)
 _FILE = re.compile(r"[\w-]+(\.ya?ml|\.json|\.toml|\.ini|\.py(\.txt)?)?", re.IGNORECASE)
+# YAML files that begin with a dot belong to CI and other tools.
+_ANSIBLE_FILES = ("ansible.cfg", "[!.]*.yml", "[!.]*.yaml", "playbooks/*.yml", "playbooks/*.yaml")
 # The prefixes of the settings on which no unlock, renewal or revocation depends.
 _UNRELATED = (
     "access_",
@@ -168,41 +170,40 @@ def _find_unread_settings_files(places: Sequence[Path]) -> list[str]:
     """
     keys = "|".join(key for role in ROLES for key in role.field_names_by_key())
     setting_pattern = re.compile(rf"""^[\s{{,"'-]*({keys})["']?\s*[:=]""", re.MULTILINE)
-    # YAML files that begin with a dot belong to CI and other tools.
-    ansible_globs = (
-        "ansible.cfg",
-        "[!.]*.yml",
-        "[!.]*.yaml",
-        "playbooks/*.yml",
-        "playbooks/*.yaml",
-    )
-    yaml_files = (path for place in places for name in ansible_globs for path in place.glob(name))
-    # a clone of strongbox has this file
-    has_ansible = any(path.name != "mkdocs.yml" for path in yaml_files)
+    folders = _list_settings_folders(places)
+    python_files = [path for place in (*places, *folders) for path in place.glob("*.py")]
+    code = "".join(map(_read_text_or_empty, python_files))
+    unread = []
+    for folder in folders:
+        for path in sorted(folder.rglob("*")):
+            if not _FILE.fullmatch(path.name) or _is_read(path, folder, code):
+                continue
+            if setting_pattern.search(_read_text_or_empty(path)):
+                unread.append(os.path.relpath(path))
+    return unread
+
+
+def _list_settings_folders(places: Sequence[Path]) -> list[Path]:
+    """Return group_data and the folders with similar names, unless those may be Ansible's."""
     folders = [
-        item
-        for place in places
-        for item in place.glob("*/")
-        if _FOLDER.fullmatch(item.name) and (item.name == "group_data" or not has_ansible)
+        item for place in places for item in place.glob("*/") if _FOLDER.fullmatch(item.name)
     ]
-    code = "".join(
-        _read_text_or_empty(path) for place in (*places, *folders) for path in place.glob("*.py")
-    )
+    if _has_ansible_files(places):
+        return [folder for folder in folders if folder.name == "group_data"]
+    return folders
 
-    def is_read(path: Path, folder: Path) -> bool:
-        if path.suffix != ".py":
-            return (path.suffix or f"{folder.name}/{path.name}") in code
-        imported = re.search(rf"(from|import) {folder.name}\b", code)
-        return bool(imported) or path.parent == folder.with_name("group_data")
 
-    return [
-        os.path.relpath(path)
-        for folder in folders
-        for path in sorted(folder.rglob("*"))
-        if _FILE.fullmatch(path.name)
-        and not is_read(path, folder)
-        and setting_pattern.search(_read_text_or_empty(path))
-    ]
+def _has_ansible_files(places: Sequence[Path]) -> bool:
+    files = (path for place in places for pattern in _ANSIBLE_FILES for path in place.glob(pattern))
+    return any(path.name != "mkdocs.yml" for path in files)  # a clone of strongbox has this file
+
+
+def _is_read(path: Path, folder: Path, code: str) -> bool:
+    """Return whether pyinfra reads a file of a settings folder, or the operator's *code* may."""
+    if path.suffix != ".py":
+        return (path.suffix or f"{folder.name}/{path.name}") in code
+    is_imported = bool(re.search(rf"(from|import) {folder.name}\b", code))
+    return is_imported or path.parent == folder.with_name("group_data")
 
 
 def _read_text_or_empty(path: Path) -> str:
@@ -220,22 +221,22 @@ def _check_group_data_names(inventory: Any, places: Iterable[Path]) -> None:
 
     :param places: the folders in which other inventories may be.
     """
-    others = [path for place in places for path in place.glob("*.py")]
-    theirs = {path.stem for path in others}
-    theirs |= {
+    other_files = [path for place in places for path in place.glob("*.py")]
+    other_groups = {path.stem for path in other_files}
+    other_groups |= {
         name
-        for path in others
+        for path in other_files
         for name in re.findall(r"^(\w+)[ :=]", _read_text_or_empty(path), re.M)
     }
     present = {name for name, hosts in inventory.groups.items() if hosts} | {"all", *GROUPS}
     services = {item.settings.prefix: item.group for item in SERVICES}
     problems = []
     for name, data in sorted(inventory.group_data.items()):
-        if data and name in inventory.hosts.keys() - present - theirs:
+        if data and name in inventory.hosts.keys() - present - other_groups:
             problems.append(
                 f"{name!r} is a host, not a group: put its settings in its entry in the inventory"
             )
-        if not data or name in present | theirs or not name.isalpha():
+        if not data or name in present | other_groups or not name.isalpha():
             continue
         close = difflib.get_close_matches(name.lower(), sorted(present), n=1, cutoff=0.85)
         if meant := services.get(name.lower()) or next(iter(close), ""):

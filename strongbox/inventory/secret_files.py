@@ -88,7 +88,9 @@ def _list_declared_files(data: Mapping[str, Any]) -> Iterator[str]:
 def _list_nested_files(value: object, keys: tuple[str, ...]) -> Iterator[str]:
     if isinstance(value, list | tuple):
         value = dict(enumerate(value))
-    for key, item in value.items() if isinstance(value, Mapping) else ():
+    if not isinstance(value, Mapping):
+        return
+    for key, item in value.items():
         if key in keys and isinstance(item, str | Path):
             yield str(item)
         else:

@@ -6,7 +6,7 @@ Third-party deploys on inventories without strongbox's groups are not checked.
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -52,6 +52,7 @@ from strongbox.runtime.process_secrets import (
     disable_core_dumps,
     remove_passphrase_from_env,
 )
+from strongbox.runtime.run_reporter import RunReporter
 from strongbox.runtime.ssh import client, known_hosts
 from strongbox.runtime.terminal import print_message
 from strongbox.system.archive_spec import ArchiveNeed
@@ -90,71 +91,84 @@ def install_pyinfra_hooks() -> None:
     reporter = run_reporter.install_run_output()
     at_exit = ExitStack()
     exit_on_interrupt(partial(_end_interrupted_run, reporter, at_exit))
-
-    def check_and_connect(connect_all: Function, state: Any) -> None:
-        if reporter:
-            state.add_callback_handler(reporter)
-        context = click.get_current_context()
-        operations = context.params["operations"]
-        context.with_resource(
-            set_operator_deploy_tag(Path(operations[0]).name if operations else "")
-        )
-        steps = collect_next_steps(state)
-        at_exit.callback(_print_next_steps, state, steps)
-        state.strongbox_failures = []
-        context.call_on_close(partial(_exit_for_failures, state.strongbox_failures))
-        context.call_on_close(at_exit.close)
-        deploys = deploys_on_command_line.load_deploy_needs(operations)
-        client.apply_bastion_setting(state.inventory)
-        state.strongbox_options = None  # tells `get_run_options` that config.py was read
-        if any(it.name for it in deploys) or not state.inventory.groups.keys().isdisjoint(GROUPS):
-            _validate_options_and_inventory(state, deploys)
-            if state.strongbox_options.is_essential:
-                _leave_out_unreachable_hosts(state, reporter)
-        if reporter and state.should_raise_failed_hosts:
-            state.should_raise_failed_hosts = reporter.wrap_failure_prompt(
-                state.should_raise_failed_hosts
-            )
-        try:
-            connect_all(state)
-        except PyinfraError:
-            if not state.failed_hosts:
-                raise
-            raise _make_unreachable_error(state, state.failed_hosts, reporter) from None
-
-    def plan_and_report(plan: Function, state: Any, *arguments: Any, **options: Any) -> Any:
-        if reporter:
-            reporter.start_reporting()
-        try:
-            can_diff, *rest = plan(state, *arguments, **options)
-        except ConnectError:  # hosts outside --limit are connected only when the deploy begins
-            if not hasattr(state, "strongbox_cluster"):
-                raise
-            absent = state.strongbox_options.absent
-            down = [it for it in state.inventory if not (it.connected or it.name in absent)]
-            raise _make_unreachable_error(state, down, reporter) from None
-        except host_identity.HostIdentityError as error:
-            if not hasattr(state, "strongbox_cluster"):
-                raise
-            cluster, deploys = state.strongbox_cluster, state.strongbox_options.deploys
-            skip = format_skip_advice(cluster, deploys, error.reasons).removeprefix(". ")
-            raise PreflightError(f"{error}\n    {skip}".rstrip()) from None
-        if (verdict := getattr(state, "strongbox_verdict", None)) is not None:
-            sys.exit(verdict)
-        if reporter:
-            return reporter.show_plan_and_confirm(can_diff), *rest
-        _approval_token.print_or_check_token()
-        return can_diff, *rest
-
     pyinfra_patches.wrap_connect_and_plan(
-        lambda connect_all: partial(check_and_connect, connect_all),
-        lambda plan: partial(plan_and_report, plan),
+        lambda connect_all: partial(_check_and_connect, reporter, at_exit, connect_all),
+        lambda plan: partial(_plan_and_report, reporter, plan),
     )
 
 
-def _end_interrupted_run(told: run_reporter.RunReporter | None, at_exit: ExitStack) -> None:
-    if told:
-        told.print_failures()
+def _check_and_connect(
+    reporter: RunReporter | None, at_exit: ExitStack, connect_all: Function, state: Any
+) -> None:
+    """Validate the run, and then let pyinfra connect. It replaces pyinfra's *connect_all*."""
+    if reporter:
+        state.add_callback_handler(reporter)
+    context = click.get_current_context()
+    operations = context.params["operations"]
+    context.with_resource(set_operator_deploy_tag(Path(operations[0]).name if operations else ""))
+    _register_final_messages(state, context, at_exit)
+    deploys = deploys_on_command_line.load_deploy_needs(operations)
+    client.apply_bastion_setting(state.inventory)
+    state.strongbox_options = None  # tells `get_run_options` that config.py was read
+    has_own_deploy = any(deploy.name for deploy in deploys)
+    has_own_group = not state.inventory.groups.keys().isdisjoint(GROUPS)
+    if has_own_deploy or has_own_group:
+        _validate_options_and_inventory(state, deploys)
+        if state.strongbox_options.is_essential:
+            _leave_out_unreachable_hosts(state, reporter)
+    if reporter and state.should_raise_failed_hosts:
+        state.should_raise_failed_hosts = reporter.wrap_failure_prompt(
+            state.should_raise_failed_hosts
+        )
+    try:
+        connect_all(state)
+    except PyinfraError:
+        if not state.failed_hosts:
+            raise
+        raise _make_unreachable_error(state, state.failed_hosts, reporter) from None
+
+
+def _register_final_messages(state: Any, context: click.Context, at_exit: ExitStack) -> None:
+    """Have the run end with its next steps, and then with the errors of `fail_at_end`."""
+    steps = collect_next_steps(state)
+    at_exit.callback(_print_next_steps, state, steps)
+    state.strongbox_failures = []
+    context.call_on_close(partial(_exit_for_failures, state.strongbox_failures))
+    context.call_on_close(at_exit.close)
+
+
+def _plan_and_report(
+    reporter: RunReporter | None, plan: Function, state: Any, *arguments: Any, **options: Any
+) -> Any:
+    """Let pyinfra plan the run, then show the plan and ask for approval. It replaces *plan*."""
+    if reporter:
+        reporter.start_reporting()
+    try:
+        can_diff, *rest = plan(state, *arguments, **options)
+    except ConnectError:  # hosts outside --limit are connected only when the deploy begins
+        if not hasattr(state, "strongbox_cluster"):
+            raise
+        absent = state.strongbox_options.absent
+        down = [host for host in state.inventory if not (host.connected or host.name in absent)]
+        raise _make_unreachable_error(state, down, reporter) from None
+    except host_identity.HostIdentityError as error:
+        if not hasattr(state, "strongbox_cluster"):
+            raise
+        cluster, deploys = state.strongbox_cluster, state.strongbox_options.deploys
+        advice = format_skip_advice(cluster, deploys, error.reasons).removeprefix(". ")
+        raise PreflightError(f"{error}\n    {advice}".rstrip()) from None
+    verdict = getattr(state, "strongbox_verdict", None)
+    if verdict is not None:
+        sys.exit(verdict)
+    if reporter:
+        return reporter.show_plan_and_confirm(can_diff), *rest
+    _approval_token.print_or_check_token()
+    return can_diff, *rest
+
+
+def _end_interrupted_run(reporter: RunReporter | None, at_exit: ExitStack) -> None:
+    if reporter:
+        reporter.print_failures()
     client.kill_pending_proxies()
     at_exit.close()
 
@@ -175,22 +189,24 @@ def _exit_for_failures(failures: Sequence[str]) -> None:
             sys.exit(1)
 
 
-def _leave_out_unreachable_hosts(state: Any, told: run_reporter.RunReporter | None) -> None:
+def _leave_out_unreachable_hosts(state: Any, reporter: RunReporter | None) -> None:
     """Connect, and skip the hosts that are down, if Kafka can run on the others."""
     cluster, options = state.strongbox_cluster, state.strongbox_options
-    hosts = [it for it in state.inventory if it.name not in options.absent]
-    state.pool.map(lambda it: it.connect(), hosts)
-    if not (down := [it for it in hosts if not it.connected]):
+    hosts = [host for host in state.inventory if host.name not in options.absent]
+    state.pool.map(lambda host: host.connect(), hosts)
+    down = [host for host in hosts if not host.connected]
+    if not down:
         return
-    cluster = replace(cluster, lost=frozenset(it.name for it in down))
+    cluster = replace(cluster, lost=frozenset(host.name for host in down))
     absent = cluster.excluded_down_hosts
-    selected = [it for it in hosts if it.connected and state.is_host_in_limit(it)]
+    selected = [host for host in hosts if host.connected and state.is_host_in_limit(host)]
     if not selected or find_reasons_not_to_skip(cluster, [DeployNeeds(kafka=True)], absent):
-        raise _make_unreachable_error(state, down, told)
+        raise _make_unreachable_error(state, down, reporter)
     state.strongbox_cluster, state.limit_hosts = cluster, selected
     state.strongbox_options = replace(options, absent=absent)
     for name in sorted(cluster.lost):
-        cause = "".join(f" ({it})" for it in told.causes.get(name, ())) if told else ""
+        error_lines = reporter.causes.get(name, ()) if reporter else ()
+        cause = "".join(f" ({line})" for line in error_lines)
         fail_at_end(f"{name} cannot be reached{cause}, and was left out")
     fail_at_end(format_skip_advice(cluster, options.deploys, ()).removeprefix(". "))
     fail_at_end(format_catch_up_step(cluster, options.deploys, is_essential=True))
@@ -202,6 +218,28 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
     :raises PreflightError: if an option or the inventory is refused.
     """
     params = click.get_current_context().params
+    _refuse_unusable_options(params, deploys)
+    _set_response_to_failed_hosts(state, params, deploys)
+    is_essential = _is_essential_run(state.inventory, deploys)
+    cluster = _load_valid_cluster(state, params, deploys, is_essential=is_essential)
+    validate_selection(state.inventory, params)
+    for line in describe_stored_confirmations(state.inventory):
+        logger.warning(line)
+    if any(deploy.archive is ArchiveNeed.FILE for deploy in deploys) and not is_essential:
+        _warn_of_harmful_properties(cluster)
+    is_unlock = [deploy.name for deploy in deploys] == ["unlock"]
+    only_warn = _is_verification(deploys) or is_unlock or is_essential
+    keep_secrets_out_of_git(cluster, state.inventory, only_warn)
+    if any(deploy.removes_brokers for deploy in deploys):
+        lost = _find_unreachable_leaving_hosts(state, cluster.any_host.move.off)
+        cluster = replace(cluster, lost=lost)
+    _store_cluster_and_options(state, cluster, params, deploys, is_essential=is_essential)
+    if cluster.excluded_down_hosts:
+        _deselect_skipped_hosts(state, cluster)
+
+
+def _refuse_unusable_options(params: Mapping[str, Any], deploys: Sequence[DeployNeeds]) -> None:
+    """Refuse the options of pyinfra, and the lists of deploys, that would not work as expected."""
     for option, reason in (
         ("no_wait", "it exits with 0 even when every host failed"),
         ("serial", "the deploys order hosts themselves and make them wait for each other"),
@@ -210,12 +248,10 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
             raise PreflightError(
                 f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
             )
-    if (
-        deploys_on_command_line.parse_deploy_name(params["operations"])
-        and len(params["operations"]) > 1
-    ):
+    operations = params["operations"]
+    if deploys_on_command_line.parse_deploy_name(operations) and len(operations) > 1:
         raise PreflightError(
-            f"nothing may follow {params['operations'][0]}, a deploy given by its module name: "
+            f"nothing may follow {operations[0]}, a deploy given by its module name: "
             "run one deploy at a time, and pass settings with --data KEY=VALUE"
         )
     for deploy in deploys:
@@ -228,17 +264,41 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
                 f"deploys/{deploy.name}.py {deploy.no_dry_run} and has no dry run: leave out "
                 "--dry, and run it only in a lab or in staging"
             )
+
+
+def _is_verification(deploys: Sequence[DeployNeeds]) -> bool:
+    """Return whether the run reports a host that is down, instead of stopping for it."""
+    return any(deploy.reports_down_hosts for deploy in deploys)
+
+
+def _set_response_to_failed_hosts(
+    state: Any, params: Mapping[str, Any], deploys: Sequence[DeployNeeds]
+) -> None:
     # Without -y, pyinfra asks whether to continue without a failed host. A single command can, but
     # a deploy would stop at its next barrier. A verification continues, and reports the host.
-    reports_down_hosts = any(it.reports_down_hosts for it in deploys)
-    if reports_down_hosts:
+    if _is_verification(deploys):
         state.should_raise_failed_hosts = lambda _: False
         state.config.CONNECT_TIMEOUT = min(state.config.CONNECT_TIMEOUT, _REPORTING_CONNECT_S)
     elif deploys_on_command_line.is_deploy_invocation(params["operations"]):
         state.should_raise_failed_hosts = None
-    is_essential = not any(it.has_own_steps for it in deploys) and all(
-        it.is_essential(read_host_data(host)) for it in deploys for host in state.inventory
+
+
+def _is_essential_run(inventory: Any, deploys: Sequence[DeployNeeds]) -> bool:
+    """Return whether the run only unlocks or renews, and so stops for fewer problems."""
+    if any(deploy.has_own_steps for deploy in deploys):
+        return False
+    return all(
+        deploy.is_essential(read_host_data(host)) for deploy in deploys for host in inventory
     )
+
+
+def _load_valid_cluster(
+    state: Any, params: Mapping[str, Any], deploys: Sequence[DeployNeeds], *, is_essential: bool
+) -> Cluster:
+    """Return the declared cluster, and take the CA passphrase out of the environment.
+
+    :raises PreflightError: with all problems of the inventory, one on each line.
+    """
     cluster, problems = None, []
     try:
         cluster = cluster_from_inventory(
@@ -247,44 +307,56 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
     except SettingsError as error:
         problems += str(error).splitlines()
     problems += find_lax_host_key_checking(state.inventory)
-    how = host_identity.BY_UNLOCKING if reports_down_hosts else host_identity.BY_REPEATING
-    problems += [
-        it for it in host_identity.prepare_pinned_hosts(state.inventory, how) if it not in problems
-    ]
-    if cluster is not None:
-        if reports_down_hosts:
-            cluster = replace(cluster, skips_hosts=False)
-        remove_passphrase_from_env(cluster)
-        need = _find_archive_need(params["operations"], deploys, bool(params.get("dry")))
-        setting_problems = archive_problems(cluster, need) + plugin_problems(cluster, need)
-        setting_problems += authentication_problems(cluster)
-        setting_problems += [] if need is ArchiveNeed.NOTHING else siem_file_problems(cluster)
-        for line in map(cluster.restore_former_keys_in_message, setting_problems):
-            if is_essential:  # it writes no configuration
-                logger.warning(line)
-            else:
-                problems.append(line)
-        problems += redaction_rule_problems(cluster)  # they also mask the log of a failed start
-        problems += _find_skipped_host_problems(cluster, state, deploys)
-        problems += _find_enrollment_problems(cluster, state, reports_down_hosts)
-        problems += [problem for it in deploys for problem in it.find_problems(cluster)]
-    if cluster is None or problems:
-        raise PreflightError(
-            "the inventory was refused, no host was contacted:\n"
-            + "\n".join(f"    {line}" for line in problems)
-        )
-    validate_selection(state.inventory, params)
-    for line in describe_stored_confirmations(state.inventory):
-        logger.warning(line)
-    if any(it.archive is ArchiveNeed.FILE for it in deploys) and not is_essential:
-        _warn_of_harmful_properties(cluster)
-    is_unlock = [it.name for it in deploys] == ["unlock"]
-    only_warn = reports_down_hosts or is_unlock or is_essential
-    keep_secrets_out_of_git(cluster, state.inventory, only_warn)
-    if any(it.removes_brokers for it in deploys):
-        cluster = replace(
-            cluster, lost=_find_unreachable_leaving_hosts(state, cluster.any_host.move.off)
-        )
+    is_verification = _is_verification(deploys)
+    advice = host_identity.BY_UNLOCKING if is_verification else host_identity.BY_REPEATING
+    pin_problems = host_identity.prepare_pinned_hosts(state.inventory, advice)
+    problems += [problem for problem in pin_problems if problem not in problems]
+    if cluster is None:
+        raise _make_inventory_error(problems)
+
+    if is_verification:
+        cluster = replace(cluster, skips_hosts=False)
+    remove_passphrase_from_env(cluster)
+    for line in _find_configuration_problems(cluster, params, deploys):
+        if is_essential:  # it writes no configuration
+            logger.warning(line)
+        else:
+            problems.append(line)
+    problems += redaction_rule_problems(cluster)  # they also mask the log of a failed start
+    problems += _find_skipped_host_problems(cluster, state, deploys)
+    problems += _find_enrollment_problems(cluster, state, is_read_only=is_verification)
+    for deploy in deploys:
+        problems += deploy.find_problems(cluster)
+    if problems:
+        raise _make_inventory_error(problems)
+    return cluster
+
+
+def _find_configuration_problems(
+    cluster: Cluster, params: Mapping[str, Any], deploys: Sequence[DeployNeeds]
+) -> list[str]:
+    """Return the problems of the archives, plugins, logins and SIEM files that hosts would get."""
+    need = _find_archive_need(params["operations"], deploys, dry=bool(params.get("dry")))
+    problems = archive_problems(cluster, need) + plugin_problems(cluster, need)
+    problems += authentication_problems(cluster)
+    if need is not ArchiveNeed.NOTHING:
+        problems += siem_file_problems(cluster)
+    return [cluster.restore_former_keys_in_message(problem) for problem in problems]
+
+
+def _make_inventory_error(problems: Sequence[str]) -> PreflightError:
+    lines = "\n".join(f"    {problem}" for problem in problems)
+    return PreflightError(f"the inventory was refused, no host was contacted:\n{lines}")
+
+
+def _store_cluster_and_options(
+    state: Any,
+    cluster: Cluster,
+    params: Mapping[str, Any],
+    deploys: Sequence[DeployNeeds],
+    *,
+    is_essential: bool,
+) -> None:
     state.strongbox_cluster = cluster
     state.strongbox_options = RunOptions(
         dry=bool(params.get("dry")),
@@ -296,17 +368,19 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
         yes=bool(params.get("yes")),
         approved_tokens=_read_approved_tokens(cluster),
     )
-    has_plan = not any(it.sets_exit_code for it in deploys)
+    has_plan = not any(deploy.sets_exit_code for deploy in deploys)
     if has_plan and state.strongbox_options.approved_tokens is not None:
         state.check_for_changes = True  # -y alone makes no plan
-    if cluster.excluded_down_hosts:
-        state.limit_hosts = [
-            item
-            for item in state.inventory
-            if item.name not in cluster.excluded_down_hosts and state.is_host_in_limit(item)
-        ]
-        if not state.limit_hosts:
-            raise PreflightError("every selected host is skipped: select at least one other")
+
+
+def _deselect_skipped_hosts(state: Any, cluster: Cluster) -> None:
+    state.limit_hosts = [
+        host
+        for host in state.inventory
+        if host.name not in cluster.excluded_down_hosts and state.is_host_in_limit(host)
+    ]
+    if not state.limit_hosts:
+        raise PreflightError("every selected host is skipped: select at least one other")
 
 
 def _read_approved_tokens(cluster: Cluster) -> frozenset[str] | None:
@@ -325,7 +399,7 @@ def _find_archive_need(
     operations: Sequence[str], deploys: Sequence[DeployNeeds], dry: bool
 ) -> ArchiveNeed:
     """Return what the run needs of the archives, which a fresh clone does not have."""
-    needs = {it.archive for it in deploys} - {ArchiveNeed.NOTHING}
+    needs = {deploy.archive for deploy in deploys} - {ArchiveNeed.NOTHING}
     if not needs or not deploys_on_command_line.is_deploy_invocation(operations):
         return ArchiveNeed.NOTHING
     return ArchiveNeed.DIGEST if dry or ArchiveNeed.FILE not in needs else ArchiveNeed.FILE
@@ -347,7 +421,7 @@ def _find_unreachable_leaving_hosts(state: Any, leaving: Sequence[str]) -> froze
 
 
 def _make_unreachable_error(
-    state: Any, hosts: Iterable[Any], told: run_reporter.RunReporter | None
+    state: Any, hosts: Iterable[Any], reporter: RunReporter | None
 ) -> PreflightError:
     """Return an error that names the unreachable hosts, and how to skip them if the deploy
     can.
@@ -355,7 +429,7 @@ def _make_unreachable_error(
     pyinfra's own message gives only a percentage.
     """
     names = sorted(host.name for host in hosts)
-    causes = {name: told.causes.get(name, ()) if told else () for name in names}
+    causes = {name: reporter.causes.get(name, ()) if reporter else () for name in names}
     message = run_output_lines.format_abort_message(causes, "cannot be reached", False)
     cluster = getattr(state, "strongbox_cluster", None)
     if cluster is not None:
@@ -370,17 +444,17 @@ def _find_skipped_host_problems(
     it.
     """
     problems = []
-    if cluster.any_host.move.off and not all(it.removes_brokers for it in deploys):
+    if cluster.any_host.move.off and not all(deploy.removes_brokers for deploy in deploys):
         problems.append("move_off is for deploys/move_partitions.py only")
     if skipped := cluster.excluded_down_hosts:
         setting = next(key for key, names in cluster.excluded_hosts_by_setting.items() if names)
         reasons = find_reasons_not_to_skip(cluster, deploys, skipped)
         problems += [f"{setting}: {reason}" for reason in reasons]
     return problems + [
-        f"deploys/{it.name}.py works on all hosts, so --limit and --exclude cannot be used: "
+        f"deploys/{deploy.name}.py works on all hosts, so --limit and --exclude cannot be used: "
         "skip a host that is down with --data skip_hosts=HOST"
-        for it in deploys
-        if it.no_limit and state.limit_hosts is not None
+        for deploy in deploys
+        if deploy.no_limit and state.limit_hosts is not None
     ]
 
 

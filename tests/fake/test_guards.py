@@ -91,3 +91,8 @@ def test_unlock_and_rotate_certs_can_leave_out_a_host(
 )
 def test_host_selection_that_would_be_ignored_is_refused(inventory, pyinfra, options, said):
     ended(pyinfra(inventory, "deploys/try_keys.py", "-y", *options.split()), 1, said)
+
+
+def test_nothing_may_follow_a_deploy_that_is_given_by_its_module_name(inventory, pyinfra):
+    result = pyinfra(inventory, "strongbox.deploys.site", "skip_hosts=kafka1")
+    refused(result, "nothing may follow strongbox.deploys.site")
