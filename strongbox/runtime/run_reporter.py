@@ -159,28 +159,13 @@ class RunReporter(BaseStateCallback, logging.Handler):
         name, text = self._split_host_prefix(record.getMessage())
         # The host in whose context the record was logged, if any.
         host = ctx_host.get() if ctx_host.isset() else None  # type: ignore[no-untyped-call]
-        operation = (host.current_op_hash or host.executing_op_hash or "") if host else ""
+        operation = _get_current_operation(host)
         if record.levelno >= logging.ERROR and host:
-            name = name or host.name  # pyinfra does not name the host of a failed upload
-            error_stores = [self.causes]
-            if operation and state.is_executing:
-                error_stores.append(self.errors[operation])  # printed when the operation ends
-            # This message only counts commands or names a fact, and follows the real cause, if any.
-            is_follow_up = record.funcName == "log_error_or_warning"
-            for error_lines in (store.setdefault(name, []) for store in error_stores):
-                if not (is_follow_up and error_lines):
-                    error_lines.append(run_output_lines.shorten_error(text))
-            if _is_connection_lost(state.inventory.get_host(name)):
-                self.causes[name].append(run_output_lines.CONNECTION_LOST)
-            if len(error_stores) > 1:
-                return
-        if record.levelno >= logging.WARNING:
-            text = run_output_lines.shorten_error(text)
-            message = f"{name}: {text}" if name and not text.startswith(f"{name}:") else text
-            print_message(message, "red" if record.levelno >= logging.ERROR else "yellow")
-            if state.is_executing:
-                self.warnings.append(message)
-        elif record.funcName != "log" and record.pathname.startswith(_PYINFRA_DIRS):
+            # pyinfra does not name the host of a failed upload.
+            self._store_host_error(record, operation, name or host.name, text)
+        elif record.levelno >= logging.WARNING:
+            self._print_warning_or_error(record, name, text)
+        elif _is_routine_message(record):
             return
         elif operation and name and not _is_inside_pyinfra_callback():
             self._store_step_line(record, operation, name, text)
@@ -188,6 +173,29 @@ class RunReporter(BaseStateCallback, logging.Handler):
         # announced.
         elif (name, run_output_lines.strip_done_marker(text)) not in self.announced:
             print_message(f"{name}: {text}" if name else text.removeprefix("--> "))
+
+    def _store_host_error(
+        self, record: logging.LogRecord, operation: str, name: str, text: str
+    ) -> None:
+        """Keep a host's error for the run's final message. Print it when its step ends, or at once
+        if no step is being executed.
+        """
+        causes = self.causes.setdefault(name, [])
+        _append_error(causes, record, text)
+        if _is_connection_lost(state.inventory.get_host(name)):
+            causes.append(run_output_lines.CONNECTION_LOST)
+        if operation and state.is_executing:
+            _append_error(self.errors[operation].setdefault(name, []), record, text)
+        else:
+            self._print_warning_or_error(record, name, text)
+
+    def _print_warning_or_error(self, record: logging.LogRecord, name: str, text: str) -> None:
+        message = run_output_lines.shorten_error(text)
+        if name and not message.startswith(f"{name}:"):
+            message = f"{name}: {message}"
+        print_message(message, "red" if record.levelno >= logging.ERROR else "yellow")
+        if state.is_executing:
+            self.warnings.append(message)
 
     def _store_step_line(
         self, record: logging.LogRecord, operation: str, name: str, text: str
@@ -205,7 +213,9 @@ class RunReporter(BaseStateCallback, logging.Handler):
         """Split a log message into the host name that pyinfra prefixed, if any, and the remaining
         text.
         """
-        for host in state.inventory if state.initialised else ():
+        if not state.initialised:
+            return "", message
+        for host in state.inventory:
             if message.startswith(f"[{host.name}]"):
                 return host.name, message.removeprefix(host.print_prefix)
         return "", message
@@ -360,9 +370,9 @@ class RunReporter(BaseStateCallback, logging.Handler):
         first.
         """
 
-        def print_then_prompt(of: Any) -> bool:
+        def print_then_prompt(run_state: Any) -> bool:
             self.print_failures()
-            return asks(of)
+            return asks(run_state)
 
         return print_then_prompt
 
@@ -418,6 +428,24 @@ class RunReporter(BaseStateCallback, logging.Handler):
         step = self._format_step_progress()
         name = prints.pretty_op_name(state.op_meta[self.running])
         return f"{step}: {waiting}" if waiting else f"{step}, {since}: {name}"
+
+
+def _get_current_operation(host: Any) -> str:
+    """Return the hash of the operation that is being planned or executed on a host, if any."""
+    if not host:
+        return ""
+    return host.current_op_hash or host.executing_op_hash or ""
+
+
+def _is_routine_message(record: logging.LogRecord) -> bool:
+    return record.funcName != "log" and record.pathname.startswith(_PYINFRA_DIRS)
+
+
+def _append_error(error_lines: list[str], record: logging.LogRecord, text: str) -> None:
+    # This message only counts commands or names a fact, and follows the real cause, if any.
+    is_follow_up = record.funcName == "log_error_or_warning"
+    if not (is_follow_up and error_lines):
+        error_lines.append(run_output_lines.shorten_error(text))
 
 
 def _is_inside_pyinfra_callback() -> bool:

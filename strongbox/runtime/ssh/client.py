@@ -112,9 +112,9 @@ class _StrictHostKeyPolicy(ssh_client.StrictPolicy):
 class _LimitedClient(ssh_client.SSHClient):
     """pyinfra's SSH client, with only the weak algorithms that the SSH configuration names."""
 
-    def connect(self, hostname: str, **told: Any) -> None:  # type: ignore[override]
+    def connect(self, hostname: str, **options: Any) -> None:  # type: ignore[override]
         try:
-            super().connect(hostname, **told)  # type: ignore[no-untyped-call]
+            super().connect(hostname, **options)  # type: ignore[no-untyped-call]
         except (SSHException, EOFError, OSError) as error:
             transport: Any = self.get_transport()
             if isinstance(transport, LimitedTransport) and (
@@ -127,13 +127,13 @@ class _LimitedClient(ssh_client.SSHClient):
         """Return the report's lines for the weak algorithms of the host and its bastions."""
         lines = []
         hop: Any = self.get_transport()
-        whom = "the host"
+        peer = "the host"
         while isinstance(hop, LimitedTransport):
             lines += algorithms.describe_weak_algorithms(
-                whom or f"the bastion {hop.alias}", hop.enabled
+                peer or f"the bastion {hop.alias}", hop.enabled
             )
             # pyinfra reaches a host through a channel of its jump host's transport.
-            hop, whom = getattr(hop.sock, "transport", None), ""
+            hop, peer = getattr(hop.sock, "transport", None), ""
         return lines
 
     def parse_config(
@@ -167,9 +167,9 @@ class OpenSshClient(_LimitedClient):
     # The configuration file, host, user and port of a connection through a proxy.
     _route: tuple[str | None, str, str, int] | None = None
 
-    def connect(self, hostname: str, **told: Any) -> None:  # type: ignore[override]
-        self._known_hosts_file = told.get("_pyinfra_ssh_known_hosts_file")
-        super().connect(hostname, **told)
+    def connect(self, hostname: str, **options: Any) -> None:  # type: ignore[override]
+        self._known_hosts_file = options.get("_pyinfra_ssh_known_hosts_file")
+        super().connect(hostname, **options)
 
     def parse_config(
         self,
@@ -188,24 +188,20 @@ class OpenSshClient(_LimitedClient):
         timeout = overrides.get("timeout") or _TIMEOUT_S
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
             file = write_ssh_config(
-                folder, ssh_config_file, checking, self._known_hosts_file, self.is_strict
+                folder,
+                named=ssh_config_file,
+                checking=checking,
+                known=self._known_hosts_file,
+                strict=self.is_strict,
             )
             try:
                 resolved = ResolvedSshConfig(
                     file, hostname, overrides.get("username"), overrides.get("port")
                 )
             except SshConfigError as reason:
-                logger.debug("pyinfra reads the SSH configuration itself, as %s", reason)
-                try:
-                    parsed = super().parse_config(
-                        hostname, overrides, ssh_config_file, strict_host_key_checking
-                    )
-                except RecursionError:
-                    raise SSHException(
-                        f"the SSH route to {hostname} could not be determined, as {reason}: make "
-                        f"`ssh -G {hostname}` work on this machine, and check the SSH "
-                        "configuration for a ProxyJump loop"
-                    ) from None
+                parsed = self._parse_config_without_ssh(
+                    hostname, overrides, ssh_config_file, strict_host_key_checking, reason
+                )
                 return *parsed[:3], _get_host_key_policy(checking), *parsed[4:]
             name, port = resolved["hostname"], int(resolved["port"])
             config: dict[str, Any] = {"username": resolved["user"], "port": port}
@@ -215,14 +211,7 @@ class OpenSshClient(_LimitedClient):
             )
             if command := resolved.build_proxy_command():
                 self._route = ssh_config_file, hostname, resolved["user"], port
-                if (
-                    checking == "yes"
-                    and not self.is_strict
-                    and (lax := find_lax_jump_host(command))
-                ):
-                    _warn_once_of_lax_checking(f"the bastion {lax}")
-                environment = make_proxy_environment(file) | {"SSH_AUTH_SOCK": self.usual_agent}
-                config["sock"] = _connect_through_proxy(command, timeout, environment)
+                config["sock"] = self._start_proxy(command, file, checking, timeout)
         if alias := resolved["hostkeyalias"]:
             # known_hosts lists the alias without a port. paramiko connects to the name that it
             # looks up, so give it an open socket.
@@ -230,32 +219,70 @@ class OpenSshClient(_LimitedClient):
                 config["sock"] = socket.create_connection((name, port), timeout)
             name, config["port"] = alias, 22
             overrides.pop("port", None)
-        (agent,) = resolved.get_option_as_paths("identityagent") or ["SSH_AUTH_SOCK"]
-        agent = self.usual_agent or "none" if agent == "SSH_AUTH_SOCK" else agent
-        files, certificates = (
-            resolved.get_option_as_paths("identityfile"),
-            resolved.get_option_as_paths("certificatefile"),
-        )
-        if agent == "none":
-            overrides["allow_agent"] = False
-        elif overrides.get("allow_agent"):
-            self._agent = _OrderedAgent(
-                agent, files, certificates, resolved["identitiesonly"] == "yes"
-            )
-        if "pkey" not in overrides:
-            config |= _make_paramiko_key_arguments(files, certificates)
-        known_hosts_files = resolved.get_option_as_paths(
-            "userknownhostsfile"
-        ) + resolved.get_option_as_paths("globalknownhostsfile")
+        agent = self._find_agent_socket(resolved)
+        config |= self._offer_keys(resolved, agent, overrides)
         return (
             name,
             config,
             resolved["forwardagent"] == "yes",
             _get_host_key_policy(checking),
-            tuple(item for item in known_hosts_files if item != "none"),
+            _list_known_hosts_files(resolved),
             int(resolved["serveraliveinterval"]),
-            None if agent == "none" else agent,
+            agent,
         )
+
+    def _parse_config_without_ssh(
+        self,
+        hostname: str,
+        overrides: dict[str, Any],
+        ssh_config_file: str | None,
+        strict_host_key_checking: str | None,
+        reason: SshConfigError,
+    ) -> tuple[Any, ...]:
+        """Return pyinfra's own connection parameters, as ``ssh -G`` has failed for *reason*."""
+        logger.debug("pyinfra reads the SSH configuration itself, as %s", reason)
+        try:
+            return super().parse_config(
+                hostname, overrides, ssh_config_file, strict_host_key_checking
+            )
+        except RecursionError:
+            raise SSHException(
+                f"the SSH route to {hostname} could not be determined, as {reason}: make "
+                f"`ssh -G {hostname}` work on this machine, and check the SSH "
+                "configuration for a ProxyJump loop"
+            ) from None
+
+    def _start_proxy(self, command: str, config_file: str, checking: str, timeout: float) -> Any:
+        """Return a socket to the host through a proxy command; warn if that trusts unknown keys."""
+        if checking == "yes" and not self.is_strict:
+            lax_jump_host = find_lax_jump_host(command)
+            if lax_jump_host:
+                _warn_once_of_lax_checking(f"the bastion {lax_jump_host}")
+        environment = make_proxy_environment(config_file) | {"SSH_AUTH_SOCK": self.usual_agent}
+        return _connect_through_proxy(command, timeout, environment)
+
+    def _find_agent_socket(self, resolved: ResolvedSshConfig) -> str | None:
+        (agent,) = resolved.get_option_as_paths("identityagent") or ["SSH_AUTH_SOCK"]
+        if agent == "SSH_AUTH_SOCK":
+            agent = self.usual_agent or "none"
+        return None if agent == "none" else agent
+
+    def _offer_keys(
+        self, resolved: ResolvedSshConfig, agent: str | None, overrides: dict[str, Any]
+    ) -> dict[str, Any]:
+        """Set up the agent, or turn it off in *overrides*. Return paramiko's arguments for the
+        key files, unless the inventory names a key.
+        """
+        files = resolved.get_option_as_paths("identityfile")
+        certificates = resolved.get_option_as_paths("certificatefile")
+        if agent is None:
+            overrides["allow_agent"] = False
+        elif overrides.get("allow_agent"):
+            only_named_keys = resolved["identitiesonly"] == "yes"
+            self._agent = _OrderedAgent(agent, files, certificates, only_named_keys)
+        if "pkey" in overrides:
+            return {}
+        return _make_paramiko_key_arguments(files, certificates)
 
     def list_weak_algorithms(self) -> list[str]:
         lines = []
@@ -274,14 +301,20 @@ class OpenSshClient(_LimitedClient):
                     lines += algorithms.describe_weak_algorithms(f"the bastion {hop.name}", enabled)
         return lines + super().list_weak_algorithms()
 
-    def _key_from_filepath(self, *told: Any) -> PKey:
+    def _key_from_filepath(self, *arguments: Any) -> PKey:
         try:
-            return super()._key_from_filepath(*told)  # type: ignore[misc,no-any-return]
+            return super()._key_from_filepath(*arguments)  # type: ignore[misc,no-any-return]
         except ValueError as error:  # a DSA key, which paramiko mistakes for RSA
             raise SSHException(
-                f"{told[0]}: {error}; this SSH private key cannot be used: use an Ed25519, ECDSA "
-                "or RSA key"
+                f"{arguments[0]}: {error}; this SSH private key cannot be used: use an Ed25519, "
+                "ECDSA or RSA key"
             ) from None
+
+
+def _list_known_hosts_files(resolved: ResolvedSshConfig) -> tuple[str, ...]:
+    files = resolved.get_option_as_paths("userknownhostsfile")
+    files += resolved.get_option_as_paths("globalknownhostsfile")
+    return tuple(file for file in files if file != "none")
 
 
 class _OrderedAgent(Agent):
@@ -363,12 +396,12 @@ def _connect_through_proxy(
 
     :raises SSHException: with the command's error output, if the host sends nothing.
     """
-    ours, theirs = socket.socketpair()
-    os.set_blocking(theirs.fileno(), True)
-    proxy_socket, child_fd = _ProxySocket(fileno=ours.detach()), theirs.fileno()
+    parent_end, child_end = socket.socketpair()
+    os.set_blocking(child_end.fileno(), True)
+    proxy_socket, child_fd = _ProxySocket(fileno=parent_end.detach()), child_end.fileno()
     with TemporaryFile() as errors:
         with _LOGIN_SLOTS:
-            with theirs:
+            with child_end:
                 # In its own session, the command has no terminal on which to prompt.
                 program = start_child(
                     ["/bin/sh", "-c", f"exec {command}"],
@@ -412,11 +445,11 @@ def _kill_process_group(group: int) -> None:
         os.killpg(group, signal.SIGKILL)
 
 
-def _wait_for_first_byte(way: _ProxySocket, timeout: float) -> bool | None:
+def _wait_for_first_byte(proxy_socket: _ProxySocket, timeout: float) -> bool | None:
     """Return True if data arrives on the socket, False if it is closed, and None on a timeout."""
-    way.settimeout(timeout)
+    proxy_socket.settimeout(timeout)
     try:
-        return bool(way.recv(1, socket.MSG_PEEK))
+        return bool(proxy_socket.recv(1, socket.MSG_PEEK))
     except TimeoutError:
         return None
     except OSError:

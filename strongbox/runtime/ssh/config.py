@@ -50,6 +50,7 @@ _SECOND_PASS = re.compile(
 )
 # Red Hat's system-wide policy lists hmac-sha1 for all hosts. It is a default, and nobody's choice.
 _POLICY_FOLDER = "crypto-policies"
+_USER_CONFIG = "~/.ssh/config"
 _SYSTEM_CONFIG = "/etc/ssh/ssh_config"
 _PROPOSAL = re.compile(
     r"KEX algorithms: (.*)\n.*host key algorithms: (.*)\n.*\n.*ciphers stoc: (.*)\n.*\n"
@@ -85,18 +86,18 @@ class ResolvedSshConfig:
             reason = os.fsdecode(process.stderr).replace("\r\n", "\n").strip()
             raise SshConfigError(f"ssh rejects its configuration: {reason}")
         self._file, self._hostname = file, hostname
-        self._said: dict[str, list[str]] = defaultdict(list)
+        self._options: dict[str, list[str]] = defaultdict(list)
         for line in os.fsdecode(process.stdout).splitlines():
             key, _, value = line.partition(" ")
-            self._said[key].append(value)
+            self._options[key].append(value)
 
     def __getitem__(self, key: str) -> str:
         """Return the first value of the option `key`, or an empty string if it is not set."""
-        return next(iter(self._said.get(key, ())), "")
+        return next(iter(self._options.get(key, ())), "")
 
     def get_changed_algorithms(self) -> dict[str, str]:
         """Return the values of the algorithm options that differ from strongbox's defaults."""
-        enabled = algorithms.read_algorithms({key: self[key] for key in self._said})
+        enabled = algorithms.read_algorithms({key: self[key] for key in self._options})
         defaults = _read_default_algorithms(shutil.which("ssh"))
         return {
             option: ",".join(names)
@@ -108,7 +109,7 @@ class ResolvedSshConfig:
         """Return the values of the option `key` as paths, with tokens, variables and ``~``
         expanded.
         """
-        values = self._said.get(key, [])
+        values = self._options.get(key, [])
         if key.endswith("knownhostsfile"):  # all in one line
             values = " ".join(values).split()
         expanded = (os.path.expandvars(self._expand_tokens(item)) for item in values)
@@ -116,11 +117,12 @@ class ResolvedSshConfig:
 
     def _expand_tokens(self, text: str) -> str:
         """Replace OpenSSH's tokens such as ``%h`` in `text`, which ``ssh -G`` leaves unexpanded."""
-        here = socket.gethostname()
+        local_name = socket.gethostname()
         tokens = {
             "%": "%", "h": self["hostname"], "n": self._hostname, "p": self["port"],
             "r": self["user"], "d": str(Path.home()), "u": getuser(), "i": str(os.getuid()),
-            "l": here, "L": here.partition(".")[0], "k": self["hostkeyalias"] or self._hostname,
+            "l": local_name, "L": local_name.partition(".")[0],
+            "k": self["hostkeyalias"] or self._hostname,
         }  # fmt: skip
         return re.sub("%(.)", lambda token: tokens.get(token[1], token[0]), text)
 
@@ -256,23 +258,28 @@ def explain_failed_negotiation(command: str, errors: str, environment: Mapping[s
         words = [re.sub("^-q", "-", word) for word in words if word != "-q"]
         options = ("LogLevel=DEBUG2", "PreferredAuthentications=none", "ControlPath=none")
         try:
-            log = run_until_exit(
-                [program, *(f"-o{option}" for option in options), *words], env=environment,
-                timeout=_PROBE_TIMEOUT_S, start_new_session=True,
-            ).stderr.decode(errors="replace").replace("\r\n", "\n")  # fmt: skip
+            process = run_until_exit(
+                [program, *(f"-o{option}" for option in options), *words],
+                env=environment,
+                timeout=_PROBE_TIMEOUT_S,
+                start_new_session=True,
+            )
         except subprocess.TimeoutExpired:
             return ""
-        if not (proposal := _PROPOSAL.search(log.partition("peer server KEXINIT proposal")[2])):
+        log = process.stderr.decode(errors="replace").replace("\r\n", "\n")
+        proposal = _PROPOSAL.search(log.partition("peer server KEXINIT proposal")[2])
+        if not proposal:
             continue  # the failure is nearer
-        ours = algorithms.read_algorithms(hop.options)
+        enabled = algorithms.read_algorithms(hop.options)
         lists = [names.split(",") for names in proposal.groups()]
-        theirs = dict(zip(algorithms.OPTIONS, lists, strict=False))
+        offered = dict(zip(algorithms.OPTIONS, lists, strict=False))
         cipher = next(
-            (it for it in ours[algorithms.CIPHERS] if it in theirs[algorithms.CIPHERS]), ""
+            (name for name in enabled[algorithms.CIPHERS] if name in offered[algorithms.CIPHERS]),
+            "",
         )
         if "gcm" in cipher or "poly1305" in cipher:  # these need no MAC
-            del theirs[algorithms.MACS]
-        missing = algorithms.find_missing_algorithms(ours, theirs, algorithms.LEGACY)
+            del offered[algorithms.MACS]
+        missing = algorithms.find_missing_algorithms(enabled, offered, algorithms.LEGACY)
         return algorithms.advise_on_algorithms(hop.name, missing) if missing else ""
     return ""
 
@@ -338,101 +345,164 @@ def write_ssh_config(
     :param strict: refuse unknown keys whatever the operator's settings say, also those of jump
         hosts.
     """
-    home, passwd_home = str(Path.home()), ""
-    with suppress(KeyError):
-        passwd_home = pwd.getpwuid(os.getuid()).pw_dir
-    copies: dict[Path, Path] = {}
     forced = [*_STRICT] if strict else []
     if known:
         path = Path(known).expanduser().absolute()
         forced.append(f'GlobalKnownHostsFile="{path}" {_GLOBAL_KNOWN_HOSTS}')
-    words = shlex.join(f"-o{option}" for option in forced) if strict else ""
-    ssh = shutil.which("ssh")
-    usual_files = ("~/.ssh/config", _SYSTEM_CONFIG)
-    # What a ProxyCommand's ssh reads without -F.
-    proxy_files = (usual_files[0], f"{passwd_home or home}/.ssh/config", _SYSTEM_CONFIG)
-    proxy_configs: dict[tuple[str, ...], str] = {}
-    includes: dict[Path, list[Path]] = defaultdict(list)
-
-    def name_proxy_config(files: tuple[str, ...]) -> str:
-        return proxy_configs.setdefault(files, str(Path(folder, f"proxy{len(proxy_configs)}")))
-
-    def include_with_strong_defaults(files: Sequence[str]) -> list[str]:
-        paths = [*dict.fromkeys(Path(file).expanduser() for file in files)]
-        lines = [f'Include "{copy_config(path)}"' for path in paths]
-        for path in paths:
-            paths += [item for item in includes[path] if item not in paths]
-        # The defaults must come after what ssh reads in a second pass. But "final" also causes
-        # that pass, in which other Host patterns match.
-        texts = (copies[path].read_text(errors="surrogateescape") for path in paths)
-        lines.append("Match final all" if any(map(_SECOND_PASS.search, texts)) else "Match all")
-        return lines + _render_algorithm_defaults(ssh)
-
-    def rewrite_proxy(line: re.Match[str]) -> str:
-        # The wrapper alone misses an absolute path, and cannot run in a folder mounted noexec.
-        is_usual = ssh and os.path.realpath(line[2]) == os.path.realpath(ssh)
-        program = "ssh" if is_usual and strict else line[2]
-        arguments = _SHELL_WORD.findall(line[3])
-        file_at, _ = _parse_ssh_arguments(arguments)
-        if file_at is None:
-            arguments[:0] = ["-F", _quote_for_proxy(name_proxy_config(proxy_files))]
-        else:
-            flags, word = _split_config_word(arguments[file_at])
-            own = re.sub("^~(?=/)", lambda _: home, os.path.expandvars(word.strip("\"'")))
-            if own == "none" or os.access(own, os.R_OK):
-                config = name_proxy_config(() if own == "none" else (own,))
-                arguments[file_at] = flags + _quote_for_proxy(config)
-        return " ".join(filter(None, [line[1] + program, words.replace("%", "%%"), *arguments]))
-
-    def copy_config(file: Path) -> Path:
-        if file not in copies:
-            copies[file] = Path(folder, str(len(copies)))
-            text = ""
-            with suppress(OSError, ValueError):
-                text = decode_text(file.read_bytes(), "surrogateescape")
-            text = _INCLUDE.sub(lambda line: rewrite_include(line, file), text)
-            # OpenSSH takes the home directory from the passwd entry, not from $HOME.
-            text = text if home == passwd_home else text.replace("~/", f"{home}/")
-            text = _PROXY_SSH.sub(rewrite_proxy, text)
-            is_policy = _POLICY_FOLDER in file.parts
-            text = _ALGORITHM_LINE.sub(lambda line: _drop_weak_defaults(line, is_policy), text)
-            copies[file].touch(0o600)  # OpenSSH rejects files that others can write
-            copies[file].write_text(text, errors="surrogateescape")
-        return copies[file]
-
-    def rewrite_include(line: re.Match[str], file: Path) -> str:
-        # Search next to the file, as pyinfra does, then where OpenSSH does.
-        search_dirs = (file.absolute().parent, Path(home, ".ssh"))
-        matches: list[Path] = []
-        try:
-            patterns = shlex.split(os.path.expandvars(line[2]), comments=True)
-        except ValueError:
-            return line[0]  # OpenSSH will report the syntax error
-        for pattern in patterns:
-            names = [str(place / Path(pattern).expanduser())[1:] for place in search_dirs]
-            matches += next(filter(None, (sorted(Path("/").glob(name)) for name in names)), [])
-        includes[file] += matches
-        return line[1] + " ".join(f'"{copy_config(item)}"' for item in matches) if matches else ""
+    proxy_options = shlex.join(f"-o{option}" for option in forced) if strict else ""
+    copier = _ConfigCopier(folder, proxy_options, is_strict=strict)
 
     lines = ["BatchMode yes", *forced]  # never prompt
-    lines += include_with_strong_defaults([named] if named else usual_files)
+    own_files = [named] if named else [_USER_CONFIG, _SYSTEM_CONFIG]
+    lines += copier.include_with_strong_defaults(own_files)
     # Defaults for options that the operator's configuration does not set.
     lines += ["Match all", f"StrictHostKeyChecking {checking}", "ServerAliveInterval 20"]
-    if home != passwd_home:
-        with suppress(KeyError, OSError):
-            lines.append(f"User {getuser()}")
-        lines.append(f'UserKnownHostsFile "{home}/.ssh/known_hosts"')
-        lines += [f'IdentityFile "{home}/.ssh/{name}"' for name in DEFAULT_IDENTITY_FILES[:3]]
+    if copier.home != copier.passwd_home:
+        lines += _render_home_defaults(copier.home)
     file = Path(folder, "config")
     file.write_text("\n".join(lines) + "\n")
-    if ssh:  # a later -F, as for a jump host, replaces this one
-        default = shlex.quote(name_proxy_config(proxy_files))
-        _write_ssh_wrapper(Path(folder, "bin"), ssh, f"{words} -F {default}", strict)
-    # Copying a file can add to these.
-    while unwritten := [it for it in proxy_configs.items() if not Path(it[1]).exists()]:
-        for files, name in unwritten:
-            Path(name).write_text("\n".join(include_with_strong_defaults(files)) + "\n")
+
+    if copier.ssh:  # a later -F, as for a jump host, replaces this one
+        default = shlex.quote(copier.name_default_proxy_config())
+        _write_ssh_wrapper(Path(folder, "bin"), copier.ssh, f"{proxy_options} -F {default}", strict)
+    copier.write_proxy_configs()
     return str(file)
+
+
+def _render_home_defaults(home: str) -> list[str]:
+    """Return the options that make ssh follow $HOME and $USER, and not the passwd entry."""
+    lines = []
+    with suppress(KeyError, OSError):
+        lines.append(f"User {getuser()}")
+    lines.append(f'UserKnownHostsFile "{home}/.ssh/known_hosts"')
+    lines += [f'IdentityFile "{home}/.ssh/{name}"' for name in DEFAULT_IDENTITY_FILES[:3]]
+    return lines
+
+
+class _ConfigCopier:
+    """Copies the operator's SSH configuration files into a folder, without weak algorithms that
+    they do not name. The ssh of each ``ProxyCommand`` gets such a copy too.
+
+    :param proxy_options: the options that are added to the ssh of a ``ProxyCommand``.
+    :param is_strict: see `write_ssh_config`.
+    """
+
+    def __init__(self, folder: str, proxy_options: str, *, is_strict: bool) -> None:
+        self.home = str(Path.home())
+        self.passwd_home = ""
+        with suppress(KeyError):
+            self.passwd_home = pwd.getpwuid(os.getuid()).pw_dir
+        self.ssh = shutil.which("ssh")
+        self._folder = folder
+        self._proxy_options = proxy_options
+        self._is_strict = is_strict
+        # For each original file, its copy and the files that it includes.
+        self._copies: dict[Path, Path] = {}
+        self._includes: dict[Path, list[Path]] = defaultdict(list)
+        # The path of each configuration for proxies, by the original files that it includes.
+        self._proxy_configs: dict[tuple[str, ...], str] = {}
+
+    def include_with_strong_defaults(self, files: Sequence[str]) -> list[str]:
+        """Copy the files. Return the lines that include the copies, and set strong defaults."""
+        paths = [*dict.fromkeys(Path(file).expanduser() for file in files)]
+        lines = [f'Include "{self._copy(path)}"' for path in paths]
+        # The defaults must come after what ssh reads in a second pass. But "final" also causes
+        # that pass, in which other Host patterns match.
+        lines.append("Match final all" if self._has_second_pass(paths) else "Match all")
+        return lines + _render_algorithm_defaults(self.ssh)
+
+    def name_default_proxy_config(self) -> str:
+        """Return the path of the configuration for a ``ProxyCommand``'s ssh that has no ``-F``."""
+        passwd_config = f"{self.passwd_home or self.home}/.ssh/config"
+        return self._name_proxy_config((_USER_CONFIG, passwd_config, _SYSTEM_CONFIG))
+
+    def write_proxy_configs(self) -> None:
+        """Write the configurations that were named for proxies. Copying a file can name more."""
+        while unwritten := self._list_unwritten_proxy_configs():
+            for files, path in unwritten:
+                Path(path).write_text("\n".join(self.include_with_strong_defaults(files)) + "\n")
+
+    def _list_unwritten_proxy_configs(self) -> list[tuple[tuple[str, ...], str]]:
+        configs = self._proxy_configs.items()
+        return [(files, path) for files, path in configs if not Path(path).exists()]
+
+    def _name_proxy_config(self, files: tuple[str, ...]) -> str:
+        next_path = Path(self._folder, f"proxy{len(self._proxy_configs)}")
+        return self._proxy_configs.setdefault(files, str(next_path))
+
+    def _has_second_pass(self, files: Sequence[Path]) -> bool:
+        """Return whether the files, or any that they include, make ssh read them twice."""
+        paths = [*files]
+        for path in paths:  # the list grows meanwhile
+            paths += [included for included in self._includes[path] if included not in paths]
+        texts = (self._copies[path].read_text(errors="surrogateescape") for path in paths)
+        return any(map(_SECOND_PASS.search, texts))
+
+    def _copy(self, file: Path) -> Path:
+        """Write a file's copy, once, and return its path. An unreadable file counts as empty."""
+        if file in self._copies:
+            return self._copies[file]
+        copy = self._copies[file] = Path(self._folder, str(len(self._copies)))
+        text = ""
+        with suppress(OSError, ValueError):
+            text = decode_text(file.read_bytes(), "surrogateescape")
+        text = _INCLUDE.sub(lambda line: self._rewrite_include(line, file), text)
+        # OpenSSH takes the home directory from the passwd entry, not from $HOME.
+        if self.home != self.passwd_home:
+            text = text.replace("~/", f"{self.home}/")
+        text = _PROXY_SSH.sub(self._rewrite_proxy_command, text)
+        is_policy = _POLICY_FOLDER in file.parts
+        text = _ALGORITHM_LINE.sub(lambda line: _drop_weak_defaults(line, is_policy), text)
+        copy.touch(0o600)  # OpenSSH rejects files that others can write
+        copy.write_text(text, errors="surrogateescape")
+        return copy
+
+    def _rewrite_include(self, line: re.Match[str], file: Path) -> str:
+        """Return an ``Include`` line of *file* with copies in place of its patterns."""
+        keyword, arguments = line.groups()
+        try:
+            patterns = shlex.split(os.path.expandvars(arguments), comments=True)
+        except ValueError:
+            return line[0]  # OpenSSH will report the syntax error
+        included = [path for pattern in patterns for path in self._find_included(pattern, file)]
+        self._includes[file] += included
+        if not included:
+            return ""
+        return keyword + " ".join(f'"{self._copy(path)}"' for path in included)
+
+    def _find_included(self, pattern: str, file: Path) -> list[Path]:
+        """Search next to the file, as pyinfra does, then where OpenSSH does."""
+        for folder in (file.absolute().parent, Path(self.home, ".ssh")):
+            absolute_pattern = str(folder / Path(pattern).expanduser())
+            if matches := sorted(Path("/").glob(absolute_pattern[1:])):
+                return matches
+        return []
+
+    def _rewrite_proxy_command(self, line: re.Match[str]) -> str:
+        """Return a ``ProxyCommand ssh`` line with strongbox's options and configuration."""
+        keyword, program, argument_text = line.groups()
+        # The wrapper alone misses an absolute path, and cannot run in a folder mounted noexec.
+        is_usual = self.ssh and os.path.realpath(program) == os.path.realpath(self.ssh)
+        if is_usual and self._is_strict:
+            program = "ssh"
+        arguments = _SHELL_WORD.findall(argument_text)
+        file_at, _ = _parse_ssh_arguments(arguments)
+        if file_at is None:
+            arguments[:0] = ["-F", _quote_for_proxy(self.name_default_proxy_config())]
+        else:
+            arguments[file_at] = self._rewrite_config_argument(arguments[file_at])
+        options = self._proxy_options.replace("%", "%%")
+        return " ".join(filter(None, [keyword + program, options, *arguments]))
+
+    def _rewrite_config_argument(self, argument: str) -> str:
+        """Return the argument of a proxy's ``-F`` with a copy, unless its file is unreadable."""
+        flags, word = _split_config_word(argument)
+        file = re.sub("^~(?=/)", lambda _: self.home, os.path.expandvars(word.strip("\"'")))
+        if file == "none":
+            return flags + _quote_for_proxy(self._name_proxy_config(()))
+        if os.access(file, os.R_OK):
+            return flags + _quote_for_proxy(self._name_proxy_config((file,)))
+        return argument
 
 
 def _quote_for_proxy(word: str) -> str:
