@@ -34,17 +34,17 @@ from pyinfra.connectors.ssh import SSHConnector
 from pyinfra.connectors.util import CommandOutput, OutputLine, make_unix_command, write_stdin
 
 from strongbox.engine import pyinfra_patches, sudo
+from strongbox.engine._call_format import (
+    NEW_HOST,
+    RUN_PROGRAM,
+    BaseCallCommand,
+    Call,
+    HostCallError,
+    encode_program,
+)
 from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.host import tls_tunnel, tpm_identity
 from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import (
-    NEW_HOST,
-    RUN_PROGRAM,
-    CallCommand,
-    HostCallError,
-    encode_program,
-    host_call,
-)
 from strongbox.engine.host_identity import HostPin, get_enforced_pin, make_identity_error
 from strongbox.engine.ssh_frame import FramedCommand, FrameError, LateError
 from strongbox.operator_io.text import escape_controls, escape_unprintable
@@ -107,7 +107,7 @@ def start_first_command(host: Any, command: FramedCommand) -> None:
     _start(host, command, _AS_ROOT)
     command.seconds_left = _PROOF_LIMIT_S
     try:
-        _exchange(host, command, CallCommand(), pin)
+        _exchange(host, command, BaseCallCommand(), pin)
     except BaseException:
         command.close()
         raise
@@ -147,15 +147,20 @@ def _start(host: Any, command: FramedCommand, options: Mapping[str, Any]) -> Non
 
 
 def _run_command(
-    host: Any, command: StringCommand | str, print_output: bool = False, print_input: bool = False,
+    host: Any,
+    command: StringCommand | str,
+    print_output: bool = False,
+    print_input: bool = False,
     **options: Any,
-) -> tuple[bool, CommandOutput]:  # fmt: skip
+) -> tuple[bool, CommandOutput]:
     """Run a command as ``SSHConnector.run_shell_command`` does."""
-    if _is_left_to_pyinfra(host) and not isinstance(command, CallCommand):
+    if _is_left_to_pyinfra(host) and not isinstance(command, BaseCallCommand):
         plain: Callable[..., tuple[bool, CommandOutput]] = SSHConnector.run_shell_command
         return plain(host.connector, command, print_output, print_input, **options)
     # Calls never need these options, which a folder's config.py may set for all commands.
-    unframed = [] if isinstance(command, CallCommand) else [*filter(options.get, _UNFRAMED_OPTIONS)]
+    unframed = (
+        [] if isinstance(command, BaseCallCommand) else [*filter(options.get, _UNFRAMED_OPTIONS)]
+    )
     if unframed and (options.get("_stdin") or (options.get("_sudo") and sudo.uses_password(host))):
         reason = f"{unframed[0]} cannot be used with stdin or a sudo password: leave it out"
         return False, CommandOutput([OutputLine("stderr", reason)])
@@ -171,11 +176,13 @@ def _run_command(
         echo(f"{host.print_prefix}>>> {StringCommand(command)}", err=True)
     shell = options.get("_shell_executable", "sh")
     script = make_unix_command(
-        StringCommand(command), options.get("_env"), options.get("_chdir"),
-        None if shell == "sh" else shell,
-    ).get_raw_value()  # fmt: skip
+        StringCommand(command),
+        _env=options.get("_env"),
+        _chdir=options.get("_chdir"),
+        _shell_executable=None if shell == "sh" else shell,
+    ).get_raw_value()
     try:
-        if isinstance(command, CallCommand):
+        if isinstance(command, BaseCallCommand):
             status, output = _make_calls(host, command, script, options)
         elif options.get("_stdin"):
             status, output = _run_shell_as_call(host, script, options)
@@ -185,8 +192,9 @@ def _run_command(
         raise TimeoutError from None
     except FrameError as error:
         status, output = -1, CommandOutput([OutputLine("stderr", str(error))])
-    for line in output.output_lines if print_output else ():
-        echo(f"{host.print_prefix}{escape_controls(line)}", err=True)
+    if print_output:
+        for line in output.output_lines:
+            echo(f"{host.print_prefix}{escape_controls(line)}", err=True)
     return status in (options.get("_success_exit_codes") or (0,)), output
 
 
@@ -202,8 +210,8 @@ def _run_shell_as_call(
 ) -> tuple[int, CommandOutput]:
     stdin = io.BytesIO()
     write_stdin(options["_stdin"], SimpleNamespace(write=stdin.write, close=lambda: None))  # type: ignore[no-untyped-call]
-    call = host_call(run_shell, script, stdin.getvalue().decode())
-    command = CallCommand(call.within(options.get("_timeout") or _SHELL_LIMIT_S))
+    call = Call(run_shell, (script, stdin.getvalue().decode()))
+    command = BaseCallCommand(call.within(options.get("_timeout") or _SHELL_LIMIT_S))
     # The script comes first, as an audit event has only the beginning of a command.
     step = f": run_shell {shlex.quote(script)}; {command.get_raw_value()}"
     status, output = _make_calls(host, command, step, options)
@@ -218,7 +226,7 @@ def _run_shell_as_call(
 
 
 def _make_calls(
-    host: Any, calls: CallCommand, script: str, options: Mapping[str, Any]
+    host: Any, calls: BaseCallCommand, script: str, options: Mapping[str, Any]
 ) -> tuple[int, CommandOutput]:
     pin = get_enforced_pin(host, _get_transport(host))
     if pin and {name for name in _USER_OPTIONS if options.get(name)} != {"_sudo"}:
@@ -238,7 +246,7 @@ def _make_calls(
 
 
 def _exchange(
-    host: Any, command: FramedCommand, calls: CallCommand, pin: HostPin | None
+    host: Any, command: FramedCommand, calls: BaseCallCommand, pin: HostPin | None
 ) -> list[bytes]:
     """Send calls to a command that has started, and return the reply's lines; empty for none.
 
@@ -272,9 +280,9 @@ def _exchange(
             if calls.calls:
                 return []
             raise FrameError(INCOMPLETE) from None
-        said = b"".join(command.read_stderr()[-1:])[:_MAX_CLAIM].decode(errors="replace")
-        pin.claim = escape_unprintable(said)
-        reason = f"it says that {said}" if pin.has_tpm_fault else "it did not prove its identity"
+        claim = b"".join(command.read_stderr()[-1:])[:_MAX_CLAIM].decode(errors="replace")
+        pin.claim = escape_unprintable(claim)
+        reason = f"it says that {claim}" if pin.has_tpm_fault else "it did not prove its identity"
         raise make_identity_error(host, reason) from None
     except ssl.SSLError as error:
         if pin and pin.proven_on is not transport:
