@@ -41,35 +41,78 @@ _PLACEHOLDER = re.compile(
 # The options that `strongbox run` and pyinfra share. Each other one is a setting.
 _SHARED_OPTIONS = re.compile(r"--(dry|diff|yes|json|data|limit|exclude)|-y|-v+")
 # The settings that are options of every deploy in `strongbox run`.
-_FLAGS_OF_ALL = "custody_stale_confirm skip_hosts"
-# The deploys that can make a destructive change, and so have the option of `common_approve`.
-_DESTRUCTIVE_DEPLOYS = (
-    "access adopt connectors ebs ebs-reencrypt erase-volumes migrate-to-kraft move-partitions "
-    "reencrypt-volumes rotate-certs rotate-volume-keys site unlock"
-)
-# The further options of each deploy.
+_FLAGS_OF_ALL = ("custody_stale_confirm", "skip_hosts")
+# The other options of each deploy. Those that can make a destructive change have `common_approve`.
 _FLAGS = {
-    "access": "access_delete_topics",
-    "adopt": "adopt_finalise adopt_quiet_hours adopt_replace adopt_rollback "
-    "kafka_allow_unsafe_restart",
-    "connectors": "connectors_complete connectors_offsets",
-    "ebs-reencrypt": "ebs_delete_old kafka_allow_unsafe_restart",
-    "erase-volumes": "volumes_decommission volumes_erase_confirm volumes_header_confirm",
-    "heap-dump": "hardening_heap_dump kafka_allow_unsafe_restart",
-    "migrate-to-kraft": "kafka_allow_unsafe_restart migrate_finalise migrate_rollback",
-    "move-partitions": "move_cancel move_min_replicas move_off move_throughput_mib",
-    "patch-hosts": "kafka_allow_unsafe_restart patch_reboot patch_within_days",
-    "prove": "evidence_prove",
-    "reencrypt-volumes": "volumes_reencrypt_confirm",
-    "restore-header": "volumes_header_confirm volumes_restore",
-    "rotate-certs": "rotate rotate_again_after_minutes rotate_ca rotate_cut_off rotate_lost_keys "
-    "rotate_siem_trusts rotate_without rotate_without_chain",
-    "rotate-volume-keys": "volumes_header_confirm volumes_keyslot_confirm volumes_rotate",
-    "site": "common_identity_confirm kafka_allow_unsafe_restart metrics_drop_host_sans "
-    "volumes_header_confirm volumes_wipe_confirm",
-    "unlock": "common_identity_confirm volumes_header_confirm volumes_snapshot_confirm "
-    "volumes_wipe_confirm",
-    "verify": "audit_reset audit_reset_reason",
+    "access": ("access_delete_topics", "common_approve"),
+    "adopt": (
+        "adopt_finalise",
+        "adopt_quiet_hours",
+        "adopt_replace",
+        "adopt_rollback",
+        "common_approve",
+        "kafka_allow_unsafe_restart",
+    ),
+    "connectors": ("common_approve", "connectors_complete", "connectors_offsets"),
+    "ebs": ("common_approve",),
+    "ebs-reencrypt": ("common_approve", "ebs_delete_old", "kafka_allow_unsafe_restart"),
+    "erase-volumes": (
+        "common_approve",
+        "volumes_decommission",
+        "volumes_erase_confirm",
+        "volumes_header_confirm",
+    ),
+    "heap-dump": ("hardening_heap_dump", "kafka_allow_unsafe_restart"),
+    "migrate-to-kraft": (
+        "common_approve",
+        "kafka_allow_unsafe_restart",
+        "migrate_finalise",
+        "migrate_rollback",
+    ),
+    "move-partitions": (
+        "common_approve",
+        "move_cancel",
+        "move_min_replicas",
+        "move_off",
+        "move_throughput_mib",
+    ),
+    "patch-hosts": ("kafka_allow_unsafe_restart", "patch_reboot", "patch_within_days"),
+    "prove": ("evidence_prove",),
+    "reencrypt-volumes": ("common_approve", "volumes_reencrypt_confirm"),
+    "restore-header": ("volumes_header_confirm", "volumes_restore"),
+    "rotate-certs": (
+        "common_approve",
+        "rotate",
+        "rotate_again_after_minutes",
+        "rotate_ca",
+        "rotate_cut_off",
+        "rotate_lost_keys",
+        "rotate_siem_trusts",
+        "rotate_without",
+        "rotate_without_chain",
+    ),
+    "rotate-volume-keys": (
+        "common_approve",
+        "volumes_header_confirm",
+        "volumes_keyslot_confirm",
+        "volumes_rotate",
+    ),
+    "site": (
+        "common_approve",
+        "common_identity_confirm",
+        "kafka_allow_unsafe_restart",
+        "metrics_drop_host_sans",
+        "volumes_header_confirm",
+        "volumes_wipe_confirm",
+    ),
+    "unlock": (
+        "common_approve",
+        "common_identity_confirm",
+        "volumes_header_confirm",
+        "volumes_snapshot_confirm",
+        "volumes_wipe_confirm",
+    ),
+    "verify": ("audit_reset", "audit_reset_reason"),
 }
 # Not a value in JSON, which only --data decodes.
 _DATA = re.compile(
@@ -84,11 +127,11 @@ def has_flag(deploy: str, key: str) -> bool:
 
     :param deploy: any name but that of one of strongbox's deploys has the options of them all.
     """
-    is_packaged = deploy.replace("-", "_") in _list_deploy_names()
-    if key == "common_approve":
-        return not is_packaged or deploy in _DESTRUCTIVE_DEPLOYS.split()
-    flags = [_FLAGS.get(deploy, "")] if is_packaged else _FLAGS.values()
-    return key in " ".join([_FLAGS_OF_ALL, *flags]).split()
+    if key in _FLAGS_OF_ALL:
+        return True
+    if deploy.replace("-", "_") in _list_deploy_names():
+        return key in _FLAGS.get(deploy, ())
+    return any(key in flags for flags in _FLAGS.values())
 
 
 def format_flag(key: str) -> str:
@@ -106,7 +149,8 @@ def rewrite_data_as_flags(text: str, deploy: str = "") -> str:
         line = text[: found.start()].rpartition("\n")[2]
         named = ["".join(names).replace("_", "-") for names in _COMMAND.findall(line)]
         is_of_pyinfra = re.search(r"\bpyinfra [^`]*\.py[^`]*$", line)
-        if is_of_pyinfra or not has_flag([deploy, *named][-1], key := found["key"]):
+        key = found["key"]
+        if is_of_pyinfra or not has_flag(named[-1] if named else deploy, key):
             return found[0]
         if switch := found["switch"]:
             return format_flag(key if switch.lower() == "true" else f"no_{key}")
