@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum, IntEnum
 from typing import Self
 
@@ -78,19 +78,23 @@ class PathChange:
     """A planned change to one file or folder, with the reason to show to the operator.
 
     With ``write`` the item is created or rewritten; otherwise only its owner and mode are set.
+    ``is_new`` is set if it does not exist yet.
     """
 
     item: ManagedDirectory | ManagedFile
     reason: str
     write: bool = False
+    is_new: bool = field(default=False, compare=False)
 
 
-def _describe_attribute_diff(seen: PathState, wanted: ManagedFile | ManagedDirectory) -> str:
+def _describe_attribute_diff(actual: PathState, desired: ManagedFile | ManagedDirectory) -> str:
     differences = []
-    if (seen.owner, seen.group) != (wanted.owner, wanted.group):
-        differences.append(f"owner {seen.owner}:{seen.group} -> {wanted.owner}:{wanted.group}")
-    if seen.mode != wanted.mode:
-        differences.append(f"mode {seen.mode} -> {wanted.mode}")
+    if (actual.owner, actual.group) != (desired.owner, desired.group):
+        differences.append(
+            f"owner {actual.owner}:{actual.group} -> {desired.owner}:{desired.group}"
+        )
+    if actual.mode != desired.mode:
+        differences.append(f"mode {actual.mode} -> {desired.mode}")
     return ", ".join(differences)
 
 
@@ -112,7 +116,7 @@ def plan_path_changes(
             )
         expected = PathKind.FILE if isinstance(desired, ManagedFile) else PathKind.DIRECTORY
         if actual.kind is PathKind.ABSENT:
-            steps.append(PathChange(desired, "create", write=True))
+            steps.append(PathChange(desired, "create", write=True, is_new=True))
             continue
         if actual.kind is not expected:
             kind = "device, socket or pipe" if actual.kind is PathKind.OTHER else actual.kind.value

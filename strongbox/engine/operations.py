@@ -209,44 +209,49 @@ def write_file_command(
         file. For content that needs something only the host knows.
     """
     temporary = f"{file.path}.strongbox-new"
-    new, final = QuoteString(temporary), QuoteString(file.path)
     converted = f"{temporary}.converted"
-    steps = (
-        (
-            "&& rm -f", QuoteString(converted),
-            "&&", *map(QuoteString, convert(temporary, converted)),
-            "&& mv -fT", QuoteString(converted), new,
-        )
-        if convert
-        else ()
-    )  # fmt: skip
-    owner = QuoteString(f"{file.owner}:{file.group}")
+    new = QuoteString(temporary)
+    steps = [
+        StringCommand("base64 -d >", new),
+        StringCommand('[ "$(stat -c %s', new, f')" = {len(file.content)} ]'),
+    ]
+    if convert:
+        steps += [
+            StringCommand("rm -f", QuoteString(converted)),
+            StringCommand(*map(QuoteString, convert(temporary, converted))),
+            StringCommand("mv -fT", QuoteString(converted), new),
+        ]
+    if file.owner == "root":
+        steps.append(StringCommand("chown", QuoteString(f"{file.owner}:{file.group}"), new))
+    steps += [
+        StringCommand("chmod", file.mode, new),
+        StringCommand("sync -d", new),
+        StringCommand("mv -fT", new, QuoteString(file.path)),
+    ]
+    write = StringCommand(*steps, _separator=" && ")
+    clean_up = StringCommand("rm -f", new, QuoteString(converted))
     script = StringCommand(
-        "umask 077 && rm -f", new, "&& { base64 -d >", new,
-        '&& [ "$(stat -c %s', new, f')" = {len(file.content)} ]',
-        *steps,
-        *(("&& chown", owner, new) if file.owner == "root" else ()),
-        "&& chmod", file.mode, new, "&& sync -d", new, "&& mv -fT", new, final,
-        "|| { rm -f", new, QuoteString(converted), "; exit 1; }; }",
-    )  # fmt: skip
+        "umask 077 && rm -f", new, "&& {", write, "|| {", clean_up, "; exit 1; }; }"
+    )
     sent = base64.b64encode(file.content).decode()
     if file.owner == "root":
         return StringCommand(script, _stdin=sent)
+    user = QuoteString(f"--reuid={file.owner}"), QuoteString(f"--regid={file.group}")
     return StringCommand(
-        "setpriv", QuoteString(f"--reuid={file.owner}"), QuoteString(f"--regid={file.group}"),
-        "--clear-groups -- sh -c", QuoteString(script), _stdin=sent,
-    )  # fmt: skip
+        "setpriv", *user, "--clear-groups -- sh -c", QuoteString(script), _stdin=sent
+    )
 
 
 def create_directory_command(directory: ManagedDirectory) -> StringCommand:
     """Return a command that creates a folder. Missing parents are created for root, with
     mode 755.
     """
+    parent = QuoteString(str(PurePosixPath(directory.path).parent))
     return StringCommand(
-        "umask 022 && mkdir -p", QuoteString(str(PurePosixPath(directory.path).parent)),
-        "&& umask 077 && mkdir", QuoteString(directory.path), "&&",
-        set_owner_and_mode_command(directory),
-    )  # fmt: skip
+        StringCommand("umask 022 && mkdir -p", parent),
+        StringCommand("&& umask 077 && mkdir", QuoteString(directory.path)),
+        StringCommand("&&", set_owner_and_mode_command(directory)),
+    )
 
 
 def set_owner_and_mode_command(item: ManagedFile | ManagedDirectory) -> StringCommand:
@@ -254,10 +259,8 @@ def set_owner_and_mode_command(item: ManagedFile | ManagedDirectory) -> StringCo
     `write_file_command`.
     """
     path = QuoteString(item.path)
-    return StringCommand(
-        "chown -h", QuoteString(f"{item.owner}:{item.group}"), path,
-        "&& chmod", f"0{item.mode}", path,
-    )  # fmt: skip
+    owner = QuoteString(f"{item.owner}:{item.group}")
+    return StringCommand("chown -h", owner, path, "&& chmod", f"0{item.mode}", path)
 
 
 def show_diff(path: str, old: list[str], new: list[str]) -> None:
@@ -268,7 +271,7 @@ def show_diff(path: str, old: list[str], new: list[str]) -> None:
 
 def _show_file_diffs(steps: list[PathChange]) -> None:
     changed = {
-        step.item: step.reason != "create"
+        step.item: not step.is_new
         for step in steps
         if step.write and isinstance(step.item, ManagedFile)
     }
@@ -290,7 +293,7 @@ def _show_file_diffs(steps: list[PathChange]) -> None:
             if line in _read_template_comments()
         }
         before, after = (
-            [public.get(it, it) for it in lines] for lines in (old.get(file.path, []), new)
+            [public.get(line, line) for line in lines] for lines in (old.get(file.path, []), new)
         )
         show_diff(file.path, before, after)
 
