@@ -112,9 +112,13 @@ class HostCheck(NamedTuple):
 
 
 def define_check(
-    id: str, claim: str, *serves: str, where: Callable[[Any], object] = lambda _: True,
-    off: Callable[[Any], str] = lambda _: "", off_serves: tuple[str, ...] = (),
-) -> Callable[[Callable[..., CheckResult]], HostCheck]:  # fmt: skip
+    id: str,
+    claim: str,
+    *serves: str,
+    where: Callable[[Any], object] = lambda _: True,
+    off: Callable[[Any], str] = lambda _: "",
+    off_serves: tuple[str, ...] = (),
+) -> Callable[[Callable[..., CheckResult]], HostCheck]:
     """Return the decorator that makes a function a check.
 
     The function's first argument is the declaration of a host, which *where* and *off* get too.

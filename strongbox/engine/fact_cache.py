@@ -82,7 +82,7 @@ def make_call_query(call: HostCall[T]) -> HostQuery[T]:
 
 @dataclass(frozen=True)
 class _CacheEntry:
-    question: HostQuery[Any]
+    query: HostQuery[Any]
     answer: Any
     step: object  # the operation in which it was read
 
@@ -93,7 +93,7 @@ class _FactCache:
 
     :param changing: the last pyinfra operation that changed a host. Nothing is cached while it
         runs, as a result could be from before or after the change.
-    :param questions: the number of prompts that the operator may have seen. When it changes, the
+    :param prompts: the number of prompts that the operator may have seen. When it changes, the
         cache is emptied.
     """
 
@@ -103,16 +103,16 @@ class _FactCache:
     locks: dict[str, RLock] = field(default_factory=dict)
     changed: bool = False
     changing: object = None
-    questions: int = 0
+    prompts: int = 0
 
-    def find(self, name: str, question: HostQuery[Any]) -> _CacheEntry | None:
-        return next((item for item in self.of.get(name, ()) if item.question == question), None)
+    def find(self, name: str, query: HostQuery[Any]) -> _CacheEntry | None:
+        return next((item for item in self.of.get(name, ()) if item.query == query), None)
 
-    def store(self, name: str, question: HostQuery[Any], answer: Any) -> None:
+    def store(self, name: str, query: HostQuery[Any], answer: Any) -> None:
         if answer is None or (self.changed and self.changing == _current_operation_hash()):
             return
-        others = [item for item in self.of.get(name, ()) if item.question != question]
-        self.of[name] = [*others, _CacheEntry(question, answer, _current_operation_hash())]
+        others = [item for item in self.of.get(name, ()) if item.query != query]
+        self.of[name] = [*others, _CacheEntry(query, answer, _current_operation_hash())]
 
 
 def _current_operation_hash() -> object:
@@ -131,9 +131,9 @@ def _get_fact_cache() -> _FactCache:
     # pyinfra prompts before it executes a plan, and before it goes on without a failed host. With
     # -y it does neither; the second is still counted, which only costs a fresh read.
     prompts = len(state.failed_hosts) + (state.is_executing and state.check_for_changes)
-    if prompts != cache.questions:
+    if prompts != cache.prompts:
         cache.of.clear()
-        cache.questions = prompts
+        cache.prompts = prompts
     return cache
 
 
@@ -155,16 +155,16 @@ class _CacheInvalidator(BaseStateCallback):
             _get_fact_cache().of.clear()
 
 
-def register_prefetch_queries(*questions: HostQuery[Any]) -> None:
+def register_prefetch_queries(*queries: HostQuery[Any]) -> None:
     """Register the read-only queries that the run will send to the current host before any change,
     so that one command runs them all.
     """
-    _get_fact_cache().expected[host.name] = questions
+    _get_fact_cache().expected[host.name] = queries
 
 
-def add_to_next_prefetch(*questions: HostQuery[Any]) -> None:
+def add_to_next_prefetch(*queries: HostQuery[Any]) -> None:
     """Have the current host's next command for registered queries run these too, once."""
-    _get_fact_cache().added.setdefault(host.name, []).extend(questions)
+    _get_fact_cache().added.setdefault(host.name, []).extend(queries)
 
 
 def prefetch_calls(name: str, *calls: HostCall[Any]) -> None:
@@ -236,7 +236,7 @@ def cached_probe_results(function: Callable[..., T], name: str = "") -> list[T]:
     return [
         entry.answer
         for entry in entries
-        for probe in _extract_probes([entry.question])
+        for probe in _extract_probes([entry.query])
         if probe.function is function
     ]
 
@@ -244,9 +244,9 @@ def cached_probe_results(function: Callable[..., T], name: str = "") -> list[T]:
 def clear_fact_cache() -> None:
     """Discard all cached results. Every operation that is about to change a host must call this."""
     if state.is_executing:
-        readings = _get_fact_cache()
-        readings.of.clear()
-        readings.changed, readings.changing = True, _current_operation_hash()
+        cache = _get_fact_cache()
+        cache.of.clear()
+        cache.changed, cache.changing = True, _current_operation_hash()
 
 
 def query_uncached(question: HostQuery[T], name: str) -> T | None:
@@ -256,32 +256,35 @@ def query_uncached(question: HostQuery[T], name: str) -> T | None:
     return answer
 
 
-def _prefetch_registered_queries(name: str, question: HostQuery[Any], readings: _FactCache) -> None:
+def _prefetch_registered_queries(name: str, query: HostQuery[Any], cache: _FactCache) -> None:
     """If a query was registered for prefetching, run all of the host's registered, uncached queries
     in one command and cache the results.
     """
-    expected = readings.expected.get(name, ())
-    missing = [item for item in expected if readings.find(name, item) is None]
-    if question in missing and len(missing := missing + readings.added.pop(name, [])) > 1:
+    expected = cache.expected.get(name, ())
+    missing = [item for item in expected if cache.find(name, item) is None]
+    if query not in missing:
+        return
+    missing += cache.added.pop(name, [])
+    if len(missing) > 1:
         payload = CallPayload([_as_call(item)[0] for item in missing])
         use_ssh_channel(inventory.get_host(name))
         results = inventory.get_host(name).get_fact(
             BatchedQueries, questions=missing, _stdin=payload
         )
         for item, answer in zip(missing, results or (), strict=False):
-            readings.store(name, item, answer)
+            cache.store(name, item, answer)
 
 
-def _extract_probes(questions: Sequence[HostQuery[Any]]) -> list[Probe[Any]]:
-    return [item.arguments["asked"] for item in questions if item.fact is ProbeFact]
+def _extract_probes(queries: Sequence[HostQuery[Any]]) -> list[Probe[Any]]:
+    return [item.arguments["asked"] for item in queries if item.fact is ProbeFact]
 
 
-def _as_call(question: HostQuery[Any]) -> tuple[HostCall[Any], FactBase[Any] | None]:
+def _as_call(query: HostQuery[Any]) -> tuple[HostCall[Any], FactBase[Any] | None]:
     """Return the call that runs a query, and the fact that parses a shell command's output."""
-    if question.fact is ProbeFact:
-        return question.arguments["asked"], None
-    fact = question.fact()
-    command = StringCommand(fact.command(**question.arguments)).get_raw_value()
+    if query.fact is ProbeFact:
+        return query.arguments["asked"], None
+    fact = query.fact()
+    command = StringCommand(fact.command(**query.arguments)).get_raw_value()
     return host_call(run_shell, command, ""), fact
 
 

@@ -101,10 +101,12 @@ class MissingPrerequisites(SentinelFact[Missing]):
         self._accounts = accounts
         return StringCommand(
             manager.list_missing_command(packages),
-            "set --", *quote_shell_words(accounts),
+            "set --",
+            *quote_shell_words(accounts),
             '; for a; do { getent passwd "$a" && getent group "$a"; } >/dev/null',
-            '|| echo "absent $a"; done; echo', END,
-        )  # fmt: skip
+            '|| echo "absent $a"; done; echo',
+            END,
+        )
 
     def read(self, lines: list[str]) -> Missing:
         return (

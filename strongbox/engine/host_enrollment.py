@@ -76,7 +76,7 @@ def _select_confirmed(hosts: Iterable[Any]) -> dict[Any, HostPin]:
 
 def _is_approved() -> bool:
     # A deploy that sets the exit code has no plan: it works while pyinfra would make one.
-    has_no_plan = any(it.sets_exit_code for it in get_run_options().deploys)
+    has_no_plan = any(deploy.sets_exit_code for deploy in get_run_options().deploys)
     return has_no_plan or state.is_executing or not state.check_for_changes
 
 
@@ -107,8 +107,8 @@ def _ask_to_trust(names: str) -> str:
 
 def merge_refusals(refusals: Sequence[HostIdentityError]) -> HostIdentityError:
     """Return one error for all hosts, so that one confirmation is enough."""
-    reasons = {name: reason for it in refusals for name, reason in it.reasons.items()}
-    pins = {name: pin for it in refusals for name, pin in it.pins.items()}
+    reasons = {name: reason for error in refusals for name, reason in error.reasons.items()}
+    pins = {name: pin for error in refusals for name, pin in error.pins.items()}
     how = next(iter(pins.values())).how_to_confirm
     if get_run_options().dry and any(pin.exists for pin in pins.values()):
         how = f"leave out --dry, and {how}"

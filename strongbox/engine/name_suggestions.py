@@ -119,9 +119,9 @@ def _is_alike_after_prefix(name: str, other: str) -> bool:
 
 def format_suggestion(name: str, value: object, meant: str) -> str:
     """Return ``did you mean 'MEANT'?``, with the value that it needs if its unit is another."""
-    given, wanted = _split_unit(name)[1], _split_unit(meant)[1]
-    question = f"did you mean {meant!r}?"
-    if wanted is None or wanted == given:
-        return question
-    number = _convert(value, given, wanted)
-    return f"{question} Its unit is {wanted.name}" + (f": write {number}" if number else "")
+    given, expected = _split_unit(name)[1], _split_unit(meant)[1]
+    suggestion = f"did you mean {meant!r}?"
+    if expected is None or expected == given:
+        return suggestion
+    number = _convert(value, given, expected)
+    return f"{suggestion} Its unit is {expected.name}" + (f": write {number}" if number else "")

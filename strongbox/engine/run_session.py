@@ -203,14 +203,14 @@ def lock_single_host(host: Any, exclusive: bool) -> None:
 
 def _warn_if_downgraded(hosts: Sequence[Any]) -> None:
     """Warn, before any change, if a newer strongbox last changed a host. A downgrade is allowed."""
-    ours = version.get_running_version()
+    own_version = version.get_running_version()
     changed = {host.name: getattr(host.connector, "strongbox_version", "") for host in hosts}
     last = max(changed.values(), key=version.version_sort_key, default="")
-    if () < version.version_sort_key(ours) < version.version_sort_key(last):
+    if () < version.version_sort_key(own_version) < version.version_sort_key(last):
         names = " ".join(sorted(name for name, by in changed.items() if by == last))
         logger.warning(
-            f"this is strongbox {ours}, older than {last}, which last changed {names}: install "
-            "that version or a later one, unless you mean to roll back "
+            f"this is strongbox {own_version}, older than {last}, which last changed {names}: "
+            "install that version or a later one, unless you mean to roll back "
             "(`strongbox help upgrade-strongbox`)"
         )
 
@@ -233,13 +233,13 @@ class _VersionRecorder(BaseStateCallback):
 
     @staticmethod
     def operation_end(of: Any, operation: str) -> None:
-        ours = version.get_running_version()
+        own_version = version.get_running_version()
         for host in hosts_changed_by_operation(of, operation):
             lock = getattr(host.connector, "strongbox_lock", None)
-            if lock and host.connector.strongbox_version != ours:
-                host.connector.strongbox_version = ours
+            if lock and host.connector.strongbox_version != own_version:
+                host.connector.strongbox_version = own_version
                 with suppress(OSError):  # the next barrier reports the lost lock
-                    lock.sendall(f"{ours}\n".encode())
+                    lock.sendall(f"{own_version}\n".encode())
 
 
 def _run_on_all_hosts(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
@@ -358,8 +358,8 @@ def _start_and_read_line(host: Any, command: FramedCommand, stdin: str = "") -> 
     return escape_unprintable((command.read_line() or b"")[:_MAX_LINE].decode(errors="replace"))
 
 
-def _store_os_and_strongbox_version(host: Any, told: str) -> None:
-    system, *last = told.split() or [":"]
+def _store_os_and_strongbox_version(host: Any, reply: str) -> None:
+    system, *last = reply.split() or [":"]
     host.connector.strongbox_system = system.replace(":", " ")
     host.connector.strongbox_version = " ".join(last)
 

@@ -92,9 +92,12 @@ class FramedCommand:
         return shlex.join(["env", *variables, step, *_LOCALE, "sh", "-c", frame, self._token])
 
     def start(
-        self, transport: Any, command_line: str, prompt: bytes = b"",
+        self,
+        transport: Any,
+        command_line: str,
+        prompt: bytes = b"",
         on_prompt: Callable[[], bytes] = bytes,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Run a command line that includes `build_command_line`, and wait until the command begins.
 
         :param on_prompt: returns what to send each time that *prompt* is printed before then.

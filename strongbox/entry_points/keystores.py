@@ -127,15 +127,22 @@ def _build_certificates(
         "controller": StoreSpec(profiles.controller(*names)),
     }
     return HostCertificates(
-        node.name, common.cluster, common.hostname, common.java, node.tls, arguments.keystore_group,
-        {f"{folder}/{name}": stores[name] for name in arguments.keystores},
-    )  # fmt: skip
+        name=node.name,
+        cluster=common.cluster,
+        hostname=common.hostname,
+        java=common.java,
+        settings=node.tls,
+        owner=arguments.keystore_group,
+        stores={f"{folder}/{name}": stores[name] for name in arguments.keystores},
+    )
 
 
 def _require_signed_ca_directory(certificates: HostCertificates) -> None:
     """Refuse data formats 1 to 4. Whether another host knows of a later one cannot be read here."""
     directory = load_ca_directory(certificates)
-    for name in () if directory.read_anchor() else directory.cas.generations:
+    if directory.read_anchor():
+        return
+    for name in directory.cas.generations:
         path = signed_directory_manifest.manifest_path(directory.cas.folder, name)
         if not path.exists():
             raise signed_directory_manifest.make_missing_manifest_error(path)

@@ -144,11 +144,14 @@ def _render_start_guard(unit: str, volumes: VolumesHost) -> checks.Files:
         volumes, [item.mount for item in volumes.desired_volumes]
     )
     return render_drop_in(
-        unit, "volumes",
-        "[Unit]", f"RequiresMountsFor={' '.join(mounts)}",
+        unit,
+        "volumes",
+        "[Unit]",
+        f"RequiresMountsFor={' '.join(mounts)}",
         *(f"ConditionPathIsMountPoint={mount}" for mount in mounts),
-        "[Service]", f"ExecStartPre=+{command}",
-    )  # fmt: skip
+        "[Service]",
+        f"ExecStartPre=+{command}",
+    )
 
 
 def _list_next_steps(volumes: VolumesHost, unit: str | None, is_new: bool) -> Iterator[str]:

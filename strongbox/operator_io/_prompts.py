@@ -27,13 +27,13 @@ def prompting(consequence: str = NOTHING_CHANGED) -> Iterator[None]:
         yield
 
 
-def confirm(question: str, default: bool = False, err: bool = False) -> bool:
+def confirm(prompt: str, default: bool = False, err: bool = False) -> bool:
     """Ask for yes or no, as `click.confirm` does."""
     with prompting():
-        return click.confirm(question, default=default, err=err)
+        return click.confirm(prompt, default=default, err=err)
 
 
-def ask(question: str, default: str | None = None, show_default: bool = True) -> str:
+def ask(prompt: str, default: str | None = None, show_default: bool = True) -> str:
     """Ask for a text, as `click.prompt` does."""
     with prompting():
-        return str(click.prompt(question, default, show_default=show_default))
+        return str(click.prompt(prompt, default, show_default=show_default))

@@ -185,8 +185,8 @@ def _list_ignored_files(
 def _find_ignore_rules(root: Path, paths: Iterable[Path]) -> dict[Path, tuple[Path, str]]:
     """Return the file and line number of the rule that ignores each path, if one does."""
     asked = b"".join(bytes(path) + b"\0" for path in paths)
-    said = run_git(root, "check-ignore", "-v", "-z", "--stdin", stdin=asked, ok=(0, 1))
-    fields = os.fsdecode(said).split("\0")[:-1]
+    output = run_git(root, "check-ignore", "-v", "-z", "--stdin", stdin=asked, ok=(0, 1))
+    fields = os.fsdecode(output).split("\0")[:-1]
     matches = (fields[start : start + 4] for start in range(0, len(fields), 4))
     return {
         Path(name): (root / source, line)
@@ -226,8 +226,8 @@ def _list_exposed(root: Path, paths: Sequence[Path]) -> list[Path]:
         path: {path / "any", *path.rglob("*")} if _is_folder(path) else {path} for path in paths
     }
     asked = b"".join(bytes(file) + b"\0" for group in files.values() for file in group)
-    said = run_git(root, "check-ignore", "--no-index", "-z", "--stdin", stdin=asked, ok=(0, 1))
-    ignored = {*map(Path, os.fsdecode(said).split("\0"))}
+    output = run_git(root, "check-ignore", "--no-index", "-z", "--stdin", stdin=asked, ok=(0, 1))
+    ignored = {*map(Path, os.fsdecode(output).split("\0"))}
     return [path for path in paths if files[path] - ignored]
 
 

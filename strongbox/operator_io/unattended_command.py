@@ -47,9 +47,14 @@ def run_unattended(
         raise ValueError(f"it {problem}")
     # In its own session the command has no terminal to prompt on, and can be killed as a group.
     return run_until_exit(
-        command, stdin=stdin, stdout=stdout, stderr=stderr, env={**os.environ, **variables},
-        timeout=timeout_s, start_new_session=True,
-    ).returncode  # fmt: skip
+        command,
+        stdin=stdin,
+        stdout=stdout,
+        stderr=stderr,
+        env={**os.environ, **variables},
+        timeout=timeout_s,
+        start_new_session=True,
+    ).returncode
 
 
 def read_command_output(file: IO[bytes]) -> bytes:

@@ -112,8 +112,10 @@ class ResponseReader:
         if isinstance(kind, dict):
             fields = {name: self.read_value(field_type) for name, field_type in kind.items()}
             if self._flexible:
-                self.tags = {self._read_varint(): self._read_bytes(self._read_varint())
-                             for _ in range(self._read_varint())}  # fmt: skip
+                self.tags = {
+                    self._read_varint(): self._read_bytes(self._read_varint())
+                    for _ in range(self._read_varint())
+                }
             return fields
         if isinstance(kind, list):
             size = self._read_length("int32", None in kind)

@@ -110,9 +110,9 @@ def _pkcs12_to_pem(store: str, password: str, *options: str) -> bytes:
     except subprocess.TimeoutExpired as error:
         raise OSError(str(error)) from None
     if result.returncode:
-        said = result.stderr.decode(errors="replace").strip().partition("\n")[0][:200]
+        reason = result.stderr.decode(errors="replace").strip().partition("\n")[0][:200]
         raise OSError(
-            f"openssl cannot read {store} ({said or f'exit code {result.returncode}'}): the "
+            f"openssl cannot read {store} ({reason or f'exit code {result.returncode}'}): the "
             "keystore is missing or damaged, or its password is wrong; run deploys/site.py"
         )
     return result.stdout

@@ -241,13 +241,13 @@ def parse_configs_by_resource(answer: bytes) -> dict[str, list[ConfigEntry] | Pr
     }
 
 
-def _parse_config_entry(told: Mapping[str, Any]) -> ConfigEntry:
-    others = (synonym for synonym in told["synonyms"] if synonym["source"] != OF_TOPIC)
+def _parse_config_entry(entry: Mapping[str, Any]) -> ConfigEntry:
+    others = (synonym for synonym in entry["synonyms"] if synonym["source"] != OF_TOPIC)
     of_broker = next(((synonym["name"], synonym["value"]) for synonym in others), None)
     default = next(
-        (synonym["value"] for synonym in told["synonyms"] if synonym["source"] == BY_DEFAULT), None
+        (synonym["value"] for synonym in entry["synonyms"] if synonym["source"] == BY_DEFAULT), None
     )
-    return ConfigEntry(told["name"], told["value"], told["source"], of_broker, default)
+    return ConfigEntry(entry["name"], entry["value"], entry["source"], of_broker, default)
 
 
 def parse_config_entries(answer: bytes) -> list[ConfigEntry]:
@@ -534,8 +534,8 @@ class ObservedQuorum:
         :param votes: look for the node among the voters (for a controller) instead of the
             observers.
         """
-        among = self.voters if votes else self.observers
-        return any(item.id == node and self.is_caught_up(item) for item in among)
+        replicas = self.voters if votes else self.observers
+        return any(item.id == node and self.is_caught_up(item) for item in replicas)
 
 
 _REPLICA = "id:int32 directory:uuid end:int64 fetched_ms:int64 caught_up_ms:int64"
@@ -654,11 +654,18 @@ def parse_acls_response(answer: bytes) -> list[Acl]:
         return words[number if number < len(words) else 0]
 
     return [
-        Acl(word(KINDS, of["kind"]), of["name"], word(PATTERNS, of["pattern"]), item["principal"],
-            item["host"], word(OPERATIONS, item["operation"]), item["allows"] == ALLOW)
+        Acl(
+            word(KINDS, of["kind"]),
+            of["name"],
+            word(PATTERNS, of["pattern"]),
+            item["principal"],
+            item["host"],
+            word(OPERATIONS, item["operation"]),
+            item["allows"] == ALLOW,
+        )
         for of in _DESCRIBE_ACLS.parse_response(answer)["resources"]
         for item in of["acls"]
-    ]  # fmt: skip
+    ]
 
 
 _QUOTA_ENTITY = "entity:[kind:string name:string?]"
@@ -718,9 +725,11 @@ def alter_scram_users(
     response = _ALTER_USERS(
         ask,
         [(name, numbers[mechanism]) for name, mechanism in gone],
-        [(name, numbers[mechanism], item.iterations, item.salt, item.password)
-         for (name, mechanism), item in new.items()],
-    )  # fmt: skip
+        [
+            (name, numbers[mechanism], item.iterations, item.salt, item.password)
+            for (name, mechanism), item in new.items()
+        ],
+    )
     for user in response["users"]:
         if problem := response_error(user, f" for user {user['name']}"):
             raise problem

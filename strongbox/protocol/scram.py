@@ -81,8 +81,8 @@ def scram_login(ask: Transport, name: str, mechanism: str, password: str | Scram
         raise ProtocolError("the server's SCRAM signature is wrong, so it may not be a real broker")
 
 
-def _compute_client_proof(digest: str, key: bytes, said: bytes) -> bytes:
+def _compute_client_proof(digest: str, key: bytes, auth_message: bytes) -> bytes:
     client = hmac.digest(key, b"Client Key", digest)
-    signature = hmac.digest(hashlib.new(digest, client).digest(), said, digest)
+    signature = hmac.digest(hashlib.new(digest, client).digest(), auth_message, digest)
     both = int.from_bytes(client, "big") ^ int.from_bytes(signature, "big")
     return both.to_bytes(len(client), "big")

@@ -133,11 +133,9 @@ class HostConnections:
         replies = self.query_all(nodes, read)
         return {name: item for name, item in replies.items() if isinstance(item, dict)}
 
-    def _query_or_return_error(
-        self, name: str, question: Callable[[Any], T]
-    ) -> T | NoResponseError:
+    def _query_or_return_error(self, name: str, read: Callable[[Any], T]) -> T | NoResponseError:
         try:
-            return self.query(name, question)
+            return self.query(name, read)
         except NoResponseError as reason:
             return reason
 

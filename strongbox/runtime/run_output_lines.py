@@ -137,11 +137,13 @@ def _merge_lines(by_host: Mapping[str, Sequence[str]]) -> list[tuple[str, list[s
     return merged
 
 
-def _group_hosts_by_output(said: Mapping[str, Sequence[str]]) -> dict[tuple[str, ...], list[str]]:
+def _group_hosts_by_output(
+    lines_by_host: Mapping[str, Sequence[str]],
+) -> dict[tuple[str, ...], list[str]]:
     """Return the host names, grouped by their identical output lines."""
     hosts: dict[tuple[str, ...], list[str]] = {}
-    for name in sort_naturally(said):
-        hosts.setdefault(tuple(said[name]), []).append(name)
+    for name in sort_naturally(lines_by_host):
+        hosts.setdefault(tuple(lines_by_host[name]), []).append(name)
     return hosts
 
 

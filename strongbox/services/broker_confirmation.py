@@ -49,7 +49,7 @@ class _QueryHosts(Protocol):
     """`query_hosts_of_run`, or its equivalent outside a deploy."""
 
     def __call__(
-        self, names: Iterable[str], question: Callable[[Any], T]
+        self, names: Iterable[str], read: Callable[[Any], T], /
     ) -> dict[str, T | NoResponseError]: ...
 
 
@@ -207,10 +207,10 @@ def confirm_on_brokers_of_run(
         if not current:  # the run has yet to make the change
             return []
 
-    def query(names: Iterable[str], question: Callable[[Any], Any]) -> dict[str, Any]:
-        return current | query_hosts_of_run([it for it in names if it not in current], question)
+    def query(names: Iterable[str], read: Callable[[Any], Any]) -> dict[str, Any]:
+        return current | query_hosts_of_run([name for name in names if name not in current], read)
 
-    replies = query_unconfirmed_brokers(query, asked, lambda it: make_call(it, wait_s))
+    replies = query_unconfirmed_brokers(query, asked, lambda broker: make_call(broker, wait_s))
     lagging = replies.keys() - select_current_reports(replies).keys()
     option = f"--data skip_hosts={','.join(sorted({*skipped, *lagging}))}"
     return describe_unconfirmed_brokers(what, replies, option)

@@ -172,11 +172,16 @@ class QuorumAccess:
             f"-Dorg.apache.kafka.automatic.config.providers={PROVIDER}",
             "-cp", f"{host.software}/libs/*",
         ]  # fmt: skip
-        voters = ["--standalone"] if alone else [] if self.voters else ["--no-initial-controllers"]
+        id_source: QuorumClient | ZookeeperClient | None
+        if alone:
+            voters = ["--standalone"]
+            id_source = ensemble.client if ensemble else None
+        else:
+            voters = [] if self.voters else ["--no-initial-controllers"]
+            id_source = self.client
         mounts = host.guard.mounts if host.guard else ()
         storage = NodeStorage(
             java, host.layout.service, folder, mounts, ["-c", properties, *voters]
         )
-        id_source = (ensemble.client if ensemble else None) if alone else self.client
         call = host_call(format_storage, storage, id_source).labelled(*storage.options)
         return call.within(STORAGE_TOOL_LIMIT_S + ADMIN_LIMIT_S)

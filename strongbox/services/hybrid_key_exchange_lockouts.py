@@ -76,8 +76,8 @@ class HybridListeners:
         declared = {name for peer in peers for name in peer.hybrid}
         enforced = {name for peer in peers for name in peer.process.requires}
 
-        def open_in(some: Iterable[KeyExchangePeer]) -> set[str]:
-            return {name for peer in some for name in {*peer.serves} - {*peer.process.requires}}
+        def open_in(selected: Iterable[KeyExchangePeer]) -> set[str]:
+            return {name for peer in selected for name in {*peer.serves} - {*peer.process.requires}}
 
         def with_settings(names: Collection[str]) -> dict[str, str]:
             return {name: key for name, key in settings.items() if name in names}
@@ -116,36 +116,36 @@ def find_host_lockout_reasons(peer: KeyExchangePeer, listeners: HybridListeners)
     # A process that a listener already locks out can only gain from a restart. One that the run
     # leaves alone would lose the peers that are still open.
     exempt = {*listeners.complete} - {*(() if peer.in_run else listeners.tightened)}
-    coming = _format_setting_keys(listeners.declared, {*peer.uses} - exempt)
+    declared_keys = _format_setting_keys(listeners.declared, {*peer.uses} - exempt)
     tightened = _format_setting_keys(listeners.tightened, peer.uses)
-    still = _format_setting_keys(listeners.enforced, peer.uses)
+    enforced_keys = _format_setting_keys(listeners.enforced, peer.uses)
     is_classical = peer.process.running and not peer.process.offers
     if java and needed:
         yield (
             f"{java}, but {needed} = 'hybrid' needs it: install a Java with X25519MLKEM768, such "
             f"as Debian 13's {HYBRID_JAVA}, and set common_java to it; {_HELP}"
         )
-    elif is_classical and coming:
+    elif is_classical and declared_keys:
         yield (
             "the running service offers no hybrid key exchange, so the first server to restart "
-            f"with {coming} = 'hybrid' would lock it out: first restart it on the new Java, in a "
-            f"run that changes common_java and keeps 'any'; {_HELP}"
+            f"with {declared_keys} = 'hybrid' would lock it out: first restart it on the new "
+            f"Java, in a run that changes common_java and keeps 'any'; {_HELP}"
         )
     elif tightened and not (peer.process.running or peer.in_run):
         yield (
             "the service is stopped and outside --limit, so it may start on an older Java, which "
             f"{tightened} = 'hybrid' would lock out: include the host in the run; {_HELP}"
         )
-    elif java and still and peer.in_run and not is_classical:
+    elif java and enforced_keys and peer.in_run and not is_classical:
         yield (
             f"{java}, and running servers still require it, so they would lock this host out: "
-            f"first apply {still} = 'any' on the current Java, then change Java in another run; "
-            f"{_HELP}"
+            f"first apply {enforced_keys} = 'any' on the current Java, then change Java in "
+            f"another run; {_HELP}"
         )
 
 
-def _format_setting_keys(listeners: Mapping[str, str], among: Collection[str] | None = None) -> str:
-    return " and ".join(key for name, key in listeners.items() if among is None or name in among)
+def _format_setting_keys(listeners: Mapping[str, str], names: Collection[str] | None = None) -> str:
+    return " and ".join(key for name, key in listeners.items() if names is None or name in names)
 
 
 def _describe_tools_without_hybrid(peer: KeyExchangePeer) -> str:

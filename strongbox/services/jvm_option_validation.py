@@ -122,7 +122,8 @@ def split_jvm_options(value: object) -> object:
     options: list[str] = []
     for item in items:
         is_several = re.search(rf"\s-|^{_WITH_ARGUMENT}\s", item)
-        for word in shlex.split(item.replace("\\\n", " ")) if is_several else [item]:
+        words = shlex.split(item.replace("\\\n", " ")) if is_several else [item]
+        for word in words:
             if options and re.fullmatch(_WITH_ARGUMENT, options[-1]):
                 options[-1] += f"={word}"
             else:

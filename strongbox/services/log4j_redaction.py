@@ -73,8 +73,8 @@ class RedactedLogConfig:
         to = f"{level}, {appender}" if appender else level
         if not name:
             return f"log4j.rootLogger={to}"
-        alone = f"\nlog4j.additivity.{name}=false" if appender else ""
-        return f"log4j.logger.{name}={to}{alone}"
+        non_additive = f"\nlog4j.additivity.{name}=false" if appender else ""
+        return f"log4j.logger.{name}={to}{non_additive}"
 
     @staticmethod
     def parse_logger_levels(config: Mapping[str, str]) -> dict[str, str]:
@@ -91,25 +91,31 @@ class RedactedLogConfig:
 
         With another layout or none, nothing is written or the unit does not start.
         """
-        return self._render_appender(name, {
-            "": "org.apache.log4j.RollingFileAppender",
-            ".File": path,
-            ".MaxFileSize": f"{self.file_mib}MB",
-            ".MaxBackupIndex": self.files,
-            ".layout": "strongbox.RedactingLayout",
-            ".layout.ConversionPattern": pattern,
-            ".layout.Record": self._startup_digest_file,
-            ".layout.RecordAs": f"appender-{name}",
-        })  # fmt: skip
+        return self._render_appender(
+            name,
+            {
+                "": "org.apache.log4j.RollingFileAppender",
+                ".File": path,
+                ".MaxFileSize": f"{self.file_mib}MB",
+                ".MaxBackupIndex": self.files,
+                ".layout": "strongbox.RedactingLayout",
+                ".layout.ConversionPattern": pattern,
+                ".layout.Record": self._startup_digest_file,
+                ".layout.RecordAs": f"appender-{name}",
+            },
+        )
 
     def terminal(self, name: str, pattern: str) -> str:
         """Return the lines of a log4j.properties for a command-line tool's appender to stderr."""
-        return self._render_appender(name, {
-            "": "org.apache.log4j.ConsoleAppender",
-            ".target": "System.err",
-            ".layout": "org.apache.log4j.PatternLayout",
-            ".layout.ConversionPattern": pattern,
-        })  # fmt: skip
+        return self._render_appender(
+            name,
+            {
+                "": "org.apache.log4j.ConsoleAppender",
+                ".target": "System.err",
+                ".layout": "org.apache.log4j.PatternLayout",
+                ".layout.ConversionPattern": pattern,
+            },
+        )
 
     @property
     def _startup_digest_file(self) -> str:
@@ -137,36 +143,47 @@ class RedactedLog4j2Config(RedactedLogConfig):
             # log4j's shutdown hook would close the log before the service has stopped.
             return f"packages=strongbox\nshutdownHook=disable\nrootLogger={level}, {appender}"
         key = f"logger.{name.replace('.', '-')}"
-        alone = f"\n{key}.additivity=false\n{key}.appenderRef.0.ref={appender}" if appender else ""
-        return f"{key}.name={name}\n{key}.level={level}{alone}"
+        non_additive = (
+            f"\n{key}.additivity=false\n{key}.appenderRef.0.ref={appender}" if appender else ""
+        )
+        return f"{key}.name={name}\n{key}.level={level}{non_additive}"
 
     @override
     @staticmethod
     def parse_logger_levels(config: Mapping[str, str]) -> dict[str, str]:
-        named = {key.removesuffix(".name"): name for key, name in config.items()
-                 if re.fullmatch(r"logger\.[^.]+\.name", key)}  # fmt: skip
+        named = {
+            key.removesuffix(".name"): name
+            for key, name in config.items()
+            if re.fullmatch(r"logger\.[^.]+\.name", key)
+        }
         own = {name: config[f"{key}.level"] for key, name in named.items()}
         return own | {"root": config["rootLogger"].partition(",")[0]}
 
     @override
     def appender(self, name: str, path: str, pattern: str = PATTERN) -> str:
-        return self._render_appender(name, {
-            ".type": "RedactedFile",
-            ".name": name,
-            ".fileName": path,
-            ".size": f"{self.file_mib}MB",
-            ".files": self.files,
-            ".pattern": pattern,
-            ".record": self._startup_digest_file,
-            ".recordAs": f"appender-{name}",
-        })  # fmt: skip
+        return self._render_appender(
+            name,
+            {
+                ".type": "RedactedFile",
+                ".name": name,
+                ".fileName": path,
+                ".size": f"{self.file_mib}MB",
+                ".files": self.files,
+                ".pattern": pattern,
+                ".record": self._startup_digest_file,
+                ".recordAs": f"appender-{name}",
+            },
+        )
 
     @override
     def terminal(self, name: str, pattern: str) -> str:
-        return self._render_appender(name, {
-            ".type": "Console",
-            ".name": name,
-            ".target": "SYSTEM_ERR",
-            ".layout.type": "PatternLayout",
-            ".layout.pattern": pattern,
-        })  # fmt: skip
+        return self._render_appender(
+            name,
+            {
+                ".type": "Console",
+                ".name": name,
+                ".target": "SYSTEM_ERR",
+                ".layout.type": "PatternLayout",
+                ".layout.pattern": pattern,
+            },
+        )

@@ -60,7 +60,8 @@ def describe_deleted_records(before: Mapping[str, str], after: Mapping[str, str]
 
 def _format_limit(name: str, amount: int) -> str:
     is_time = name.endswith(".ms")
-    for unit, size in _DURATIONS if is_time else _SIZES_IN_BYTES:
+    units = _DURATIONS if is_time else _SIZES_IN_BYTES
+    for unit, size in units:
         if amount >= size:
             return f"{amount / size:.6g} {unit}{'s' if is_time and amount != size else ''}"
     return f"{amount} {'milliseconds' if is_time else 'bytes'}"

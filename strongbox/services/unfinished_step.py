@@ -62,10 +62,10 @@ class ProcedureStep:
         :param following: the next phase by the cluster's state, or the reason why there is none.
         """
         self.before = current
-        goes_on = isinstance(following, str) or (
+        would_advance = isinstance(following, str) or (
             following < current if self.is_rollback else following > current
         )
-        if not (goes_on and any(self._read(name) == current.name for name in self.brokers)):
+        if not (would_advance and any(self._read(name) == current.name for name in self.brokers)):
             return following
         logger.info("the last run failed or was interrupted: this run only finishes its step")
         return current

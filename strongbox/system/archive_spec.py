@@ -293,13 +293,13 @@ def _list_tar_members(source: str, digest: str) -> frozenset[str]:
 
 def _find_sha512(source: str, sha512: str | None) -> str:
     if sha512 is None:
-        beside = Path(f"{source}.sha512")
-        if is_url(source) or not beside.is_file():
+        checksum_file = Path(f"{source}.sha512")
+        if is_url(source) or not checksum_file.is_file():
             raise ArchiveError(
                 f"{source} has no digest: give its SHA-512 in the matching *archive_sha512 setting"
-                + ("" if is_url(source) else f", or put {beside.name} beside it")
+                + ("" if is_url(source) else f", or put {checksum_file.name} beside it")
             )
-        sha512 = str(beside)
+        sha512 = str(checksum_file)
     if _HEX.fullmatch(sha512.strip().lower()):
         return sha512.strip().lower()
     file = Path(sha512)

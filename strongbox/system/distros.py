@@ -162,8 +162,8 @@ def find_end_of_life(pretty_name: str) -> datetime.date | None:
     return datetime.date.fromisoformat(day) if day else None
 
 
-def _format_distro_name(said: str) -> str:
-    name, _, release = said.strip().partition(" ")
+def _format_distro_name(os_release: str) -> str:
+    name, _, release = os_release.strip().partition(" ")
     return f"{_NAMES.get(name, name.title())} {release}".strip()
 
 

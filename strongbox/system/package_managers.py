@@ -171,8 +171,12 @@ fi
             names = [*dict.fromkeys(re.findall(r"^(?:Inst|Conf) (\S+) ", planned, re.M))]
             lists = run_package_tool("apt-cache", *options, "policy")
             versions = run_package_tool("apt-cache", *options, "policy", *names) if names else ""
-        owner = subprocess.run(["dpkg-query", "-S", os.path.realpath(java)], capture_output=True,
-                               text=True, check=False).stdout.partition(":")[0]  # fmt: skip
+        owner = subprocess.run(
+            ["dpkg-query", "-S", os.path.realpath(java)],
+            capture_output=True,
+            text=True,
+            check=False,
+        ).stdout.partition(":")[0]
         marked = re.findall(r"^Inst (\S+) .*\(\S+ .*security", planned, re.M | re.I)
         return {
             "packages": names,
@@ -223,7 +227,7 @@ have=$(rpm -q --whatprovides --qf '<ii %{NAME}=%{VERSION}=
 ]' $names 2>/dev/null)
 """
     # A simulated installation reveals which names are unknown or excluded.
-    _SAID = f"""
+    _SIMULATE = f"""
 IFS=' |'; said=$({_DNF} {_ANYWAY} install --assumeno -- $* 2>&1)
 is_known() {{ case $said in *"argument: $1
 "* | *"no enabled repositories"*) return 1 ;; esac; }}
@@ -283,14 +287,14 @@ done
         return f"set -- {shlex.join(packages)} {self._HAVE}{_PRINT_MISSING}"
 
     def list_unavailable_command(self, packages: Sequence[str]) -> str:
-        return f"set -- {self._to_dnf_notation(packages)} {self._SAID}{self._UNKNOWN}"
+        return f"set -- {self._to_dnf_notation(packages)} {self._SIMULATE}{self._UNKNOWN}"
 
     def install(self, packages: Sequence[str]) -> str:
         """Return shell that installs packages, waiting for other installers.
 
         Only after a failure does it refresh metadata that has not expired, and try again.
         """
-        choose = f"{self._SAID}{self._FIRST}" if any("|" in name for name in packages) else ";"
+        choose = f"{self._SIMULATE}{self._FIRST}" if any("|" in name for name in packages) else ";"
         install = f'{self._DNF} install -y -- "$@"'
         again = install.replace(" install ", " --refresh install ")
         return f"set -- {self._to_dnf_notation(packages)} {choose} {install} || {again}"
@@ -321,8 +325,12 @@ done
         planned = self._simulate_upgrade() if is_pinned else newest
         problem = self._UNREACHED.search(planned + newest)
         names = self._parse_package_names(planned)
-        owner = subprocess.run(["rpm", "-qf", "--qf", "%{NAME}", os.path.realpath(java)],
-                               capture_output=True, text=True, check=False).stdout  # fmt: skip
+        owner = subprocess.run(
+            ["rpm", "-qf", "--qf", "%{NAME}", os.path.realpath(java)],
+            capture_output=True,
+            text=True,
+            check=False,
+        ).stdout
         report = {
             "packages": names,
             "java": owner in names,

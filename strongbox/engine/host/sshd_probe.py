@@ -16,10 +16,14 @@ def list_password_logins(user: str) -> list[str]:
     client = f"user={user},host=invalid,addr=192.0.2.1"
     lines = run_tool("/usr/sbin/sshd", "-T", "-C", client).decode(errors="replace").splitlines()
     config = {key.lower(): value for key, _, value in (line.partition(" ") for line in lines)}
-    enabled = {it for it, option in _PASSWORD_METHODS.items() if config[option.lower()] == "yes"}
-    enough: set[str] = set()
+    enabled = {
+        name for name, option in _PASSWORD_METHODS.items() if config[option.lower()] == "yes"
+    }
+    sufficient: set[str] = set()
     for chain in config.get("authenticationmethods", "any").split():
-        methods = enabled if chain == "any" else {it.partition(":")[0] for it in chain.split(",")}
+        methods = (
+            enabled if chain == "any" else {name.partition(":")[0] for name in chain.split(",")}
+        )
         if methods <= enabled:
-            enough |= methods
-    return sorted(_PASSWORD_METHODS[method] for method in enough)
+            sufficient |= methods
+    return sorted(_PASSWORD_METHODS[method] for method in sufficient)

@@ -88,7 +88,7 @@ def _run_trial(check: ConfigCheck, java: list[str]) -> str:
         "setpriv", f"--reuid={check.user}", f"--regid={check.user}", "--init-groups",
         "--no-new-privs", "--bounding-set=-all", "--inh-caps=-all",
     ]  # fmt: skip
-    variables = {name: it for name, it in os.environ.items() if name not in _UNSET_VARIABLES}
+    variables = {name: value for name, value in os.environ.items() if name not in _UNSET_VARIABLES}
     # In memory, so that the trial also works on a full disk. Java takes a file of another name only
     # with --source, which needs a file that runtimes without the JDK may lack.
     with TemporaryDirectory(prefix="strongbox-trial-", dir="/run") as folder:
@@ -102,10 +102,15 @@ def _run_trial(check: ConfigCheck, java: list[str]) -> str:
         try:
             done = subprocess.run(
                 [*expendable, *as_service, *java, "-cp", class_path, *program],
-                input=check.properties, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                cwd=check.folder, env=variables | {"TMPDIR": check.folder}, umask=0o077,
-                timeout=_TRIAL_S, check=False,
-            )  # fmt: skip
+                input=check.properties,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                cwd=check.folder,
+                env=variables | {"TMPDIR": check.folder},
+                umask=0o077,
+                timeout=_TRIAL_S,
+                check=False,
+            )
         except subprocess.TimeoutExpired:
             raise CallError(
                 f"Java did not finish trying the new configuration in {_TRIAL_S} s: check the "

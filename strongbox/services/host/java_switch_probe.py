@@ -31,10 +31,20 @@ def inspect_java(java: str, modules: list[str], needs_keytool: bool) -> JavaStat
     """Compare a Java with the version, modules and tools that the host needs."""
     try:
         done = subprocess.run(
-            [java, "-Xmx32m", "-XX:+UseSerialGC", "-XX:-UsePerfData",
-             "-XX:-UseBASE64Intrinsics", "--list-modules"],
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False,
-        )  # fmt: skip
+            [
+                java,
+                "-Xmx32m",
+                "-XX:+UseSerialGC",
+                "-XX:-UsePerfData",
+                "-XX:-UseBASE64Intrinsics",
+                "--list-modules",
+            ],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+        )
     except OSError:
         return JavaState()
     versions = dict(re.findall(r"(?m)^([\w.]+)@(\d+)", done.stdout))

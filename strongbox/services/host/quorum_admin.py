@@ -210,15 +210,14 @@ def upgrade_kraft_version(ask: Transport, only_tries: bool = False) -> None:
     try:
         UPDATE_FEATURES(ask, _VOTE_MS, [("kraft.version", 1, _UPGRADE)], only_tries)
     except ProtocolError as error:
-        if not (
-            late := re.search(r"(Broker|Controller) (\d+) does not support this f", str(error))
-        ):
+        outdated = re.search(r"(Broker|Controller) (\d+) does not support this f", str(error))
+        if not outdated:
             raise
         # Controllers before 3.9 omit this feature when they register a node.
         raise ProtocolError(
-            f"{late[1].lower()} {late[2]} is still registered as an older Kafka release, because "
-            "it was upgraded before the last controller: restart Kafka once more on it, and on "
-            "every other node that was upgraded before that controller"
+            f"{outdated[1].lower()} {outdated[2]} is still registered as an older Kafka release, "
+            "because it was upgraded before the last controller: restart Kafka once more on it, "
+            "and on every other node that was upgraded before that controller"
         ) from None
 
 

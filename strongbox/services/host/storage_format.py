@@ -69,13 +69,18 @@ def _generate_cluster_id() -> str:
 
 
 def _run_storage_tool(storage: NodeStorage, *arguments: str) -> None:
+    as_service = ["setpriv", f"--reuid={storage.user}", f"--regid={storage.user}", "--init-groups"]
+    as_service += ["--no-new-privs", "--bounding-set=-all", "--inh-caps=-all"]
+    time_limit = ["timeout", str(STORAGE_TOOL_LIMIT_S)]
     done = subprocess.run(
-        ["setpriv", f"--reuid={storage.user}", f"--regid={storage.user}", "--init-groups",
-         "--no-new-privs", "--bounding-set=-all", "--inh-caps=-all", "timeout",
-         str(STORAGE_TOOL_LIMIT_S), *storage.java, "kafka.tools.StorageTool", *arguments],
-        cwd=storage.folder, umask=0o077, capture_output=True, text=True, errors="replace",
+        [*as_service, *time_limit, *storage.java, "kafka.tools.StorageTool", *arguments],
+        cwd=storage.folder,
+        umask=0o077,
+        capture_output=True,
+        text=True,
+        errors="replace",
         check=False,
-    )  # fmt: skip
+    )
     if done.returncode:
         lines = (done.stdout + done.stderr).splitlines()
         output = [line for line in lines if not line.startswith(("\t", "SLF4J"))][-10:]
