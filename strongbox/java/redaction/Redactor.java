@@ -12,11 +12,13 @@ final class Redactor {
     // Some patterns backtrack endlessly on crafted input, and any client controls part of the log.
     private static final int STEPS_PER_CHARACTER = 500;
 
-    private static final Map<String, Pattern> PATTERNS = new LinkedHashMap<>();
+    private record Rule(Pattern pattern, Prefilter prefilter) {}
+
+    private static final Map<String, Rule> RULES = new LinkedHashMap<>();
 
     static {
         for (String[] rule : Rules.PATTERNS) {
-            PATTERNS.put(rule[0], Pattern.compile(rule[1]));
+            RULES.put(rule[0], new Rule(Pattern.compile(rule[1]), new Prefilter(rule[1])));
         }
     }
 
@@ -29,8 +31,8 @@ final class Redactor {
      *     the text may be shown then.
      */
     static String redact(String text) {
-        for (Pattern pattern : PATTERNS.values()) {
-            text = mask(pattern, text);
+        for (Rule rule : RULES.values()) {
+            text = mask(rule, text);
         }
         return text;
     }
@@ -42,20 +44,25 @@ final class Redactor {
      */
     static void check() {
         for (String[] example : Rules.HIDDEN) {
-            if (mask(PATTERNS.get(example[0]), example[1]).contains(example[2])) {
+            if (mask(RULES.get(example[0]), example[1]).contains(example[2])) {
                 throw new IllegalStateException(
                         "rule " + example[0] + " does not hide its example");
             }
         }
         for (String[] example : Rules.SPARED) {
-            if (!mask(PATTERNS.get(example[0]), example[1]).equals(example[1])) {
+            if (!mask(RULES.get(example[0]), example[1]).equals(example[1])) {
                 throw new IllegalStateException(
                         "rule " + example[0] + " does not spare its example");
             }
         }
     }
 
-    private static String mask(Pattern pattern, String text) {
+    private static String mask(Rule rule, String text) {
+        return rule.prefilter().mayMatch(text) ? mask(rule.pattern(), text) : text;
+    }
+
+    /** Masks the matches of one pattern, without a prefilter. */
+    static String mask(Pattern pattern, String text) {
         Matcher matcher = pattern.matcher(new Counted(text));
         return matcher.find() ? matcher.replaceAll(Redactor::replacementFor) : text;
     }

@@ -3,6 +3,7 @@ import re
 import shutil
 import string
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -16,11 +17,13 @@ from strongbox.roles.redaction.rules import (
     MASK,
     RedactionRule,
     RedactionRuleError,
+    extract_example_secrets,
     load_redaction_rules,
     redact_log_text,
 )
 from tests.support.execution.speed import JAVA
 from tests.support.execution.thorough import examples
+from tests.unit.roles.redaction.patterns_support import make_pattern, vary
 from tests.unit.roles.tls.keystores_support import java_compiles
 
 DATA = Path(__file__).resolve().parents[3] / "data"
@@ -192,11 +195,33 @@ class Java:
         )  # fmt: skip
 
     def redact(self, text):
+        return self._ask("redact", text)
 
-        self.process.stdin.write(base64.b64encode(text.encode()).decode() + "\n")
+    def apply_every_rule(self, text):
+        return self._ask("apply-all", text)
+
+    def classify(self, pattern, *texts):
+        """Return masked, searched, skipped, leaked or slow for each text: see RedactLines.java."""
+        return self._ask("classify", pattern, *texts).split()
+
+    def _ask(self, command, *texts):
+        words = [base64.b64encode(text.encode()).decode() for text in texts]
+        self.process.stdin.write(" ".join([command, *words]) + "\n")
         self.process.stdin.flush()
         answer = self.process.stdout.readline().rstrip("\n")
         return answer if answer.startswith("!") else base64.b64decode(answer).decode()
+
+
+OWN_RULES = [
+    RedactionRule(name=name, pattern=pattern, hides=(example,), spares=("x",))
+    for name, pattern, example in (
+        ("any-case", r"(?i)(kundennummer )\d{6,}", "KundenNummer «4711004711»"),
+        ("not-ascii", r"(Schlüssel: |🔑)\w+", "Schlüssel: «kettle» 🔑«teapot»"),
+        ("unicode-case", "(?iu:\u212aiosk-)\\d{4}", "kiosk-«4711»"),
+    )
+]
+# It matches only what an earlier rule has written.
+AFTER_MASK = RedactionRule(name="after-mask", pattern=r"(\*{8} cvv )\d+")
 
 
 @pytest.fixture(scope="module")
@@ -204,7 +229,7 @@ def java(tmp_path_factory):
     if not java_compiles():
         pytest.skip("no Java with a compiler")
     slow = RedactionRule(name="slow", pattern="(x+x+)+y", hides=("«xxxxy»",), spares=("x",))
-    made = Java(tmp_path_factory.mktemp("java"), (*RULES, slow))
+    made = Java(tmp_path_factory.mktemp("java"), (*RULES, slow, *OWN_RULES, AFTER_MASK))
     yield made
     made.process.terminate()
     made.process.wait()
@@ -220,8 +245,77 @@ def test_java_and_python_redact_identically(java):
 
 
 def test_java_redaction_that_times_out_withholds_the_text(java):
-    assert java.redact("x" * 60).startswith("! ")
+    assert java.redact("x" * 60 + " xxy").startswith("! ")
     assert java.redact("x") == "x"
+
+
+def test_skipping_rules_gives_the_same_output_as_applying_every_rule(java):
+    samples = [
+        extract_example_secrets(example)[0]
+        for rule in (*RULES, *OWN_RULES)
+        for example in (*rule.hides, *rule.spares)
+    ]
+
+    @examples(40)
+    @given(st.one_of([logged(kind) for kind in KINDS]), st.randoms(use_true_random=True))
+    def agrees(case, random):
+        for sample in (
+            case[0],
+            case[0].encode("ascii", "ignore").decode(),
+            *random.sample(samples, 20),
+        ):
+            text = vary(random, sample)
+            assert java.redact(text) == java.apply_every_rule(text)
+
+    agrees()
+
+
+def test_no_pattern_is_skipped_for_a_text_that_it_matches(java):
+    outcomes = Counter()
+
+    @examples(40)
+    @given(st.randoms(use_true_random=True))
+    def never_leaks(random):
+        for _ in range(25):
+            pattern, sample = make_pattern(random)
+            texts = [vary(random, sample()) for _ in range(12)]
+            for text, outcome in zip(texts, java.classify(pattern, *texts), strict=True):
+                assert outcome != "leaked", (pattern, text)
+                outcomes[outcome] += 1
+
+    never_leaks()
+    assert min(outcomes["masked"], outcomes["skipped"]) > 100
+
+
+@pytest.mark.parametrize(
+    ("pattern", "text"),
+    [
+        (f"={'|'.join(f'word{number}' for number in range(100))}", "word99"),
+        (f"(?:{'|'.join(f'{number}-secret' for number in range(60))})=", "59-secret="),
+        ("[ab]?" + "(?:a|b|c)" * 7 + "=", "cbacbac="),
+        ("a(?:b|){9}c", "abbbbbbbbbc"),
+        (r"(a)=\1", "a=a"),
+        ("a(?i)b|c", "C"),
+        ("(?x)a b # c", "ab"),
+        ("a.b", "a😀b"),
+    ],
+    ids=lambda value: value[:20],
+)
+def test_pattern_beyond_the_prefilters_limits_or_syntax_is_applied(java, pattern, text):
+    assert java.classify(pattern, text) == ["masked"]
+
+
+def test_rule_is_applied_to_the_output_of_earlier_rules(java):
+    assert java.redact("4111111111111111 cvv 123") == f"{MASK} cvv {MASK}"
+
+
+@pytest.mark.parametrize("rule", [*RULES, *OWN_RULES[:2]], ids=lambda rule: rule.name)
+def test_rule_is_skipped_for_an_ordinary_line(java, rule):
+    line = (
+        "[2026-12-17 05:56:19,123] INFO [LogLoader partition=orders-7, dir=/srv/strongbox/kafka/"
+        "data] Loading producer state till offset 19999 (kafka.log.LogLoader)\n"
+    )
+    assert java.classify(rule.pattern, line) == ["skipped"]
 
 
 @pytest.mark.parametrize(
@@ -233,7 +327,7 @@ def test_java_redaction_that_times_out_withholds_the_text(java):
 )  # fmt: skip
 def test_default_rules_do_not_time_out_on_pathological_input(java, unit):
     # Enough repetitions to expose a rule with quadratic run time.
-    assert not java.redact(unit * min(5_000, 200_000 // len(unit))).startswith("!")
+    assert not java.apply_every_rule(unit * min(5_000, 200_000 // len(unit))).startswith("!")
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
