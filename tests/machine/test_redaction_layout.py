@@ -23,15 +23,19 @@ PROGRAM = Path(__file__).parents[1] / "data/LogEvents.java"
 SECRET = "CANARY4711"
 
 
-def _exchanged(config: str) -> str:
+def _with_plain_layout(config: str) -> str:
     """Return the log4j 1 configuration with a plain layout in the authorizer's appender."""
-    of = "log4j.appender.authorizer.layout="
-    return config.replace(f"{of}strongbox.RedactingLayout", f"{of}org.apache.log4j.PatternLayout")
+    prefix = "log4j.appender.authorizer.layout="
+    return config.replace(
+        f"{prefix}strongbox.RedactingLayout", f"{prefix}org.apache.log4j.PatternLayout"
+    )
 
 
-def _exchanged2(config: str) -> str:
-    of = "appender.authorizer."
-    return config.replace(f"{of}type=RedactedFile", f"{of}type=File\n{of}layout.type=PatternLayout")
+def _with_plain_layout2(config: str) -> str:
+    prefix = "appender.authorizer."
+    return config.replace(
+        f"{prefix}type=RedactedFile", f"{prefix}type=File\n{prefix}layout.type=PatternLayout"
+    )
 
 
 @dataclass
@@ -41,7 +45,7 @@ class Process:
     redactor: Redactor
     classes: Path
     jars: str
-    exchanged: Callable[[str], str]
+    with_plain_layout: Callable[[str], str]
     folder: Path
 
     @property
@@ -73,7 +77,7 @@ class Process:
         )  # fmt: skip
 
     def proves(self) -> bool:
-        found = subprocess.run(
+        result = subprocess.run(
             [
                 "sh",
                 self.classes / "prove",
@@ -84,7 +88,7 @@ class Process:
             env=os.environ | {"RUNTIME_DIRECTORY": str(self.folder), "MAINPID": "none"},
             check=False,
         )
-        return found.returncode == 0
+        return result.returncode == 0
 
     @property
     def recorded(self) -> list[str]:
@@ -96,14 +100,16 @@ class Process:
 @pytest.fixture(
     scope="module",
     params=[
-        (KAFKA_3, Redactor(load_redaction_rules()), _exchanged),
-        pytest.param((KAFKA_4, Redactor(load_redaction_rules(), 2), _exchanged2), marks=takes_long),
+        (KAFKA_3, Redactor(load_redaction_rules()), _with_plain_layout),
+        pytest.param(
+            (KAFKA_4, Redactor(load_redaction_rules(), 2), _with_plain_layout2), marks=takes_long
+        ),
     ],
     ids=["3.9", "4.x"],
 )
 def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Process:
     """Compile and install the redactor with the command that hosts use."""
-    release, redactor, exchanged = request.param
+    release, redactor, with_plain_layout = request.param
     folder = tmp_path_factory.mktemp("host")
     libs = unpack(folder, release, "*4j*.jar")
     subprocess.run(
@@ -120,7 +126,7 @@ def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
          "-cp", next(libs.glob("slf4j-api-*")), PROGRAM], check=True,
     )  # fmt: skip
     classes = Path(redactor.directory.replace("/opt/", f"{folder}/"))
-    return Process(redactor, classes, f"{libs}/*:{folder}", exchanged, folder)
+    return Process(redactor, classes, f"{libs}/*:{folder}", with_plain_layout, folder)
 
 
 @pytest.fixture
@@ -129,8 +135,8 @@ def process(installed: Process, tmp_path: Path) -> Process:
 
 
 def test_secrets_are_redacted_at_every_log_level(process: Process) -> None:
-    said = process.run(process.config)
-    assert (said.returncode, said.stdout, said.stderr) == (0, "", "")
+    result = process.run(process.config)
+    assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
     log = (process.folder / "server.log").read_text()
     assert SECRET not in log
     assert log.count(MASK) == 3
@@ -151,7 +157,7 @@ def test_log_rotation_keeps_the_declared_number_and_size_of_files(process: Proce
 
 
 def test_redaction_check_fails_if_one_appender_has_another_layout(process: Process) -> None:
-    process.run(process.exchanged(process.config))
+    process.run(process.with_plain_layout(process.config))
     assert process.recorded == ["appender-file"]
     assert not process.proves()
 
@@ -162,15 +168,15 @@ def test_nothing_is_logged_if_the_redacting_layout_or_its_log4j_config_is_missin
 ) -> None:
     config = process.config if lost == "classes" else ""
     process.classes = process.folder if lost == "classes" else process.classes
-    said = process.run(config)
-    assert SECRET not in said.stdout + said.stderr
+    result = process.run(config)
+    assert SECRET not in result.stdout + result.stderr
     assert not [path for path in process.folder.glob("*.log") if path.read_text()]
     assert process.recorded == []
 
 
 def test_process_exits_with_78_if_the_redacting_layout_cannot_initialize(process: Process) -> None:
     """It fails because the directory of its started-with file does not exist."""
-    said = process.run(process.config.replace("started-with", "nowhere/started-with"))
-    assert said.returncode == 78
-    assert said.stderr.startswith("not started, as the log would not be redacted: ")
-    assert SECRET not in said.stderr
+    result = process.run(process.config.replace("started-with", "nowhere/started-with"))
+    assert result.returncode == 78
+    assert result.stderr.startswith("not started, as the log would not be redacted: ")
+    assert SECRET not in result.stderr

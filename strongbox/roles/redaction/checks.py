@@ -28,10 +28,10 @@ class CheckInput:
 @define_check(
     "logs.kept", "Log rotation has removed no line that is younger than redaction_log_days",
     "PCI 10.5.1", "AU-11",
-    off=lambda it: "" if it.settings.log_days else "redaction_log_days is not set",
+    off=lambda target: "" if target.settings.log_days else "redaction_log_days is not set",
 )  # fmt: skip
 def check_log_retention(it: CheckInput) -> CheckResult:
-    before = it.find_previous_evidence(check_log_retention.check.id)
+    baseline = it.find_previous_evidence(check_log_retention.check.id)
     return log_retention_evidence.check_retention_against_baseline(
-        it.name, it.folder, it.settings, before
+        it.name, it.folder, it.settings, baseline
     )

@@ -21,7 +21,7 @@ from strongbox.roles.redaction.settings import RedactionSettings
 
 # A line of the baseline: a log's path, with the timestamp of its oldest line or the day of a loss.
 _BASELINE = re.compile(r"(/.*) (begins at|lost lines up to) (\d{4}-\d\d-\d\d[ \d:]*)")
-_MOST_FILES, _MOST_FILE_MIB = 1000, 10_000
+_MAX_FILES, _MAX_FILE_MIB = 1000, 10_000
 
 
 def _get_log_ages_and_rotations(name: str, folder: str) -> dict[str, LogHistory]:
@@ -48,19 +48,19 @@ def check_retention_against_baseline(
     Lines count as removed if a log has its maximum number of rotated files, or begins later than in
     an earlier report. The baseline keeps that day, as raising the limit brings no line back.
     """
-    began, lost = _parse_baseline(before, folder)
+    first_timestamps, loss_days = _parse_baseline(before, folder)
     histories = _get_log_ages_and_rotations(name, folder)
     for log, history in histories.items():
-        has_moved = history.closed and history.first > began.get(log, history.first)
+        has_moved = history.closed and history.first > first_timestamps.get(log, history.first)
         if history.closed >= settings.log_files or has_moved:
             # After the limit was lowered, the files beyond it stay, and lines are lost before them.
             since = max([history.since, *history.starts[settings.log_files - 1 :][:1]])
             day = str(_get_oldest_line_date(replace(history, since=since)))
-            lost[log] = max(day, lost.get(log, day))
-        began[log] = history.first
+            loss_days[log] = max(day, loss_days.get(log, day))
+        first_timestamps[log] = history.first
     required_start = str(today_utc() - datetime.timedelta(settings.log_days))
     findings = []
-    for log, day in sorted(lost.items()):
+    for log, day in sorted(loss_days.items()):
         if day > required_start:
             is_full = log in histories and histories[log].closed >= settings.log_files
             fix = "so raise redaction_log_files or redaction_log_file_mib"
@@ -68,14 +68,16 @@ def check_retention_against_baseline(
                 f"{log} begins on {day}, and older lines were removed: it must cover "
                 f"{settings.log_days} days, {fix if is_full else 'and fails until it does'}"
             )
-    baseline = [f"{folder}/{log} begins at {first}" for log, first in sorted(began.items())]
-    baseline += [f"{folder}/{log} lost lines up to {day}" for log, day in sorted(lost.items())]
-    seen = describe_log_start_dates(name, folder)
+    baseline = [
+        f"{folder}/{log} begins at {first}" for log, first in sorted(first_timestamps.items())
+    ]
+    baseline += [f"{folder}/{log} lost lines up to {day}" for log, day in sorted(loss_days.items())]
+    evidence = describe_log_start_dates(name, folder)
     for log, history in sorted(histories.items()):
         if forecast := _forecast_early_rotation(history, settings):
             logger.warning(escape_unprintable(f"{name}: {folder}/{log} {forecast}"))
-            seen = replace(seen, text=f"{seen}; {log} {forecast}")
-    return CheckResult(findings, seen, baseline=baseline)
+            evidence = replace(evidence, text=f"{evidence}; {log} {forecast}")
+    return CheckResult(findings, evidence, baseline=baseline)
 
 
 def _forecast_early_rotation(history: LogHistory, settings: RedactionSettings) -> str:
@@ -85,11 +87,11 @@ def _forecast_early_rotation(history: LogHistory, settings: RedactionSettings) -
     if daily_mib * settings.log_days <= limit_mib:
         return ""
     needed_mib = HEADROOM * daily_mib * settings.log_days
-    file_mib = max(settings.log_file_mib, math.ceil(needed_mib / _MOST_FILES))
+    file_mib = max(settings.log_file_mib, math.ceil(needed_mib / _MAX_FILES))
     fix = f"set redaction_log_files = {math.ceil(needed_mib / file_mib)}"
     fix += f" and redaction_log_file_mib = {file_mib}" if file_mib > settings.log_file_mib else ""
     fix += f", for up to {math.ceil(needed_mib / 1024)} GiB"
-    if file_mib > _MOST_FILE_MIB:
+    if file_mib > _MAX_FILE_MIB:
         fix = "log less, or lower redaction_log_days"
     return (
         f"grows by {daily_mib:,.1f} MiB a day, so it will hold {int(limit_mib / daily_mib)} days, "
@@ -99,14 +101,14 @@ def _forecast_early_rotation(history: LogHistory, settings: RedactionSettings) -
 
 def _parse_baseline(lines: Sequence[str], folder: str) -> tuple[dict[str, str], dict[str, str]]:
     """Return, by log in *folder*, its oldest timestamp and the day of its latest loss."""
-    began: dict[str, str] = {}
-    lost: dict[str, str] = {}
+    first_timestamps: dict[str, str] = {}
+    loss_days: dict[str, str] = {}
     # Reports that did not see each other have several lines for a log, of which the latest counts.
     for match in filter(None, map(_BASELINE.fullmatch, sorted(lines))):
         parent, _, log = match[1].rpartition("/")
         if parent == folder:
-            (began if match[2] == "begins at" else lost)[log] = match[3]
-    return began, lost
+            (first_timestamps if match[2] == "begins at" else loss_days)[log] = match[3]
+    return first_timestamps, loss_days
 
 
 def describe_log_start_dates(name: str, folder: str) -> PassEvidence:

@@ -25,11 +25,11 @@ from strongbox.system.possessive_regex import compile_possessive_pattern
 
 DEFAULT = Path(__file__).parent / "rules.yaml"
 
-_SECRET = re.compile("«(.*?)»", re.DOTALL)
+_MARKED_SECRET = re.compile("«(.*?)»", re.DOTALL)
 # A shorter secret could occur by chance in the surrounding text.
-_LEAST_SECRET = 4
+_MIN_SECRET_LENGTH = 4
 # A rule that matches one of these ordinary lines would mask normal log output.
-_ORDINARY = (
+_ORDINARY_LINES = (
     "[2026-01-31 23:59:59,999] INFO [KafkaServer id=1] started (kafka.server.KafkaServer)",
     "[2026-02-01 00:00:00,000] WARN Shutdown completed (org.apache.zookeeper.ZooKeeper)",
 )
@@ -90,7 +90,7 @@ class RedactionRule(BaseModel):
     def mask_matches(self, text: str) -> str:
         if not self._compiled_pattern.groups:
             return self._compiled_pattern.sub(MASK, text)
-        return self._compiled_pattern.sub(lambda found: (found[1] or "") + MASK, text)
+        return self._compiled_pattern.sub(lambda match: (match[1] or "") + MASK, text)
 
     def validate_against_examples(self) -> str:
         """Test the rule against its examples and ordinary log lines. Return why it is invalid, or
@@ -102,7 +102,7 @@ class RedactionRule(BaseModel):
             pattern = self._compiled_pattern
         except re.error as error:
             return f"does not compile as a regular expression: {error}"
-        for ordinary in ("", *_ORDINARY):
+        for ordinary in ("", *_ORDINARY_LINES):
             if pattern.search(ordinary):
                 return (
                     f"could match everything: it matches the ordinary text {ordinary!r}: make its "
@@ -110,10 +110,10 @@ class RedactionRule(BaseModel):
                 )
         for example in self.hides:
             text, secrets = extract_example_secrets(example)
-            if not secrets or min(map(len, secrets)) < _LEAST_SECRET:
+            if not secrets or min(map(len, secrets)) < _MIN_SECRET_LENGTH:
                 return (
-                    f"needs « and » around {_LEAST_SECRET} characters or more of {example!r}, to "
-                    "mark the secret in that example"
+                    f"needs « and » around {_MIN_SECRET_LENGTH} characters or more of {example!r}, "
+                    "to mark the secret in that example"
                 )
             if any(secret in self.mask_matches(text) for secret in secrets):
                 return f"does not hide {example!r}, which is listed in 'hides': correct the pattern"
@@ -128,7 +128,7 @@ class RedactionRule(BaseModel):
 
 def extract_example_secrets(example: str) -> tuple[str, list[str]]:
     """Return a test example without its « » marks, and the secrets that they enclose."""
-    return _SECRET.sub(r"\1", example), _SECRET.findall(example)
+    return _MARKED_SECRET.sub(r"\1", example), _MARKED_SECRET.findall(example)
 
 
 def redact_log_text(text: str, rules: Iterable[RedactionRule]) -> str:

@@ -54,7 +54,7 @@ public final class RedactingLayout extends PatternLayout {
 
     @Override
     public String format(LoggingEvent event) {
-        if (isBelowPinnedLevel(event)) {
+        if (isBelowLevelLimit(event)) {
             return "";
         }
         StringBuilder text = new StringBuilder(super.format(event));
@@ -83,10 +83,10 @@ public final class RedactingLayout extends PatternLayout {
      * Whether the event is below its logger's fixed minimum level, which holds even if the logger
      * is made more verbose at run time.
      */
-    private static boolean isBelowPinnedLevel(LoggingEvent event) {
-        for (String[] pinned : Rules.PINNED) {
-            if (event.getLoggerName().startsWith(pinned[0])) {
-                return !event.getLevel().isGreaterOrEqual(Level.toLevel(pinned[1]));
+    private static boolean isBelowLevelLimit(LoggingEvent event) {
+        for (String[] limit : Rules.LEVEL_LIMITS) {
+            if (event.getLoggerName().startsWith(limit[0])) {
+                return !event.getLevel().isGreaterOrEqual(Level.toLevel(limit[1]));
             }
         }
         return false;

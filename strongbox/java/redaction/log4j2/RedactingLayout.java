@@ -91,7 +91,7 @@ public final class RedactingLayout extends AbstractStringLayout {
 
     @Override
     public String toSerializable(LogEvent event) {
-        if (isBelowPinnedLevel(event)) {
+        if (isBelowLevelLimit(event)) {
             return "";
         }
         try {
@@ -111,10 +111,10 @@ public final class RedactingLayout extends AbstractStringLayout {
      * Whether the event is below its logger's fixed minimum level, which holds even if the logger
      * is made more verbose at run time.
      */
-    private static boolean isBelowPinnedLevel(LogEvent event) {
-        for (String[] pinned : Rules.PINNED) {
-            if (event.getLoggerName().startsWith(pinned[0])) {
-                return !event.getLevel().isMoreSpecificThan(Level.toLevel(pinned[1]));
+    private static boolean isBelowLevelLimit(LogEvent event) {
+        for (String[] limit : Rules.LEVEL_LIMITS) {
+            if (event.getLoggerName().startsWith(limit[0])) {
+                return !event.getLevel().isMoreSpecificThan(Level.toLevel(limit[1]));
             }
         }
         return false;

@@ -28,8 +28,8 @@ def digest_classes(jars: Iterable[zipfile.ZipFile], names: Sequence[str]) -> dic
                 digest = hashlib.sha256(jar.read(entry)).hexdigest()
                 lines.setdefault(match[1], set()).add(f"{digest}  {entry}\n")
     return {
-        name: hashlib.sha256("".join(sorted(found)).encode()).hexdigest()[:16]
-        for name, found in lines.items()
+        name: hashlib.sha256("".join(sorted(class_lines)).encode()).hexdigest()[:16]
+        for name, class_lines in lines.items()
     }
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 # The timestamp that both log4j versions write for ``%d``, in the host's local time.
 _TIME = re.compile(rb"\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d),\d{3}\]")
-_HEAD = 65536
+_HEAD_BYTES = 65536
 _GROWTH_DAYS, _SAMPLES, _SAMPLE_BYTES = 7, 1000, 8192
 
 
@@ -74,7 +74,7 @@ def _sample_daily_bytes(paths: list[Path], since: float) -> list[int]:
 
 def _read_first_timestamp(path: Path) -> str:
     with path.open("rb") as file:
-        match = _TIME.search(file.read(_HEAD))
+        match = _TIME.search(file.read(_HEAD_BYTES))
     return match[1].decode() if match else ""
 
 

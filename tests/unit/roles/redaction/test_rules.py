@@ -229,10 +229,10 @@ def java(tmp_path_factory):
     if not java_compiles():
         pytest.skip("no Java with a compiler")
     slow = RedactionRule(name="slow", pattern="(x+x+)+y", hides=("«xxxxy»",), spares=("x",))
-    made = Java(tmp_path_factory.mktemp("java"), (*RULES, slow, *OWN_RULES, AFTER_MASK))
-    yield made
-    made.process.terminate()
-    made.process.wait()
+    redactor = Java(tmp_path_factory.mktemp("java"), (*RULES, slow, *OWN_RULES, AFTER_MASK))
+    yield redactor
+    redactor.process.terminate()
+    redactor.process.wait()
 
 
 def test_java_and_python_redact_identically(java):
