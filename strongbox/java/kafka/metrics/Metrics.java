@@ -31,6 +31,7 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
+import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.ListConsumerGroupOffsetsSpec;
@@ -71,6 +72,9 @@ public final class Metrics implements MetricsReporter {
                     "fetcherId",
                     "version",
                     "group");
+    private static final List<String> ADDITIVE_SUFFIXES =
+            List.of("count", "total", "rate", "connections");
+    private static final Pattern NOT_ALPHANUMERIC = Pattern.compile("[^a-zA-Z0-9]+");
     private static final double[] QUANTILES = {0.5, 0.99};
     private static final int WRITE_INTERVAL_S = 15;
     private static final int LAG_INTERVAL_S = 60;
@@ -129,7 +133,7 @@ public final class Metrics implements MetricsReporter {
                 return; // each partition has about ten, so they are not even parsed
             }
             Map<String, String> labels = new HashMap<>();
-            for (String part : name.getMBeanName().split("[:,]")) {
+            for (String part : name.getMBeanName().replace(':', ',').split(",")) {
                 int equalsAt = part.indexOf('=');
                 if (equalsAt > 0) {
                     labels.put(part.substring(0, equalsAt), part.substring(equalsAt + 1));
@@ -266,14 +270,14 @@ public final class Metrics implements MetricsReporter {
                                                     + "\"")
                             .sorted()
                             .collect(Collectors.joining(","));
-            boolean isAdditive = name.matches(".*(count|total|rate|connections)");
+            boolean isAdditive = ADDITIVE_SUFFIXES.stream().anyMatch(name::endsWith);
             values.computeIfAbsent(
                             sanitizeName(name).toLowerCase(Locale.ROOT), any -> new TreeMap<>())
                     .merge(labelText, value, isAdditive ? Double::sum : Math::max);
         }
 
         private static String sanitizeName(String name) {
-            return name.replaceAll("[^a-zA-Z0-9]+", "_");
+            return NOT_ALPHANUMERIC.matcher(name).replaceAll("_");
         }
 
         private String render() {
