@@ -1,86 +1,141 @@
 """Measure the broker as strongbox deploys it, beside stock Kafka with TLS. Needs root.
 
-    python -m bench.broker [--rounds 3] [--warm-up 120] [--only distance|partitions]
-                           [--compare PROPERTY=VALUE ...]
+    python -m bench.broker [--only latency|distance|partitions] [--rounds 3] [--warm-up 120]
+                           [--rate 1000] [--partitions COUNT ...] [--compare PROPERTY=VALUE ...]
 
-Runs Kafka 4.4 without a lab, and writes up to 30 GB to /var/tmp.
+Runs Kafka 4.4 without a lab, and writes up to 30 GB to /var/tmp. Each part starts its own brokers,
+with each leader on its own XFS volume, without LUKS.
 
-strongbox's brokers have its properties, classes, audit log and
-metrics. Stock brokers have the same JVM options, mTLS and ACLs, and Kafka's defaults for flushing
-and socket buffers. --compare adds strongbox brokers with that kafka_config. Clients are librdkafka,
-with acks=all and uncompressed JSON messages of 1 KiB.
+strongbox's brokers have its properties, classes, audit log and metrics. Stock brokers have the same
+JVM options, mTLS and ACLs, and Kafka's defaults for flushing and socket buffers. --compare adds
+strongbox brokers with that kafka_config. Clients are librdkafka, with acks=all and uncompressed
+JSON messages of 1 KiB, and one producer for every 200 partitions.
+
+Latency: --rate messages a second to random partitions, from at least five producers that do not
+linger: ten partitions with two replicas, then --partitions with one. A latency runs from the
+message's scheduled time to its acknowledgement, so a stall counts for every message that it delays.
+The variants take turns of 15 seconds, the period of strongbox's metrics; the idle variant's
+background threads keep running. Percentiles are those of all rounds together. Choose a rate that
+leaves the machine half idle.
 
 Distance: ten partitions with two replicas. A client produces as fast as it can, and then consumes,
-at each round-trip time, which applies to clients and replication. The variants take turns. CPU time
-is that of both brokers.
+at each round-trip time, which applies to clients and replication. The variants take turns. One more
+stock variant has strongbox's socket buffers.
 
-Partitions: one replica, and 2,000 messages a second to random partitions, from a producer for every
-200. The variants run at the same time, each on its own XFS volume, without LUKS. A round lasts 30
-seconds and ends with a sync, as the kernel's writeback has that period. Disk writes are the volume's
-write requests.
+Partitions: one replica, and --rate messages a second to random partitions. The variants run at the
+same time. A round lasts 30 seconds and ends with a sync, as the kernel's writeback has that period.
+Disk writes are the volume's write requests. One more stock variant flushes every second.
 
-CPU time is that of all of a broker's threads except the JIT compiler's, so without the kernel's
-writeback. Ratios are paired by round, with a 95% confidence interval; all rounds use the same JVMs.
+CPU time is that of the brokers that hold the partitions, without their JIT compiler threads and
+without the kernel's writeback. Idle is the share of the whole machine. Except for latency, figures
+are medians, and a ratio is the geometric mean of each round's ratio, with a 95% confidence
+interval; all rounds use the same JVMs.
 """
 
 from __future__ import annotations
 
 import argparse
+import gc
 import itertools
+import math
 import os
 import random
 import statistics
 import subprocess
 import tempfile
+import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
-from bench.broker_work import cpu_seconds_since, make_orders, read_cpu_ns
+from bench.broker_work import Meter, make_orders
 from bench.delayed_loopback import enter_own_network, round_trip
 from bench.figures import format_ratio, table
 from bench.own_lab import say
 from lab.dist.__main__ import KAFKA_4
 from tests.machine.local_cluster_support import LocalCluster
 
-_STOCK = "Stock Kafka"
 _PARTITIONS_PER_TOPIC = 10
 # librdkafka visits all its partitions for each request, and would be the bottleneck.
-_TOPICS_PER_PRODUCER = 20
-_BUSY_PARTITIONS = (10, 1000, 4000)
-_RATE, _ROUND_S, _TIMEOUT_S = 2000, 30, 120
+_PARTITIONS_PER_PRODUCER = 200
+# A broker handles one request of a connection at a time, so a single one would have a queue.
+_MIN_TIMED_PRODUCERS = 5
+_ROUND_S, _TIMEOUT_S = 30, 120
+# A turn's lead-in is not counted: the flush begins up to a second after the first message.
+_LEAD_IN_S, _TURN_S = 1, 15
+# The JIT compiler optimises a method only after thousands of calls.
+_WARM_UP_RATE = 2000
+_PERCENTILES = {"p50": 0.5, "p99": 0.99, "p99.9": 0.999}
 # The messages of one turn, by round-trip time in milliseconds.
-_MESSAGES = {0: 200_000, 2: 100_000, 20: 50_000}
+_MESSAGES = {0: 100_000, 2: 100_000, 20: 50_000}
 # One variant's figures in one round, by column.
 _Figures = dict[str, float]
 
 
+@dataclass(frozen=True)
+class _Setup:
+    """What distinguishes a variant's brokers.
+
+    :param properties: a stock broker's additional properties, or else strongbox's kafka_config.
+    """
+
+    name: str
+    is_stock: bool
+    properties: Mapping[str, str] = field(default_factory=dict)
+
+
+_STOCK = _Setup("Stock Kafka", is_stock=True)
+_STRONGBOX = _Setup("strongbox", is_stock=False)
+_STOCK_WITH_BUFFERS = _Setup(
+    "Stock, same buffers",
+    is_stock=True,
+    properties={
+        "socket.send.buffer.bytes": "-1",
+        "socket.receive.buffer.bytes": "-1",
+        "replica.socket.receive.buffer.bytes": "-1",
+    },
+)
+_STOCK_WITH_FLUSH = _Setup(
+    "Stock, `flush.ms=1000`",
+    is_stock=True,
+    # Without the scheduler's interval, Kafka never looks at flush.ms.
+    properties={"log.flush.interval.ms": "1000", "log.flush.scheduler.interval.ms": "1000"},
+)
+
+
 class _Variant:
-    """A leader on a volume of its own, its follower, and their topics."""
+    """A leader on a volume of its own, its follower if it has one, and their topics."""
 
     def __init__(
-        self, cluster: LocalCluster, folder: Path, number: int, name: str, config: Mapping[str, str]
+        self, cluster: LocalCluster, folder: Path, number: int, setup: _Setup, replicas: int
     ) -> None:
-        self.name, self._cluster = name, cluster
+        self.name, self._cluster = setup.name, cluster
         self._volume = folder / f"broker{number}"
         _mount_volume(cluster, self._volume)
-        self.leader, self.follower = (
-            cluster.start_broker(it, {}, is_stock=name == _STOCK, kafka_config=config)
-            for it in (number, number + 1)
-        )
+        self.brokers = [
+            cluster.start_broker(
+                broker_id,
+                {},
+                is_stock=setup.is_stock,
+                properties=setup.properties if setup.is_stock else {},
+                kafka_config={} if setup.is_stock else setup.properties,
+            )
+            for broker_id in range(number, number + replicas)
+        ]
+        self.leader, *followers = self.brokers
         self.client = cluster.client_config(self.leader, "CLIENT", "ssl")
         self.replicated = f"replicated-{number}"
         self.topics: list[str] = []
-        cluster.create_topics(
-            self.leader,
-            [self.replicated],
-            _PARTITIONS_PER_TOPIC,
-            [self.follower],
-            {"min.insync.replicas": "2"},
-        )
+        if followers:
+            config = {"min.insync.replicas": str(replicas)}
+            cluster.create_topics(
+                self.leader, [self.replicated], _PARTITIONS_PER_TOPIC, followers, config
+            )
 
     def grow_to(self, partitions: int) -> None:
         numbers = range(len(self.topics), partitions // _PARTITIONS_PER_TOPIC)
@@ -109,47 +164,163 @@ def _mount_volume(cluster: LocalCluster, target: Path) -> None:
 
 
 class _Sender:
-    """Connected producers that record the latency of sampled messages."""
+    """Producers that are connected to the topics' leader."""
 
-    def __init__(self, variant: _Variant, topics: Sequence[str]) -> None:
-        self._latencies: list[float] = []
+    def __init__(
+        self, variant: _Variant, topics: Sequence[str], min_producers: int = 1, **settings: object
+    ) -> None:
         self._errors: list[KafkaError] = []
         self._messages = itertools.cycle(make_orders())
         self.partitions = [*itertools.product(topics, range(_PARTITIONS_PER_TOPIC))]
-        # Java's producer has a buffer of this size.
-        config = variant.client | {"queue.buffering.max.kbytes": 32 << 10}
-        self._producers = [Producer(config) for _ in topics[::_TOPICS_PER_PRODUCER]]
-        self._producer_by_topic = dict(zip(topics, itertools.cycle(self._producers)))
+        defaults = {
+            "queue.buffering.max.kbytes": 32 << 10,  # as Java's producer
+            "delivery.report.only.error": True,
+            "on_delivery": self._note_error,
+        }
+        config = variant.client | defaults | settings
+        count = max(min_producers, math.ceil(len(self.partitions) / _PARTITIONS_PER_PRODUCER))
+        self._producers = [Producer(config) for _ in range(count)]
+        # Adjacent partitions share a producer, which then knows few topics.
+        self._producer_by_partition = {
+            partition: self._producers[index * count // len(self.partitions)]
+            for index, partition in enumerate(self.partitions)
+        }
+        self.write_to_each_partition()
+
+    def write_to_each_partition(self) -> None:
         for topic, partition in self.partitions:
             self.send(topic, partition)
         self.finish()
 
     def send(self, topic: str, partition: int, count: int = 1) -> None:
-        """Send messages, of which the last is the sample."""
-        producer = self._producer_by_topic[topic]
+        producer = self._producer_by_partition[topic, partition]
         while count:
-            callback = self._record if count == 1 else None
             try:
-                producer.produce(topic, next(self._messages), None, partition, callback)
+                producer.produce(topic, next(self._messages), None, partition)
                 count -= 1
             except BufferError:
                 producer.poll(0.001)
 
-    def poll(self) -> None:
-        for producer in self._producers:
-            producer.poll(0)
-
-    def finish(self) -> float:
-        """Wait for all acknowledgements, and return the p99 latency in milliseconds."""
-        if any(it.flush(_TIMEOUT_S) for it in self._producers) or self._errors:
+    def finish(self) -> None:
+        """Wait for all acknowledgements."""
+        if any(producer.flush(_TIMEOUT_S) for producer in self._producers) or self._errors:
             raise SystemExit(f"not all messages were stored: {self._errors[:1]}")
-        latencies, self._latencies = sorted(self._latencies), []
-        return latencies[len(latencies) * 99 // 100] * 1000
 
-    def _record(self, error: KafkaError | None, message: Message) -> None:
+    def _note_error(self, error: KafkaError | None, _message: Message) -> None:
         if error:
             self._errors.append(error)
-        self._latencies.append(message.latency() or 0)
+
+
+class _TimedSender(_Sender):
+    """Producers that send each message at once, and time it."""
+
+    def __init__(self, variant: _Variant, topics: Sequence[str]) -> None:
+        settings = {
+            "linger.ms": 0,
+            "socket.nagle.disable": True,
+            "delivery.report.only.error": False,
+        }
+        super().__init__(variant, topics, _MIN_TIMED_PRODUCERS, **settings)
+
+    def time_messages(self, rate: int, seconds: float) -> list[float]:
+        """Send on a fixed schedule, whether or not earlier messages are acknowledged.
+
+        Returns each message's milliseconds from its scheduled time to its acknowledgement.
+        """
+        latencies = [0.0] * round(rate * seconds)
+        targets = random.choices(self.partitions, k=len(latencies))
+
+        def record(number: int, error: KafkaError | None, message: Message) -> None:
+            latencies[number] = (time.monotonic() - start - number / rate) * 1000
+            self._note_error(error, message)
+
+        with self._receiving_promptly():
+            start = time.monotonic()
+            for number, (topic, partition) in enumerate(targets):
+                time.sleep(max(0, start + number / rate - time.monotonic()))
+                producer = self._producer_by_partition[topic, partition]
+                callback = partial(record, number)
+                producer.produce(topic, next(self._messages), None, partition, callback)
+            self.finish()
+        return latencies
+
+    @contextmanager
+    def _receiving_promptly(self) -> Iterator[None]:
+        """Handle acknowledgements as they arrive, and keep Python's collector from pausing."""
+        has_ended = threading.Event()
+
+        def receive(producer: Producer) -> None:
+            while not has_ended.is_set():
+                producer.poll(0.1)
+
+        threads = [threading.Thread(target=receive, args=(one,)) for one in self._producers]
+        gc.disable()
+        for thread in threads:
+            thread.start()
+        try:
+            yield
+        finally:
+            has_ended.set()
+            for thread in threads:
+                thread.join()
+            gc.enable()
+
+
+@dataclass(frozen=True)
+class _Turn:
+    """A variant's latencies in milliseconds, and its other figures, in one round."""
+
+    latencies: Sequence[float]
+    figures: _Figures
+
+
+def _take_latency_turn(sender: _TimedSender, meter: Meter, rate: int) -> _Turn:
+    os.sync()  # no turn pays for an earlier one's writeback
+    sender.write_to_each_partition()  # the kernel may have evicted the idle logs' last pages
+    meter.start()
+    latencies = sender.time_messages(rate, _LEAD_IN_S + _TURN_S)
+    usage = meter.read()
+    figures = {"CPU, µs/message": usage.cpu_s / len(latencies) * 1e6, "Idle, %": usage.idle_percent}
+    return _Turn(latencies[rate * _LEAD_IN_S :], figures)
+
+
+def _compare_latencies(
+    variants: Sequence[_Variant], options: argparse.Namespace, *, is_replicated: bool
+) -> dict[str, list[_Turn]]:
+    """Warm the variants up, and return their turns by name."""
+    senders, meters = {}, {}
+    for variant in variants:
+        topics = [variant.replicated] if is_replicated else variant.topics
+        senders[variant.name] = _TimedSender(variant, topics)
+        meters[variant.name] = Meter(variant.brokers if is_replicated else [variant.leader])
+    # Most of the warm-up goes to the first case, whose code the others use too.
+    end = time.monotonic() + options.warm_up / (1 if is_replicated else 4)
+    while time.monotonic() < end:
+        for sender in senders.values():
+            sender.time_messages(_WARM_UP_RATE, 2)
+    turns: dict[str, list[_Turn]] = {name: [] for name in senders}
+    order = [*reversed(senders)]  # the first turn is the least warm, and must not be stock Kafka's
+    for _ in range(options.rounds):
+        for name in order:
+            turn = _take_latency_turn(senders[name], meters[name], options.rate)
+            turns[name].append(turn)
+            p99 = _percentile(turn.latencies, _PERCENTILES["p99"])
+            say(f"{name}: p99 {p99:.1f} ms, {turn.figures['Idle, %']:.0f}% idle")
+        order.reverse()
+    return turns
+
+
+def _measure_latency(variants: Sequence[_Variant], options: argparse.Namespace) -> str:
+    say(f"latency: {_PARTITIONS_PER_TOPIC} partitions with two replicas")
+    turns = _compare_latencies(variants, options, is_replicated=True)
+    results = {f"{_PARTITIONS_PER_TOPIC}, two replicas": turns}
+    for partitions in options.partitions or (1000,):
+        say(f"latency: {partitions} partitions with one replica")
+        for variant in variants:
+            variant.grow_to(partitions)
+        turns = _compare_latencies(variants, options, is_replicated=False)
+        results[f"{partitions:,}, one replica"] = turns
+    return _format_latencies(results)
 
 
 def _consume(consumer: Consumer, count: int) -> None:
@@ -164,64 +335,34 @@ def _consume(consumer: Consumer, count: int) -> None:
 def _measure_transfer(variant: _Variant, count: int) -> _Figures:
     """Produce messages to the replicated topic at full speed, and then consume them."""
     mib = count * statistics.fmean(map(len, make_orders())) / 2**20
-    sender = _Sender(variant, [variant.replicated])
+    sender, meter = _Sender(variant, [variant.replicated]), Meter(variant.brokers)
     settings = {"group.id": "bench", "enable.auto.commit": False, "fetch.queue.backoff.ms": 1}
     with closing(Consumer(variant.client | settings)) as consumer:
-        positions = [
-            TopicPartition(*it, consumer.get_watermark_offsets(TopicPartition(*it), _TIMEOUT_S)[1])
-            for it in sender.partitions
-        ]
+        positions = []
+        for topic, partition in sender.partitions:
+            _, end = consumer.get_watermark_offsets(TopicPartition(topic, partition), _TIMEOUT_S)
+            positions.append(TopicPartition(topic, partition, end))
         os.sync()  # no turn pays for an earlier one's writeback
-        brokers = (variant.leader, variant.follower)
-        cpu_before, start = [*map(read_cpu_ns, brokers)], time.monotonic()
+        meter.start()
+        start = time.monotonic()
         for topic, partition in itertools.islice(itertools.cycle(sender.partitions), count // 200):
             sender.send(topic, partition, 200)
-            sender.poll()
-        p99, produced = sender.finish(), time.monotonic()
+        sender.finish()
+        produced = time.monotonic()
         consumer.assign(positions)
         _consume(consumer, count)
         consumed = time.monotonic()
-        cpu_s = sum(work for work, _ in map(cpu_seconds_since, brokers, cpu_before))
+        usage = meter.read()
     return {
         "Produce, MiB/s": mib / (produced - start),
         "Consume, MiB/s": mib / (consumed - produced),
-        "p99, ms": p99,
-        "CPU, s/GiB": cpu_s / mib * 1024,
+        "CPU, s/GiB": usage.cpu_s / mib * 1024,
+        "Idle, %": usage.idle_percent,
     }
 
 
-def _send_steadily(senders: Sequence[_Sender], seconds: int) -> None:
-    start, choice, order = time.monotonic(), random.Random(1), [*senders]
-    for number in range(_RATE * seconds):
-        for sender in order:
-            sender.send(*choice.choice(sender.partitions))
-        if number % 4 == 0:
-            time.sleep(max(0, start + number / _RATE - time.monotonic()))
-            order.reverse()
-            for sender in order:
-                sender.poll()
-
-
-def _measure_steady_load(senders: Mapping[_Variant, _Sender], seconds: int) -> dict[str, _Figures]:
-    writes = {it: it.sync_and_count_writes() for it in senders}
-    cpu, start = {it: read_cpu_ns(it.leader) for it in senders}, time.monotonic()
-    _send_steadily([*senders.values()], seconds)
-    p99 = {it: sender.finish() for it, sender in senders.items()}
-    elapsed = time.monotonic() - start
-    cpu_s = {it: cpu_seconds_since(it.leader, cpu[it])[0] for it in senders}
-    return {
-        it.name: {
-            "Messages/s": _RATE * seconds / elapsed,
-            "p99, ms": p99[it],
-            "CPU, % of a core": cpu_s[it] / elapsed * 100,
-            "Disk writes/s": (it.sync_and_count_writes() - writes[it]) / elapsed,
-        }
-        for it in senders
-    }
-
-
-def _measure_distance(variants: Sequence[_Variant], rounds: int, warm_up_s: int) -> str:
-    end = time.monotonic() + warm_up_s
+def _measure_distance(variants: Sequence[_Variant], options: argparse.Namespace) -> str:
+    end = time.monotonic() + options.warm_up
     while time.monotonic() < end:
         for variant in variants:
             _measure_transfer(variant, min(_MESSAGES.values()))
@@ -233,75 +374,154 @@ def _measure_distance(variants: Sequence[_Variant], rounds: int, warm_up_s: int)
         results[label] = []
         with round_trip(milliseconds):
             # Turns on loopback are short, and vary most.
-            for _ in range(rounds if milliseconds else 3 * rounds):
-                results[label].append({it.name: _measure_transfer(it, count) for it in order})
-                order.reverse()
-    return _format_table("Round trip", results, ["Produce, MiB/s", "Consume, MiB/s"])
+            for _ in range(options.rounds if milliseconds else 3 * options.rounds):
+                figures = {variant.name: _measure_transfer(variant, count) for variant in order}
+                results[label].append(figures)
+                order.append(order.pop(0))
+    return _format_medians("Round trip", results, ["Produce, MiB/s", "Consume, MiB/s"])
 
 
-def _measure_partitions(variants: Sequence[_Variant], rounds: int, warm_up_s: int) -> str:
+def _send_steadily(senders: Sequence[_Sender], rate: int, seconds: int) -> None:
+    start, choice, order = time.monotonic(), random.Random(1), [*senders]
+    for number in range(rate * seconds):
+        for sender in order:
+            sender.send(*choice.choice(sender.partitions))
+        time.sleep(max(0, start + number / rate - time.monotonic()))
+        order.append(order.pop(0))
+    for sender in senders:
+        sender.finish()
+
+
+def _measure_steady_load(senders: Mapping[_Variant, _Sender], rate: int) -> dict[str, _Figures]:
+    writes = {variant: variant.sync_and_count_writes() for variant in senders}
+    meters = {variant: Meter([variant.leader]) for variant in senders}
+    start = time.monotonic()
+    _send_steadily([*senders.values()], rate, _ROUND_S)
+    elapsed = time.monotonic() - start
+    usages = {variant: meter.read() for variant, meter in meters.items()}
+    say(f"{rate * _ROUND_S / elapsed:,.0f} messages a second for each variant")
+    return {
+        variant.name: {
+            "CPU, % of a core": usage.cpu_s / elapsed * 100,
+            "Disk writes/s": (variant.sync_and_count_writes() - writes[variant]) / elapsed,
+            "Idle, %": usage.idle_percent,
+        }
+        for variant, usage in usages.items()
+    }
+
+
+def _measure_partitions(variants: Sequence[_Variant], options: argparse.Namespace) -> str:
     results = {}
-    for partitions in _BUSY_PARTITIONS:
+    counts = options.partitions or (10, 1000, 4000)
+    for partitions in counts:
         say(f"busy partitions: {partitions}")
         for variant in variants:
             variant.grow_to(partitions)
-        senders = {it: _Sender(it, it.topics) for it in variants}
-        _measure_steady_load(senders, max(1, warm_up_s // len(_BUSY_PARTITIONS)))
+        senders = {variant: _Sender(variant, variant.topics) for variant in variants}
+        _send_steadily([*senders.values()], options.rate, options.warm_up // len(counts))
         results[f"{partitions:,}"] = [
-            _measure_steady_load(senders, _ROUND_S) for _ in range(rounds)
+            _measure_steady_load(senders, options.rate) for _ in range(options.rounds)
         ]
-    return _format_table("Busy partitions", results, ["CPU, % of a core"])
+    return _format_medians("Partitions", results, ["CPU, % of a core"])
 
 
-def _format_table(
+def _percentile(values: Sequence[float], share: float) -> float:
+    return sorted(values)[int(len(values) * share)]
+
+
+def _format_figure(column: str, value: float) -> str:
+    digits = 0 if value >= 100 or column == "Idle, %" else 1
+    return f"{value:,.{digits}f}"
+
+
+def _format_latencies(results: Mapping[str, Mapping[str, Sequence[_Turn]]]) -> str:
+    """Format the percentiles of all rounds together, with the range of the rounds' p99."""
+    rows = []
+    for label, turns_by_name in results.items():
+        for name, turns in turns_by_name.items():
+            cells = {"Partitions": label if name == _STOCK.name else "", "Broker": name}
+            latencies = [latency for turn in turns for latency in turn.latencies]
+            for head, share in _PERCENTILES.items():
+                cells[f"{head}, ms"] = f"{_percentile(latencies, share):.1f}"
+            p99s = [_percentile(turn.latencies, _PERCENTILES["p99"]) for turn in turns]
+            cells["p99, ms"] += f" ({min(p99s):.1f} to {max(p99s):.1f})"
+            for column in turns[0].figures:
+                value = statistics.median(turn.figures[column] for turn in turns)
+                cells[column] = _format_figure(column, value)
+            rows.append(cells)
+    return table([*rows[0]], [[*row.values()] for row in rows])
+
+
+def _format_medians(
     title: str, results: Mapping[str, Sequence[Mapping[str, _Figures]]], compared: Sequence[str]
 ) -> str:
     """Format each figure's median, and for the *compared* columns its ratio to stock Kafka's."""
     rows = []
     for label, rounds in results.items():
         for name in sorted(rounds[0]):
-            cells = [(title, label), ("Broker", name)]
+            is_baseline = name == _STOCK.name
+            cells = [(title, label if is_baseline else ""), ("Broker", name)]
             for column in rounds[0][name]:
-                value = statistics.median(it[name][column] for it in rounds)
-                cells.append((column, f"{value:,.{0 if value >= 100 else 1}f}"))
+                value = statistics.median(figures[name][column] for figures in rounds)
+                cells.append((column, _format_figure(column, value)))
                 if column in compared:
-                    ratios = [it[name][column] / it[_STOCK][column] for it in rounds]
-                    cells.append(("Ratio", "" if name == _STOCK else format_ratio(ratios)))
+                    ratios = [one[name][column] / one[_STOCK.name][column] for one in rounds]
+                    cells.append(("Ratio", "" if is_baseline else format_ratio(ratios)))
             rows.append(cells)
     return table([head for head, _ in rows[0]], [[text for _, text in row] for row in rows])
 
 
-_PARTS: dict[str, Callable[[Sequence[_Variant], int, int], str]] = {
-    "distance": _measure_distance,
-    "partitions": _measure_partitions,
+@dataclass(frozen=True)
+class _Part:
+    """One table of the result, and the brokers that it compares."""
+
+    measure: Callable[[Sequence[_Variant], argparse.Namespace], str]
+    setups: Sequence[_Setup]
+    replicas: int
+
+
+_PARTS = {
+    "latency": _Part(_measure_latency, (_STOCK, _STRONGBOX), replicas=2),
+    "distance": _Part(_measure_distance, (_STOCK, _STOCK_WITH_BUFFERS, _STRONGBOX), replicas=2),
+    "partitions": _Part(_measure_partitions, (_STOCK, _STOCK_WITH_FLUSH, _STRONGBOX), replicas=1),
 }
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--warm-up", type=int, default=120)
-    parser.add_argument("--only", choices=_PARTS)
-    parser.add_argument("--compare", nargs="+", default=[], metavar="PROPERTY=VALUE")
-    options = parser.parse_args()
-    configs: dict[str, dict[str, str]] = {_STOCK: {}, "strongbox": {}}
+def _run_part(part: _Part, options: argparse.Namespace) -> str:
+    setups = [*part.setups]
     if options.compare:
-        configs["strongbox, compared"] = dict(it.partition("=")[::2] for it in options.compare)
-    enter_own_network()
+        config = dict(text.partition("=")[::2] for text in options.compare)
+        setups.append(_Setup("strongbox, compared", is_stock=False, properties=config))
     with (
         tempfile.TemporaryDirectory(prefix="bench-broker-", dir="/var/tmp") as folder,
         LocalCluster(Path(folder), KAFKA_4) as cluster,
     ):
         cluster.start_controller()
         variants = [
-            _Variant(cluster, Path(folder), 2 * index + 1, name, config)
-            for index, (name, config) in enumerate(configs.items())
+            _Variant(cluster, Path(folder), part.replicas * index + 1, setup, part.replicas)
+            for index, setup in enumerate(setups)
         ]
-        for part in [options.only] if options.only else _PARTS:
-            print(_PARTS[part](variants, options.rounds, options.warm_up), end="\n\n", flush=True)
-    print(f"Load average {os.getloadavg()[1]:.1f}")
+        return part.measure(variants, options)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--only", choices=_PARTS)
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--warm-up", type=int, default=120, metavar="SECONDS")
+    parser.add_argument("--rate", type=int, default=1000)
+    parser.add_argument("--partitions", type=int, nargs="+", metavar="COUNT")
+    parser.add_argument("--compare", nargs="+", default=[], metavar="PROPERTY=VALUE")
+    options = parser.parse_args()
+    if options.partitions:
+        if any(count < 1 or count % _PARTITIONS_PER_TOPIC for count in options.partitions):
+            parser.error(f"--partitions must be positive multiples of {_PARTITIONS_PER_TOPIC}")
+        options.partitions = sorted(set(options.partitions))  # topics are only added
+    enter_own_network()
+    for name in [options.only] if options.only else _PARTS:
+        print(_run_part(_PARTS[name], options), end="\n\n", flush=True)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import random
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
@@ -52,3 +54,36 @@ def cpu_seconds_since(
     used = read_cpu_ns(broker) - before
     compiler = sum(ns for (_, is_compiler), ns in used.items() if is_compiler)
     return (used.total() - compiler) / 1e9, compiler / 1e9
+
+
+@dataclass(frozen=True)
+class Usage:
+    """The CPU time of some brokers' work, and how idle the whole machine was meanwhile."""
+
+    cpu_s: float
+    idle_percent: float
+
+
+class Meter:
+    """Measures the `Usage` since its creation, or since `start`."""
+
+    def __init__(self, brokers: Sequence[LocalBroker]) -> None:
+        self._brokers = brokers
+        self.start()
+
+    def start(self) -> None:
+        self._cpu_ns = [read_cpu_ns(broker) for broker in self._brokers]
+        self._idle_ticks, self._all_ticks = _read_machine_ticks()
+
+    def read(self) -> Usage:
+        idle_ticks, all_ticks = _read_machine_ticks()
+        idle_share = (idle_ticks - self._idle_ticks) / (all_ticks - self._all_ticks)
+        cpu_s = sum(work for work, _ in map(cpu_seconds_since, self._brokers, self._cpu_ns))
+        return Usage(cpu_s, idle_share * 100)
+
+
+def _read_machine_ticks() -> tuple[int, int]:
+    """Return the ticks in which a core had nothing to run, and all ticks."""
+    # user, nice, system, idle, iowait, irq, softirq and steal; guests are part of user.
+    ticks = [int(text) for text in Path("/proc/stat").read_text().split()[1:9]]
+    return ticks[3] + ticks[4], sum(ticks)
