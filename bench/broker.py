@@ -1,7 +1,7 @@
 """Measure the broker as strongbox deploys it, beside stock Kafka with TLS. Needs root.
 
     python -m bench.broker [--only latency|distance|partitions] [--rounds 3] [--warm-up 120]
-                           [--rate 1000] [--partitions COUNT ...] [--compare PROPERTY=VALUE ...]
+                           [--rate MESSAGES] [--partitions COUNT ...] [--compare PROPERTY=VALUE ...]
 
 Runs Kafka 4.4 without a lab, and writes up to 30 GB to /var/tmp. Each part starts its own brokers,
 with each leader on its own XFS volume, without LUKS.
@@ -11,9 +11,9 @@ JVM options, mTLS and ACLs, and Kafka's defaults for flushing and socket buffers
 strongbox brokers with that kafka_config. Clients are librdkafka, with acks=all and uncompressed
 JSON messages of 1 KiB, and one producer for every 200 partitions.
 
-Latency: --rate messages a second to random partitions, from at least five producers that do not
-linger: ten partitions with two replicas, then --partitions with one. A latency runs from the
-message's scheduled time to its acknowledgement, so a stall counts for every message that it delays.
+Latency: --rate (1,000) messages a second to random partitions, from at least five producers that do
+not linger: ten partitions with two replicas, then --partitions (1,000) with one. A latency runs from
+the message's scheduled time to its acknowledgement, so a stall counts for every message it delays.
 The variants take turns of 15 seconds, the period of strongbox's metrics; the idle variant's
 background threads keep running. Percentiles are those of all rounds together. Choose a rate that
 leaves the machine half idle.
@@ -22,9 +22,10 @@ Distance: ten partitions with two replicas. A client produces as fast as it can,
 at each round-trip time, which applies to clients and replication. The variants take turns. One more
 stock variant has strongbox's socket buffers.
 
-Partitions: one replica, and --rate messages a second to random partitions. The variants run at the
-same time. A round lasts 30 seconds and ends with a sync, as the kernel's writeback has that period.
-Disk writes are the volume's write requests. One more stock variant flushes every second.
+Partitions: --rate (500) messages a second to --partitions (10, 1,000 and 4,000) with one replica. The
+variants run at the same time. A round lasts 30 seconds and ends with a sync, as the kernel's
+writeback has that period. Disk writes are the volume's write requests. One more stock variant
+flushes every second.
 
 CPU time is that of the brokers that hold the partitions, without their JIT compiler threads and
 without the kernel's writeback. Idle is the share of the whole machine. Except for latency, figures
@@ -70,6 +71,8 @@ _ROUND_S, _TIMEOUT_S = 30, 120
 _LEAD_IN_S, _TURN_S = 1, 15
 # The JIT compiler optimises a method only after thousands of calls.
 _WARM_UP_RATE = 2000
+# The default messages per second. The second is lower, as its variants run at the same time.
+_LATENCY_RATE, _STEADY_RATE = 1000, 500
 _PERCENTILES = {"p50": 0.5, "p99": 0.99, "p99.9": 0.999}
 # The messages of one turn, by round-trip time in milliseconds.
 _MESSAGES = {0: 100_000, 2: 100_000, 20: 50_000}
@@ -302,7 +305,7 @@ def _compare_latencies(
     order = [*reversed(senders)]  # the first turn is the least warm, and must not be stock Kafka's
     for _ in range(options.rounds):
         for name in order:
-            turn = _take_latency_turn(senders[name], meters[name], options.rate)
+            turn = _take_latency_turn(senders[name], meters[name], options.rate or _LATENCY_RATE)
             turns[name].append(turn)
             p99 = _percentile(turn.latencies, _PERCENTILES["p99"])
             say(f"{name}: p99 {p99:.1f} ms, {turn.figures['Idle, %']:.0f}% idle")
@@ -353,11 +356,11 @@ def _measure_transfer(variant: _Variant, count: int) -> _Figures:
         _consume(consumer, count)
         consumed = time.monotonic()
         usage = meter.read()
+    say(f"{variant.name}: {usage.idle_percent:.0f}% idle")
     return {
         "Produce, MiB/s": mib / (produced - start),
         "Consume, MiB/s": mib / (consumed - produced),
         "CPU, s/GiB": usage.cpu_s / mib * 1024,
-        "Idle, %": usage.idle_percent,
     }
 
 
@@ -399,9 +402,9 @@ def _measure_steady_load(senders: Mapping[_Variant, _Sender], rate: int) -> dict
     _send_steadily([*senders.values()], rate, _ROUND_S)
     elapsed = time.monotonic() - start
     usages = {variant: meter.read() for variant, meter in meters.items()}
-    say(f"{rate * _ROUND_S / elapsed:,.0f} messages a second for each variant")
     return {
         variant.name: {
+            "Messages/s": rate * _ROUND_S / elapsed,
             "CPU, % of a core": usage.cpu_s / elapsed * 100,
             "Disk writes/s": (variant.sync_and_count_writes() - writes[variant]) / elapsed,
             "Idle, %": usage.idle_percent,
@@ -413,14 +416,15 @@ def _measure_steady_load(senders: Mapping[_Variant, _Sender], rate: int) -> dict
 def _measure_partitions(variants: Sequence[_Variant], options: argparse.Namespace) -> str:
     results = {}
     counts = options.partitions or (10, 1000, 4000)
+    rate = options.rate or _STEADY_RATE
     for partitions in counts:
         say(f"busy partitions: {partitions}")
         for variant in variants:
             variant.grow_to(partitions)
         senders = {variant: _Sender(variant, variant.topics) for variant in variants}
-        _send_steadily([*senders.values()], options.rate, options.warm_up // len(counts))
+        _send_steadily([*senders.values()], rate, options.warm_up // len(counts))
         results[f"{partitions:,}"] = [
-            _measure_steady_load(senders, options.rate) for _ in range(options.rounds)
+            _measure_steady_load(senders, rate) for _ in range(options.rounds)
         ]
     return _format_medians("Partitions", results, ["CPU, % of a core"])
 
@@ -511,7 +515,7 @@ def main() -> None:
     parser.add_argument("--only", choices=_PARTS)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--warm-up", type=int, default=120, metavar="SECONDS")
-    parser.add_argument("--rate", type=int, default=1000)
+    parser.add_argument("--rate", type=int, metavar="MESSAGES")
     parser.add_argument("--partitions", type=int, nargs="+", metavar="COUNT")
     parser.add_argument("--compare", nargs="+", default=[], metavar="PROPERTY=VALUE")
     options = parser.parse_args()
