@@ -1,6 +1,8 @@
 """Builds each role's input from the declared cluster.
 
-This is the only package in which one role's facts become another role's arguments.
+This is the only package in which one role's facts become another role's arguments. Three
+subpackages use those inputs: `prechecks` refuses a run before any change, `_phases` reads how far a
+migration or takeover is, and `_readiness` finds what a cluster lacks for production.
 """
 
 from strongbox.wiring.connectors import plugin_problems as plugin_problems
