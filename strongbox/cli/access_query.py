@@ -44,7 +44,7 @@ from strongbox.wiring.access import (
     declared_super_users,
 )
 from strongbox.wiring.host_context import get_host_context
-from strongbox.wiring.kafka_4_client_warnings import find_incompatible_clients
+from strongbox.wiring.prechecks.kafka_4_client_warnings import find_incompatible_clients
 
 _AS_SUPER_USER = "everything, as a super user"
 _WHILE_UNENFORCED = "everything, until the old ports close"

@@ -33,7 +33,7 @@ from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.settings import TlsSettings
-from strongbox.wiring._cluster_origin import has_history, record_origin
+from strongbox.wiring._readiness._cluster_origin import has_history, record_origin
 
 
 @click.group()

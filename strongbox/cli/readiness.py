@@ -27,7 +27,7 @@ from strongbox.operator_io.suggested_commands import rewrite_commands
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.project.pipelines import PIPELINES, describe_pipeline_problems
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-from strongbox.wiring.readiness import (
+from strongbox.wiring._readiness.readiness import (
     EARLIER_RELEASES,
     FOLDER_IN_GIT,
     REASON_PLACEHOLDER,
@@ -39,7 +39,7 @@ from strongbox.wiring.readiness import (
     list_recommended_settings,
     sort_for_applying,
 )
-from strongbox.wiring.setting_places import Paste, SettingPlaces, format_assignment
+from strongbox.wiring._readiness.setting_places import Paste, SettingPlaces, format_assignment
 
 #: While items are open, the overview has only these questions: later steps build on them.
 _URGENT_QUESTIONS = (FOLDER_IN_GIT, EARLIER_RELEASES)

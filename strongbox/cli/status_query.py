@@ -79,7 +79,7 @@ from strongbox.wiring._membership_evidence import (
 )
 from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
 from strongbox.wiring.host_context import CONTROLLER, KAFKA
-from strongbox.wiring.stale_folder import describe_newer_commit
+from strongbox.wiring.prechecks.stale_folder import describe_newer_commit
 
 _LIMIT_S = 30
 _NO_ARCHIVE = "pending restarts were not looked for, as an archive and its digest are missing"

@@ -78,7 +78,7 @@ CALLS: dict[str, dict[str, Callable[..., object]]] = {
         "HostContext.__init__": lambda self, *given, **named: len(given) + len(named) > 2,
         "HostContext.get_role": lambda self, kind: not hasattr(kind, "__dataclass_fields__"),
     },
-    "wiring.host_self_test": {
+    "wiring.prechecks.host_self_test": {
         "execute_self_tests": lambda trials, **options: "unit" not in options,
     },
 }  # fmt: skip

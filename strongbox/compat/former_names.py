@@ -292,7 +292,7 @@ MODULES = {
     "runtime.core_dump_and_env_protection": "runtime.process_secrets",
     "site": "wiring",
     "site.access": "wiring.access",
-    "site.adoption": "wiring.takeover_status",
+    "site.adoption": "wiring._phases.takeover_status",
     "site.audit": "wiring.audit_log_dirs",
     "site.connect": "wiring.connect_worker_inputs",
     "site.connectors": "wiring.connectors",
@@ -301,13 +301,28 @@ MODULES = {
     "site.hosts": "wiring.host_context",
     "site.kafka": "wiring.broker_inputs",
     "site.messages": "wiring.message_encryption_config",
-    "site.migration": "wiring.migration_status",
+    "site.migration": "wiring._phases.migration_status",
     "site.moves": "wiring.desired_placement",
-    "site.obstacles": "wiring.prechecks",
+    "site.obstacles": "wiring.prechecks.all_hosts",
     "site.parts": "wiring.shared_role_inputs",
     "site.service": "wiring.host_context",
     "site.zookeeper": "wiring.zookeeper_inputs",
+    "wiring.gap_conditions": "wiring._readiness.gap_conditions",
     "wiring.host.journalctl_query_check": "compat.retired.wiring_host_journalctl_query_check",
+    "wiring.host_self_test": "wiring.prechecks.host_self_test",
+    "wiring.hybrid_key_exchange_precheck": "wiring.prechecks.hybrid_key_exchange_precheck",
+    "wiring.irreversible_steps": "wiring._phases.irreversible_steps",
+    "wiring.java_change_precheck": "wiring.prechecks.java_change_precheck",
+    "wiring.kafka_4_client_warnings": "wiring.prechecks.kafka_4_client_warnings",
+    "wiring.known_gaps": "wiring._readiness.known_gaps",
+    "wiring.local_inputs": "wiring.prechecks.local_inputs",
+    "wiring.migration_status": "wiring._phases.migration_status",
+    "wiring.readiness": "wiring._readiness.readiness",
+    "wiring.replaced_class_precheck": "wiring.prechecks.replaced_class_precheck",
+    "wiring.restart_precheck": "wiring.prechecks.restart_precheck",
+    "wiring.setting_places": "wiring._readiness.setting_places",
+    "wiring.stale_folder": "wiring.prechecks.stale_folder",
+    "wiring.takeover_status": "wiring._phases.takeover_status",
 }
 #: For each current module, its former names.
 NAMES: dict[str, dict[str, Target]] = {
@@ -1871,13 +1886,17 @@ NAMES: dict[str, dict[str, Target]] = {
         "ApplicationMessages": "ApplicationEncryption",
         "other_use": "find_volume_setting_using_key", "place_in": "read_bundle_location",
     },
-    "wiring.migration_status": {
+    "wiring._phases.migration_status": {
         "as_found": "with_migration_phase", "configuration": "server_properties_path",
         "properties": "fetch_server_properties",
         "refuse_without_zookeeper": "refuse_zookeeper_removal",
         "standing": "observe_migration_status",
     },
-    "wiring.prechecks": {"refuse_obstacles": "run_prechecks"},
+    "wiring.prechecks": {
+        "refuse_obstacles": "wiring.prechecks.all_hosts:run_prechecks",
+        "run_prechecks": "wiring.prechecks.all_hosts:run_prechecks",
+    },
+    "wiring.prechecks.all_hosts": {"refuse_obstacles": "run_prechecks"},
     "wiring.shared_role_inputs": {
         "addresses": "service_addresses", "archive": "resolve_node_archive",
         "as_zookeeper_client": "zookeeper_client_keystore_base",
@@ -1891,7 +1910,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "user_problems": "authentication_problems", "users_of": "declared_scram_users",
         "volumes": "build_volumes_host",
     },
-    "wiring.takeover_status": {
+    "wiring._phases.takeover_status": {
         "as_found": "with_adoption_phase", "gone": "placement_after_takeover",
         "joined": "require_adopted_cluster", "old_controllers": "adopted_controller_ids",
         "our_controllers": "declared_controller_ids", "phase_of": "infer_adoption_phase",

@@ -1,4 +1,4 @@
-"""The types of the catalogue of known security gaps, which is in `wiring.known_gaps`."""
+"""The types of the catalogue of known security gaps, which is in `wiring._readiness.known_gaps`."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class KnownGap:
     :param page: where the manual has the details, such as ``audit.md#limits``.
     :param settings: the keys of the settings that close it.
     :param title: a few words for an auditor, without names of settings or commands.
-    :param ruled_out_by: the record of `wiring._cluster_origin` with which it does not apply.
+    :param ruled_out_by: the record of the cluster's origin with which it does not apply.
     :param asked_with: the ID of the gap whose question in `strongbox readiness` covers this one.
     """
 

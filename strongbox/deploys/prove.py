@@ -13,7 +13,7 @@ from strongbox.engine.operations import once_per_run
 from strongbox.roles.evidence import deploy
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.system.archive_spec import ArchiveNeed
-from strongbox.wiring._cluster_origin import confirm_origin
+from strongbox.wiring._readiness._cluster_origin import confirm_origin
 from strongbox.wiring.verification_inputs import (
     build_crash_test_brokers,
     build_expected_hosts,

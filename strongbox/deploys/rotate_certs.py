@@ -51,7 +51,7 @@ from strongbox.runtime._membership_steps import (
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
-from strongbox.wiring.stale_folder import record_commit_of_renewal
+from strongbox.wiring.prechecks.stale_folder import record_commit_of_renewal
 
 NEEDS = DeployNeeds(no_limit=True, is_essential=lambda data: data.get("rotate", "due") == "due")
 

@@ -61,9 +61,9 @@ from strongbox.wiring.access import (
 )
 from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.departed_services import remove_departed_services, stop_departed_services
-from strongbox.wiring.host_self_test import self_test_new_host
-from strongbox.wiring.kafka_4_client_warnings import warn_of_incompatible_clients
-from strongbox.wiring.prechecks import run_prechecks
+from strongbox.wiring.prechecks.all_hosts import run_prechecks
+from strongbox.wiring.prechecks.host_self_test import self_test_new_host
+from strongbox.wiring.prechecks.kafka_4_client_warnings import warn_of_incompatible_clients
 
 NEEDS = SITE_NEEDS
 

@@ -49,7 +49,7 @@ from strongbox.roles.volumes.operations import (
 from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.wiring import build_ebs_hosts, volumes_by_host
 from strongbox.wiring.host_context import check_ebs_volumes_in_aws
-from strongbox.wiring.stale_folder import require_current_key_backups
+from strongbox.wiring.prechecks.stale_folder import require_current_key_backups
 
 #: As ``volumes_layout``: the settings of each volume, by its name.
 Layout = Mapping[str, Mapping[str, Any]]

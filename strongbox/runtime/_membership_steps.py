@@ -30,7 +30,7 @@ from strongbox.wiring._membership_evidence import (
     list_hosts_that_revoke,
     read_removed_subjects,
 )
-from strongbox.wiring.stale_folder import CONFIRM
+from strongbox.wiring.prechecks.stale_folder import CONFIRM
 
 
 def check_members_for_site(cluster: Cluster) -> None:

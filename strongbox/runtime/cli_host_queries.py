@@ -34,9 +34,9 @@ from strongbox.runtime import run_output_lines
 from strongbox.runtime.preflight import find_lax_host_key_checking
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
 from strongbox.runtime.ssh.client import apply_bastion_setting
+from strongbox.wiring._phases.migration_status import server_properties_path
+from strongbox.wiring._phases.takeover_status import infer_adoption_phase
 from strongbox.wiring.access import list_kafka_servers
-from strongbox.wiring.migration_status import server_properties_path
-from strongbox.wiring.takeover_status import infer_adoption_phase
 
 T = TypeVar("T")
 

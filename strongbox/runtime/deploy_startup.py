@@ -19,15 +19,15 @@ from strongbox.engine.run_options import is_essential_run
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import find_overridden_property_dicts
 from strongbox.inventory.skipped_hosts import format_catch_up_step
-from strongbox.wiring._cluster_origin import plan_origin_update
-from strongbox.wiring.access import prefetch_revocation_state
-from strongbox.wiring.host_context import get_host_context
-from strongbox.wiring.migration_status import (
+from strongbox.wiring._phases.migration_status import (
     prefetch_migration_phases,
     refuse_zookeeper_removal,
     with_migration_phase,
 )
-from strongbox.wiring.stale_folder import require_current_folder
+from strongbox.wiring._readiness._cluster_origin import plan_origin_update
+from strongbox.wiring.access import prefetch_revocation_state
+from strongbox.wiring.host_context import get_host_context
+from strongbox.wiring.prechecks.stale_folder import require_current_folder
 
 
 def begin_deploy(prefetch_all: bool = False) -> Cluster:
@@ -92,7 +92,7 @@ def get_cluster_in_current_phase(without: Collection[str] = ()) -> Cluster:
     """
     declared = cast(Cluster, state.strongbox_cluster)  # type: ignore[attr-defined]
     if declared.joins:
-        from strongbox.wiring.takeover_status import with_adoption_phase  # slow to import
+        from strongbox.wiring._phases.takeover_status import with_adoption_phase  # slow to import
 
         declared = once_per_run("cluster as joined", lambda: with_adoption_phase(declared, without))
     if not declared.is_migrating_to_kraft:

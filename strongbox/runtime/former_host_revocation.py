@@ -38,8 +38,9 @@ from strongbox.roles.tls.pki import certified_hosts, revoked_clients, revoked_ho
 from strongbox.roles.tls.revocation_plan import RevocationPlan
 from strongbox.runtime import revocation
 from strongbox.services.lifecycle import advise_revoking_predecessor
-from strongbox.wiring import HostContext, former_hosts, stale_folder
+from strongbox.wiring import HostContext, former_hosts
 from strongbox.wiring.former_hosts import Departure
+from strongbox.wiring.prechecks import stale_folder
 
 if TYPE_CHECKING:  # importing it monkey-patches the standard library
     from strongbox.runtime.cli_host_queries import HostConnections

@@ -21,7 +21,7 @@ from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.host_identity import describe_copied_tpm
 from strongbox.engine.operations import is_host_in_limit, once_per_run
 from strongbox.operator_io.text import count_with_noun
-from strongbox.wiring.gap_conditions import is_known_by_ssh_key_only
+from strongbox.wiring._readiness.gap_conditions import is_known_by_ssh_key_only
 from strongbox.wiring.host_context import HostContext, get_host_context
 
 

@@ -38,9 +38,9 @@ from strongbox.roles.tls.role import TlsHostRole
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.services.role import ServiceHostRole
-from strongbox.wiring import hybrid_key_exchange_precheck, java_change_precheck
-from strongbox.wiring.replaced_class_precheck import refuse_changed_classes
-from strongbox.wiring.restart_precheck import RestartPrecheck
+from strongbox.wiring.prechecks import hybrid_key_exchange_precheck, java_change_precheck
+from strongbox.wiring.prechecks.replaced_class_precheck import refuse_changed_classes
+from strongbox.wiring.prechecks.restart_precheck import RestartPrecheck
 
 if TYPE_CHECKING:
     from strongbox.wiring.host_context import HostContext

@@ -50,9 +50,9 @@ from strongbox.roles.tls.pki.keystores import encode_pem_certificates
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.volumes import scripts
 from strongbox.services.role import ServiceHostRole
+from strongbox.wiring._readiness.known_gaps import find_risks
 from strongbox.wiring._weaker_settings import find_weaker_settings
 from strongbox.wiring.host_context import HostContext, get_host_context
-from strongbox.wiring.known_gaps import find_risks
 from strongbox.wiring.role_checks import ROLE_CHECKS
 
 _UNIT_PATH = re.compile(r"/etc/systemd/system/([^/]+\.(?:service|socket|timer))")

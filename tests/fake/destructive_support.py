@@ -47,7 +47,7 @@ from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import build_rotation_hosts, departed_services, get_host_context
 from strongbox.wiring.access import build_broker_connections
-from strongbox.wiring.restart_precheck import RestartPrecheck
+from strongbox.wiring.prechecks.restart_precheck import RestartPrecheck
 
 def work(*_, **__):
     server.shell(name="the work", commands=["do-the-work"])

@@ -11,7 +11,7 @@ from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import revoked_certificates
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.pki.revoked_hosts import NO_SERIAL, list_own_subjects
-from strongbox.wiring import _deployed_commit
+from strongbox.wiring.prechecks import _deployed_commit
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.recorded_certificates import NOW
 from tests.fake.rotation_support import Replaced

@@ -9,7 +9,8 @@ DEPLOY = """
 from pyinfra import host, state
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_session import connect_and_lock_hosts
-from strongbox.wiring import hybrid_key_exchange_precheck, get_host_context
+from strongbox.wiring.prechecks import hybrid_key_exchange_precheck
+from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
 here = get_host_context(state.strongbox_cluster, host.name)

@@ -10,8 +10,9 @@ from tests.support.hosts.call_replies import answer
 PRECHECKS = """\
 from pyinfra.operations import server
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import HostContext, hybrid_key_exchange_precheck
-from strongbox.wiring.prechecks import run_prechecks
+from strongbox.wiring import HostContext
+from strongbox.wiring.prechecks import hybrid_key_exchange_precheck
+from strongbox.wiring.prechecks.all_hosts import run_prechecks
 HostContext.prechecks = ()
 hybrid_key_exchange_precheck.refuse_key_exchange_lockouts = lambda _: None
 run_prechecks(begin_deploy())

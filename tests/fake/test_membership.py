@@ -8,7 +8,7 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
 from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
-from strongbox.wiring import _deployed_commit
+from strongbox.wiring.prechecks import _deployed_commit
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.recorded_certificates import NOW
 from tests.fake.status_support import HealthyHosts

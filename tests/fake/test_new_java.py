@@ -12,7 +12,8 @@ from tests.support.hosts.call_replies import answer
 DEPLOY = """
 from pyinfra import host, state
 from strongbox.engine.run_session import connect_and_lock_hosts
-from strongbox.wiring import java_change_precheck, get_host_context
+from strongbox.wiring.prechecks import java_change_precheck
+from strongbox.wiring import get_host_context
 
 connect_and_lock_hosts()
 context = get_host_context(state.strongbox_cluster, host.name)

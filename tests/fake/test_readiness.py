@@ -29,7 +29,7 @@ from strongbox.roles.volumes.header_digest_check import pin_of
 from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.recovery_drill import run_recovery_drill
 from strongbox.roles.volumes.token import Purpose, Token
-from strongbox.wiring.readiness import list_all_questions, list_recommended_settings
+from strongbox.wiring._readiness.readiness import list_all_questions, list_recommended_settings
 from tests.fake.conftest import ended, forked_run
 from tests.support.key_services import vault
 from tests.unit.ca_directory import plant

@@ -14,7 +14,7 @@ import pytest
 from strongbox.roles.evidence.report import store_report
 from strongbox.roles.evidence.report_signing import ReportSigning, SigningError
 from strongbox.roles.evidence.stored_report_reader import find_previous_report, load_stored_reports
-from strongbox.wiring import _signers
+from strongbox.wiring._readiness import _signers
 from tests.fake.conftest import PROJECT, ended, forked_run
 from tests.unit.roles.evidence.report_support import FOUND, NOW, report
 

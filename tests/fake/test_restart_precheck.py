@@ -9,7 +9,8 @@ DEPLOY = """\
 from pyinfra import host
 from pyinfra.operations import server
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import get_host_context, restart_precheck
+from strongbox.wiring import get_host_context
+from strongbox.wiring.prechecks import restart_precheck
 
 restart_precheck.RestartPrecheck._is_software_installed = lambda _: {installed}
 restart_precheck.RestartPrecheck._has_own_folders = lambda _: {installed}
@@ -77,7 +78,9 @@ def test_sole_broker_is_warned_of_only_if_it_restarts(run, inventory, broker):
 TRIALS = """\
 from pyinfra import host
 from strongbox.runtime.deploy_startup import begin_deploy
-from strongbox.wiring import get_host_context, host_roles, restart_precheck
+from strongbox.wiring import get_host_context
+from strongbox.wiring import host_roles
+from strongbox.wiring.prechecks import restart_precheck
 
 host_roles.java_change_precheck.try_new_java = lambda *_: None
 host_roles.hybrid_key_exchange_precheck.try_new_tls_clients = lambda _: None

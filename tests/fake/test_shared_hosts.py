@@ -33,7 +33,7 @@ departed_services.remove_departed_services(here)
 PHASE = """\
 from types import SimpleNamespace
 from strongbox.runtime.deploy_startup import get_cluster_in_current_phase
-from strongbox.wiring import migration_status
+from strongbox.wiring._phases import migration_status
 
 FILES = {
     "server.properties": {"zookeeper.connect": "kafka1:2182"},

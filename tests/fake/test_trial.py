@@ -13,7 +13,7 @@ from pyinfra import host, state
 from pyinfra.operations import server
 from strongbox.engine.run_session import connect_and_lock_hosts
 from strongbox.wiring import get_host_context
-from strongbox.wiring.host_self_test import self_test_new_host
+from strongbox.wiring.prechecks.host_self_test import self_test_new_host
 
 connect_and_lock_hosts()
 self_test_new_host(get_host_context(state.strongbox_cluster, host.name))

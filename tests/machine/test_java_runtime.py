@@ -10,7 +10,7 @@ from confluent_kafka import Producer
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
 from strongbox.engine.host_calls import host_call
 from strongbox.services.host.java_switch_probe import JavaState, inspect_java
-from strongbox.wiring.java_change_precheck import JAVA_MODULES
+from strongbox.wiring.prechecks.java_change_precheck import JAVA_MODULES
 from tests.machine.local_cluster_support import LocalCluster
 from tests.machine.software import jars
 from tests.support.execution.speed import HANGS_S

@@ -10,7 +10,7 @@ import pytest
 import strongbox
 from strongbox.roles.metrics import files as metrics
 from strongbox.roles.metrics.settings import MetricsSettings
-from strongbox.wiring import host_self_test
+from strongbox.wiring.prechecks import host_self_test
 from tests.support.source_scans import host_commands
 
 PACKAGE = Path(strongbox.__file__).parent

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyinfra import state
 
 from strongbox.engine.run_session import connect_and_lock_hosts
-from strongbox.wiring.stale_folder import require_current_folder
+from strongbox.wiring.prechecks.stale_folder import require_current_folder
 
 
 def begin(exclusive: bool = True) -> None:

@@ -22,9 +22,10 @@ from strongbox.roles.volumes.boot import files as boot
 from strongbox.roles.volumes.files import list_volume_packages, render_mount_check_files
 from strongbox.roles.volumes.role import VolumesHostRole
 from strongbox.services.role import ServiceHostRole
-from strongbox.wiring import access, hybrid_key_exchange_precheck, java_change_precheck
+from strongbox.wiring import access
 from strongbox.wiring.host_context import HostContext
 from strongbox.wiring.host_roles import SuitabilityHostRole
+from strongbox.wiring.prechecks import hybrid_key_exchange_precheck, java_change_precheck
 from strongbox.wiring.role_assets import ASSET_SOURCES
 from strongbox.wiring.verification_inputs import list_all_checks
 

@@ -36,7 +36,7 @@ _RUNNERS = {
 }  # fmt: skip
 _OPERATOR_ONLY = (
     "cli/", "compat/", "inventory/", "operator_io/git.py", "project/", "version.py",
-    "wiring/_signers.py",
+    "wiring/_readiness/_signers.py",
 )  # fmt: skip
 _SCANNED_ANYWAY = re.compile(
     r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history)\.py"

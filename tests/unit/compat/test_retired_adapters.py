@@ -38,7 +38,7 @@ from strongbox.roles.volumes.host import luks_keyslots
 from strongbox.roles.volumes.host.block_device import Disk
 from strongbox.roles.zookeeper import facts as zookeeper
 from strongbox.roles.zookeeper import operations as zookeeper_operations
-from strongbox.wiring import host_self_test
+from strongbox.wiring.prechecks import host_self_test
 from tests.support.execution.speed import nobody
 from tests.support.hosts.simulated_calls import local_host
 from tests.unit.compat.facts_support import install_tools, run_fact

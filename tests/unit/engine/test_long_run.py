@@ -20,7 +20,7 @@ from strongbox.engine.run_options import RunOptions, SessionError
 from strongbox.roles.tls.host.run_lock import is_locked
 from strongbox.services.start_failure import StartCommand
 from strongbox.services.systemd_commands import start_unit_commands
-from strongbox.wiring._deployed_commit import _Recorder
+from strongbox.wiring.prechecks._deployed_commit import _Recorder
 from tests.support.execution import speed
 from tests.support.execution.speed import until
 from tests.support.hosts.ssh_host import SshHost

@@ -8,7 +8,7 @@ import pytest
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.run_options import RunOptions
-from strongbox.wiring import _deployed_commit, stale_folder
+from strongbox.wiring.prechecks import _deployed_commit, stale_folder
 
 _CLOCK = itertools.count(1_800_000_000, 60)
 MISSING = "which this branch does not have"

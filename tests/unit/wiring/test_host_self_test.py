@@ -11,8 +11,8 @@ from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.roles.common.host import os_feature_trials, os_restrictions
 from strongbox.roles.volumes import scripts
-from strongbox.wiring import host_self_test
 from strongbox.wiring.host.self_test_runner import require_self_tests
+from strongbox.wiring.prechecks import host_self_test
 from tests.support.hosts.call_replies import call_locally
 
 

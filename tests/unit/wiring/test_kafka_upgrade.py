@@ -10,7 +10,7 @@ from strongbox.roles.kafka.facts import ObservedBroker
 from strongbox.roles.kafka.host.broker_probe import has_kafka_3_classpath
 from strongbox.roles.kafka.kafka_4_client_compat import find_kafka_4_client_problem
 from strongbox.services._broker_defaults import describe_changed_defaults
-from strongbox.wiring import kafka_4_client_warnings
+from strongbox.wiring.prechecks import kafka_4_client_warnings
 from tests.unit.wiring.migration_support import declare
 
 GROUPS = ("controllers", "brokers")

@@ -8,7 +8,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.migration.plan import ZookeeperMigrationState
 from strongbox.roles.moves.admin_client import BrokerRelay, ObservedAssignment
-from strongbox.wiring import migration_status, takeover_status
+from strongbox.wiring._phases import migration_status, takeover_status
 from tests.unit.wiring.migration_support import declare
 
 OLD = {"brokers": {1: "old1:9092"}, "listeners": {"PLAINTEXT": 9092}}

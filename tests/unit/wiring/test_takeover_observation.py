@@ -9,7 +9,7 @@ from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.protocol.kafka_api import ProtocolError
 from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.moves.admin_client import BrokerRelay
-from strongbox.wiring import takeover_status
+from strongbox.wiring._phases import takeover_status
 from tests.unit.wiring.migration_support import declare
 
 _JOINS = {

@@ -29,7 +29,7 @@ kind, as ``KIND/SUBJECT.list``, with one value on each line:
     revoked-keys/NAME   SHA256  a key that is never certified again
     unused-keys/NAME    KEY     a connector's new signing key, until its configuration names it
     salts/scram         HEX     a random value that is part of the salt of each SCRAM password
-    origin/NAME         TEXT    how the cluster began: see `wiring._cluster_origin`
+    origin/NAME         TEXT    how the cluster began: see `wiring._readiness._cluster_origin`
 """
 
 from __future__ import annotations

@@ -36,7 +36,8 @@ from strongbox.roles.moves import admin_client, replication_precheck
 from strongbox.roles.moves.admin_client import ObservedAssignment
 from strongbox.roles.moves.plan import ReplicaSet, TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
-from strongbox.wiring import get_host_context, takeover_status
+from strongbox.wiring import get_host_context
+from strongbox.wiring._phases import takeover_status
 from tests.unit.protocol.kafka_api_support import answered, cluster_answer, min_isr_answer
 from tests.unit.roles.adoption.plan_support import told
 from tests.unit.wiring.migration_support import declare

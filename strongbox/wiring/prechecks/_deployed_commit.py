@@ -30,7 +30,7 @@ from strongbox.engine.run_session import hosts_changed_by_operation
 from strongbox.operator_io.git import GitError, find_work_tree, run_git
 
 _FILE = "/etc/strongbox/deployed-commit"
-_SOURCE = Path(__file__).resolve().parents[2]
+_SOURCE = Path(__file__).resolve().parents[3]
 _HASH = "[0-9a-f]{40,64}"
 _PATTERNS = {
     "commit": _HASH,

@@ -25,7 +25,7 @@ from strongbox.roles.volumes.host.volume_setup import FORMAT, KEY, STORE_TOKEN
 from strongbox.services.java_service import UNIT_TEMPLATES, load_role_templates
 from strongbox.wiring.host.self_test_runner import DEFAULT_FIX, JOURNAL_QUERY, require_self_tests
 from strongbox.wiring.host_context import HostContext
-from strongbox.wiring.java_change_precheck import inspect_java_after_packages
+from strongbox.wiring.prechecks.java_change_precheck import inspect_java_after_packages
 
 #: Programs that none of our packages installs, and that a minimal image may lack.
 REQUIRED = ("awk", "base64", "find", "grep", "sed", "setpriv", "sha256sum", "stdbuf", "tar")

@@ -25,11 +25,11 @@ from strongbox.services.java_service import JavaServiceHost
 from strongbox.services.lifecycle import ServiceLifecycle
 from strongbox.services.systemd_commands import ServiceState
 from strongbox.wiring import shared_role_inputs
-from strongbox.wiring.host_context import CONTROLLER, KAFKA, find_service_wiring, get_host_context
-from strongbox.wiring.irreversible_steps import (
+from strongbox.wiring._phases.irreversible_steps import (
     require_agreement_or_confirmation,
     require_majority_or_record,
 )
+from strongbox.wiring.host_context import CONTROLLER, KAFKA, find_service_wiring, get_host_context
 
 Node = TypeVar("Node", bound=JavaServiceHost)
 Seen = TypeVar("Seen", bound=ServiceState)

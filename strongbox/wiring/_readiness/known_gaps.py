@@ -11,8 +11,8 @@ from collections.abc import Collection
 from strongbox.compliance.gap_types import GapKind, KnownGap, Risk, Severity
 from strongbox.inventory.cluster import Cluster
 from strongbox.roles.tls.pki.cluster_cas import CaError
-from strongbox.wiring import gap_conditions as when
-from strongbox.wiring._cluster_origin import FIRST_RELEASE, NO_TAKEOVER, read_origin
+from strongbox.wiring._readiness import gap_conditions as when
+from strongbox.wiring._readiness._cluster_origin import FIRST_RELEASE, NO_TAKEOVER, read_origin
 
 
 def list_known_gaps() -> list[KnownGap]:

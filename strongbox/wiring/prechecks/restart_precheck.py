@@ -30,7 +30,7 @@ from strongbox.roles.connectors.role import ConnectorsHostRole
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
 from strongbox.services import record_retention
 from strongbox.services.start_trial import make_start_trial_probe
-from strongbox.wiring.java_change_precheck import is_java_missing
+from strongbox.wiring.prechecks.java_change_precheck import is_java_missing
 
 if TYPE_CHECKING:
     from strongbox.wiring.host_context import HostContext

@@ -47,15 +47,15 @@ from strongbox.roles.volumes.facts import make_volumes_probe
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
-from strongbox.wiring._deployed_commit import (
+from strongbox.wiring._membership import Membership, select
+from strongbox.wiring._membership_evidence import classify_by_revocations
+from strongbox.wiring.host_context import HostContext, get_host_context
+from strongbox.wiring.prechecks._deployed_commit import (
     find_clone,
     is_in_git,
     make_commit_probe,
     record_commit,
 )
-from strongbox.wiring._membership import Membership, select
-from strongbox.wiring._membership_evidence import classify_by_revocations
-from strongbox.wiring.host_context import HostContext, get_host_context
 
 T = TypeVar("T")
 CONFIRM = "custody_stale_confirm"

@@ -62,6 +62,15 @@ from strongbox.roles.moves.operations import make_kafka_request_relay
 from strongbox.roles.moves.plan import TopicPartition
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.services.unfinished_step import ProcedureStep
+from strongbox.wiring._phases.irreversible_steps import (
+    require_agreement_or_confirmation,
+    require_majority_or_record,
+)
+from strongbox.wiring._phases.migration_status import (
+    fetch_server_properties,
+    fetch_zookeeper_state,
+    select_reporting_brokers,
+)
 from strongbox.wiring.access import (
     build_broker_connections,
     declared_super_users,
@@ -70,15 +79,6 @@ from strongbox.wiring.access import (
 )
 from strongbox.wiring.desired_placement import declared_replica_placement
 from strongbox.wiring.host_context import CONTROLLER, KAFKA, get_host_context
-from strongbox.wiring.irreversible_steps import (
-    require_agreement_or_confirmation,
-    require_majority_or_record,
-)
-from strongbox.wiring.migration_status import (
-    fetch_server_properties,
-    fetch_zookeeper_state,
-    select_reporting_brokers,
-)
 
 # Phases whose next step depends on which clients use the brokers.
 _CLIENT_CHECK_PHASES = (Phase.MOVED, Phase.SHARED, Phase.KEPT, Phase.ALONE)

@@ -1,4 +1,4 @@
-"""Retired from `strongbox.wiring.hybrid_key_exchange_precheck`."""
+"""Retired from `strongbox.wiring.prechecks.hybrid_key_exchange_precheck`."""
 
 from __future__ import annotations
 

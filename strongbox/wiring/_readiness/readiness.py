@@ -33,13 +33,16 @@ from strongbox.roles.custody.protocol import CustodyError, KeyContext
 from strongbox.roles.messages.evidence import topics_allowing_plaintext
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas, load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
-from strongbox.wiring import _signers
-from strongbox.wiring._cluster_origin import FIRST_RELEASE, NO_TAKEOVER
+from strongbox.wiring._readiness import _signers
+from strongbox.wiring._readiness._cluster_origin import FIRST_RELEASE, NO_TAKEOVER
+from strongbox.wiring._readiness.gap_conditions import (
+    list_cas_outside_key_service,
+    list_own_receivers,
+)
+from strongbox.wiring._readiness.known_gaps import find_risks, list_known_gaps
+from strongbox.wiring._readiness.setting_places import Paste, SettingPlaces
 from strongbox.wiring._weaker_settings import WeakerSetting, find_weaker_settings
 from strongbox.wiring.former_hosts import _find_exposures
-from strongbox.wiring.gap_conditions import list_cas_outside_key_service, list_own_receivers
-from strongbox.wiring.known_gaps import find_risks, list_known_gaps
-from strongbox.wiring.setting_places import Paste, SettingPlaces
 
 _REPLICAS = 3
 _RANKS = {Severity.HIGH: 10, Severity.MEDIUM: 50, Severity.LOW: 80}

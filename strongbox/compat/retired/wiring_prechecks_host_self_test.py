@@ -1,4 +1,4 @@
-"""Retired from `strongbox.wiring.host_self_test`."""
+"""Retired from `strongbox.wiring.prechecks.host_self_test`."""
 
 from __future__ import annotations
 

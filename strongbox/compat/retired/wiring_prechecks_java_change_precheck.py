@@ -1,4 +1,4 @@
-"""Retired from `strongbox.wiring.java_change_precheck`."""
+"""Retired from `strongbox.wiring.prechecks.java_change_precheck`."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Reads from the hosts how far a migration to KRaft or a takeover is."""

@@ -1,0 +1,1 @@
+"""Finds what a cluster lacks for production, and which known gaps apply to it."""
