@@ -11,13 +11,20 @@ from strongbox.engine.host.probe_helpers import CallError
 from strongbox.protocol.any_server_query import ServerConnection, Transport
 from strongbox.roles.access.host.reconcile import (
     AccessListing,
+    _describe_record_losses,
+    _find_shortened_topics,
     apply_access,
     compare_access,
     diff_access,
     fetch_access_listing,
     list_access,
 )
-from strongbox.roles.access.plan import DesiredAccess, parse_desired_access
+from strongbox.roles.access.plan import AccessChanges, DesiredAccess, parse_desired_access
+
+
+def find_record_losses(connection: ServerConnection, changes: AccessChanges) -> list[str]:
+    """Return a line for each topic of which the changes delete stored records."""
+    return _describe_record_losses(changes, _find_shortened_topics(connection, changes))
 
 
 def to_former_listing(listing: AccessListing) -> dict[str, Any]:

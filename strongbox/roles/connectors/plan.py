@@ -200,13 +200,6 @@ def _list_connector_changes(
     return changes
 
 
-def format_config_diff(name: str, there: Config, new: Config) -> list[str]:
-    """Return a ``-`` and a ``+`` line for each changed property of a connector, with secrets
-    masked.
-    """
-    return list_unmarked_lines(_list_config_changes(name, there, new))
-
-
 def _list_config_changes(name: str, current: Config, new: Config) -> list[Change]:
     changes = []
     for key in sorted(current.keys() | new.keys()):

@@ -272,11 +272,6 @@ def non_retriable_error_messages(refused: Iterable[RefusedChange]) -> list[str]:
     return [str(item) for item in refused if item.code not in _RETRIABLE_ERRORS]
 
 
-def find_record_losses(connection: ServerConnection, changes: AccessChanges) -> list[str]:
-    """Return a line for each topic of which the changes delete stored records."""
-    return _describe_record_losses(changes, _find_shortened_topics(connection, changes))
-
-
 def _describe_record_losses(
     changes: AccessChanges, shortened: Mapping[str, _ShorterRetention]
 ) -> list[str]:
