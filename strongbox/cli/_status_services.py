@@ -184,7 +184,7 @@ def _describe_pending_change(context: HostContext, state: ServiceState) -> str:
         pending_limit = describe_pending_record_limit(state, node)
         if pending_limit:
             return pending_limit
-    if not context.service.life.needs_restart(state, node):
+    if not context.service.lifecycle.needs_restart(state, node):
         return ""
     return f"{context.node.unit} runs with other settings or software than the folder declares"
 

@@ -337,7 +337,7 @@ def _select_bundles_to_suspend(
         record.bundle_name
         for record in own
         if not records.find_problem(record)
-        and not record.told.undelivered
+        and not record.options.undelivered
         and not is_certificate_revoked(record.certificate, revoked)
     }
     return names.union(record.bundle_name for record in own) - valid
@@ -453,7 +453,7 @@ def _require_newest_known(
                 f"the record of {record.bundle_name} {problem}, so its certificate may not be the "
                 f"newest: run `{record.command}` first, or revoke with --serial"
             )
-        if record.told.undelivered:
+        if record.options.undelivered:
             raise RevokeError(
                 f"the last renewal of {client.principal} was not delivered, so its old certificate "
                 f"counts as the newest: run `{record.command}` first, or revoke that at once with "

@@ -282,7 +282,7 @@ def _load_previous_bundle(
 ) -> _PreviousBundle:
     """Return what a renewal keeps. `out` and `location` are the command's options."""
     record = _find_client_to_renew(cluster.ca_folder, client.name, client.operator, client.listener)
-    saved_options = record.told
+    saved_options = record.options
     out = out or Path(saved_options.out or _DEFAULT_OUT)
     bundle_folder = out / client.name
     is_location_known = saved_options.out or location or bundle_folder.exists()
@@ -492,7 +492,7 @@ def _create_and_deliver(
     if previous and application.writes and not new_key:
         replace_key = f"run `{previous.command} --new-signing-key`, and update its readers"
         if (
-            previous.told.delivery == DeliveryState.PENDING_KEY
+            previous.options.delivery == DeliveryState.PENDING_KEY
             or not application.list_public_signing_keys()
         ):
             raise delivery.DeliveryError(

@@ -173,7 +173,7 @@ def _describe_bundle(
     record: ClientIdentity, now: datetime.datetime, *, is_superseded: bool, is_revoked: bool
 ) -> dict[str, object]:
     """Return a bundle as ``--json`` prints it. Without a certificate, its fields are None."""
-    certificate, options = record.certificate, record.told
+    certificate, options = record.certificate, record.options
     expiry = certificate.not_valid_after_utc if record.has_certificate else None
     return {
         "name": record.name,
@@ -366,10 +366,10 @@ def _separate_own_keys(
     ]
     for item in records:
         name = item.bundle_name
-        if is_revoked(item) or not (name in listed or item.told.key):
+        if is_revoked(item) or not (name in listed or item.options.key):
             others.append(item)
             continue
-        command = replace(item, told=replace(item.told, key=OWN_KEY)).command
+        command = replace(item, options=replace(item.options, key=OWN_KEY)).command
         if problem := issuer.records.find_problem(item):
             failures.append(
                 f"{name}: its record {problem}: restore it from Git or, with a CSR from its owner, "
@@ -441,7 +441,7 @@ def _grants_nothing_new(
         return False
     expiry = item.certificate.not_valid_after_utc
     lifetime = expiry - item.certificate.not_valid_before_utc
-    is_lifetime_allowed = (item.told.days or issuer.lifetime.days) <= lifetime.days
+    is_lifetime_allowed = (item.options.days or issuer.lifetime.days) <= lifetime.days
     return issuer.now < expiry and (bool(given_days) or is_lifetime_allowed)
 
 

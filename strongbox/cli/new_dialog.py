@@ -192,7 +192,7 @@ class Dialog:
                     is_controller=is_controller,
                     is_broker=is_broker,
                     is_container=survey.is_container,
-                    further_addresses=other_addresses,
+                    other_addresses=other_addresses,
                     resources=survey.resources,
                     uses_zookeeper=self.uses_zookeeper,
                 )

@@ -78,7 +78,7 @@ from strongbox.wiring._membership_evidence import (
     select_disabled_brokers,
 )
 from strongbox.wiring.client_certificates import build_revocation_scope, list_certificates_in_use
-from strongbox.wiring.host_context import CONTROLLER, KAFKA
+from strongbox.wiring.host_context import CONTROLLER_WIRING, KAFKA_WIRING
 from strongbox.wiring.prechecks.stale_folder import describe_newer_commit
 
 _LIMIT_S = 30
@@ -309,7 +309,7 @@ def _make_service_probe(service: HostContext, dead: Collection[str]) -> HostQuer
         }
         quorum = replace(node.quorum, servers=_exclude(node.quorum.servers, dead), brokers=brokers)
         node = replace(node, quorum=quorum)
-    return service.service.life.make_probe(node)
+    return service.service.lifecycle.make_probe(node)
 
 
 def _as_call(query: HostQuery[Any]) -> HostCall[Any]:
@@ -414,8 +414,8 @@ def _read_partitions(
             if state.unit == unit and not state.unknown and state.service != "running"
         }
 
-    failed_brokers = list_failed_hostnames(KAFKA.unit)
-    failed_controllers = list_failed_hostnames(CONTROLLER.unit)
+    failed_brokers = list_failed_hostnames(KAFKA_WIRING.unit)
+    failed_controllers = list_failed_hostnames(CONTROLLER_WIRING.unit)
     unread = {state.name for state in states if state.unknown}
     brokers = {
         name: context.broker
@@ -448,7 +448,7 @@ def _read_partitions(
 
 def _may_be_catching_up(report: ClusterReport, states: Collection[HostStatus]) -> bool:
     """Return whether partitions are out of sync, although all brokers run."""
-    if any(state.service != "running" for state in states if state.unit == KAFKA.unit):
+    if any(state.service != "running" for state in states if state.unit == KAFKA_WIRING.unit):
         return False
     return any(
         partition.leader is None or len(partition.isr) < len(partition.replicas)
@@ -502,7 +502,9 @@ def _read_members(
         return _as_call(make_members_probe(contexts[host.name].brokers[host.name])).run_on(host)
 
     serving = [
-        state.name for state in states if state.unit == KAFKA.unit and state.service == "running"
+        state.name
+        for state in states
+        if state.unit == KAFKA_WIRING.unit and state.service == "running"
     ]
     members: BrokerMembers | None = None
     with suppress(NoResponseError):
@@ -520,8 +522,8 @@ def _classify_members(
         volumes = survey.contexts[name].volumes.desired_volumes
         mounts = (host.volumes.get_disk(volume.name).mount_point for volume in volumes)
         units[name] = BrokerUnit(
-            host.services[KAFKA.unit],
-            is_installed=KAFKA.unit not in host.absent_units,
+            host.services[KAFKA_WIRING.unit],
+            is_installed=KAFKA_WIRING.unit not in host.absent_units,
             has_unmounted_volume=any(mount.state != "mounted" for mount in mounts),
         )
     disabled = select_disabled_brokers(cluster, units)

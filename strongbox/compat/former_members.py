@@ -139,6 +139,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "Cluster.topics_of_workers": "connect_topic_prefixes",
         "Cluster.without": "excluded_hosts_by_setting", "Cluster.workers": "connect_workers",
     },
+    "project.declaration": {"NewHost.further_addresses": "other_addresses"},
     "protocol.codec": {
         "ResponseReader.data": RETIRED,
         "ResponseReader.exactly": RETIRED,
@@ -166,6 +167,9 @@ MEMBERS: dict[str, dict[str, str]] = {
     },
     "roles.audit.files": {
         "AuditHost.own": "host_log_folder", "AuditHost.shown": "client_certificate_folder",
+        "AuditedService.told": "metrics_dir",
+        "AuditHost.told": "metrics_dir",
+        "AuditHost.further": "other_services",
     },
     "roles.audit.host.hash_chain_writer": {"HashChainWriter.add": "append"},
     "roles.audit.host.log_status": {"AuditLogStatus.chains": RETIRED},
@@ -296,6 +300,9 @@ MEMBERS: dict[str, dict[str, str]] = {
     },
     "roles.evidence.model": {
         "ExpectedHost.sysctls": RETIRED, "HostInspection._convert_mappings": RETIRED,
+        "ExpectedHost.questions": "role_checks",
+        "ExpectedHost.further": "other_services",
+        "HostInspection.further": "other_service_states",
     },
     "roles.evidence.report": {
         "CheckSummary.holding": "passed_hosts_text", "VerificationReport.claims": "check_summaries",
@@ -321,6 +328,8 @@ MEMBERS: dict[str, dict[str, str]] = {
     },
     "roles.evidence.settings": {"AcceptedRisk.has_ended": "has_expired"},
     "roles.evidence.tls_port_checks": {"ScannedPort.reached": "connected_scans_by_host"},
+    "roles.hardening.files": {"HardenedHost.further": "other_services"},
+    "roles.hardening.role": {"HardeningHostRole.further_units": "other_units"},
     "roles.kafka.cluster_to_join_settings": {
         "AdoptedCluster.in_phase": "copy_with_phase", "AdoptedCluster.phase": "takeover_phase",
         "AdoptedCluster.taken": "used_node_ids",
@@ -358,6 +367,8 @@ MEMBERS: dict[str, dict[str, str]] = {
     "roles.metrics.files": {
         "MetricsHost.archive": "exporter_archive", "MetricsHost.program": "exporter_binary_path",
         "MetricsHost.told": "textfile_directory",
+        "MetricsHost.further": "other_services",
+        "MetricsHost.running_further": "running_other_services",
     },
     "roles.moves.admin_client": {
         "BrokerRelay.answers": "send_requests_or_raise", "BrokerRelay.ask": "send_requests",
@@ -393,6 +404,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "DesiredStore.trusts_outside": "trusts_external_cas",
         "ObservedStore.asked": "key_awaiting_cert_sha256", "ObservedStore.leaf": "leaf_certificate",
     },
+    "roles.tls.keystore_planning": {"HostStorePlan.seen": "observed"},
     "roles.tls.pki.certificate_profiles": {"LeafSpec.general_names": "subject_alt_names"},
     "roles.tls.pki.cluster_cas": {
         "CaKeyring.issue": "issue_certificate", "CaKeyring.key": "get_private_key",
@@ -423,6 +435,7 @@ MEMBERS: dict[str, dict[str, str]] = {
     "roles.tls.pki.issued_client_certs": {
         "ClientIdentity.authority": "ca_name", "ClientIdentity.ended": "is_expired",
         "ClientIdentity.is_application": "is_mtls_application",
+        "ClientIdentity.told": "options",
     },
     "roles.tls.pki.ca_signed_statement": {
         "SignedStatement.encode": RETIRED, "SignedStatement.with_signatures_replaced": RETIRED,
@@ -478,6 +491,7 @@ MEMBERS: dict[str, dict[str, str]] = {
         "VolumesHost.context": "make_machine_key_wrap_context",
         "VolumesHost.records": "key_backup_store", "VolumesHost.volumes": "luks_volumes",
         "VolumesHost.wanted": "desired_volumes",
+        "VolumesHost.further_units": "other_units",
     },
     "roles.volumes.host.block_device": {
         "Disk.change": "run_or_exit", "Disk.digest": "compute_header_digest",
@@ -494,7 +508,10 @@ MEMBERS: dict[str, dict[str, str]] = {
         "Disk.run_or_exit": RETIRED, "Disk.write_or_exit": RETIRED,
         "Disk.exit_with_failure": RETIRED, "Disk.exit_with_refusal": RETIRED,
     },
-    "roles.volumes.keys.reencrypt": {"Reencryption.reach": "run_to_completion"},
+    "roles.volumes.keys.reencrypt": {
+        "Reencryption.reach": "run_to_completion",
+        "Reencryption.life": "executor",
+    },
     "roles.volumes.keys.step_executor": {
         "KeyExecutor.backup": "fetch_header_backup", "KeyExecutor.key_of": "unwrap_token_key",
         "KeyExecutor.look": "fetch_header_and_keys", "KeyExecutor.opens": "can_key_open_keyslot",
@@ -583,6 +600,12 @@ MEMBERS: dict[str, dict[str, str]] = {
         "ServiceLifecycle.start_here": "start_on_current_host",
         "ServiceLifecycle.take_over": "reload_certificates",
         "ServiceLifecycle.use_stores": "reload_certs_on_current_host",
+        "ServiceLifecycle.started_with": "expected_start_digests",
+        "ServiceLifecycle.refuses": "explain_unsafe_stop",
+        "ServiceLifecycle.to_start": "choose_start_action",
+        "ServiceLifecycle.renews": "reloads_keystores",
+        "BatchRestartHooks.most": "max_batch_size",
+        "BatchRestartHooks.refuses": "explain_unsafe_stop",
     },
     "services.log4j_redaction": {
         "RedactedLog4j2Config.levels": "parse_logger_levels",
@@ -621,6 +644,8 @@ MEMBERS: dict[str, dict[str, str]] = {
         "HostContext.software": "software_folders", "HostContext.stores_due": "needs_new_keystores",
         "HostContext.stores_usable": "has_usable_keystores",
         "HostContext.was_closed": "had_locked_volume",
+        "ServiceWiring.life": "lifecycle",
+        "HostContext.further_services": "other_services",
     },
     "wiring.message_encryption_config": {
         "ApplicationEncryption.bundled": RETIRED,

@@ -592,6 +592,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "company_identity": "siem_client_key_and_cert_path", "directories": "audit_directories",
         "store": "forwarder_keystore_path", "unused": "unused_tls_paths",
         "wanted": "render_audit_files",
+        "FURTHER_RETENTION_UNIT": "ADDITIONAL_RETENTION_UNIT",
     },
     "roles.audit.host.forwarder_status": {"sends": "is_forwarder_current"},
     "roles.audit.host.journal_recorder": {
@@ -1806,6 +1807,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "restart_at_once": "restart_without_health_check", "start": "ensure_service_started",
         "take_over_stores": "ensure_keystores_loaded", "turn_by_turn": "loop_with_barriers",
         "waits_or_starts": "default_start_action",
+        "Seen": "Observed",
     },
     "services.log4j_redaction": {
         "Log4j2": "RedactedLog4j2Config", "RedactedLog": "RedactedLogConfig",
@@ -1856,10 +1858,22 @@ NAMES: dict[str, dict[str, Target]] = {
         "wanted": "desired_access_state",
     },
     "wiring.audit_log_dirs": {"folders": "audit_dirs_by_host"},
-    "wiring.broker_inputs": {"host": "build_role_input"},
-    "wiring.connect_worker_inputs": {"host": "build_role_input"},
-    "wiring.controller_inputs": {"host": "build_role_input"},
-    "wiring.zookeeper_inputs": {"host": "build_role_input"},
+    "wiring.broker_inputs": {
+        "host": "build_role_input",
+        "life": "lifecycle",
+    },
+    "wiring.connect_worker_inputs": {
+        "host": "build_role_input",
+        "life": "lifecycle",
+    },
+    "wiring.controller_inputs": {
+        "host": "build_role_input",
+        "life": "lifecycle",
+    },
+    "wiring.zookeeper_inputs": {
+        "host": "build_role_input",
+        "life": "lifecycle",
+    },
     "cli.certs_command": {
         "revoke": "cli.revoke_command:revoke",
     },
@@ -1881,6 +1895,10 @@ NAMES: dict[str, dict[str, Target]] = {
         "servers": "listener_addresses", "service_of": "find_service_wiring",
         "site": "get_host_context", "spared": "make_safe_to_stop_check",
         "volume_keys": "volumes_by_host",
+        "ZOOKEEPER": "ZOOKEEPER_WIRING",
+        "CONTROLLER": "CONTROLLER_WIRING",
+        "KAFKA": "KAFKA_WIRING",
+        "CONNECT": "CONNECT_WIRING",
     },
     "wiring.message_encryption_config": {
         "ApplicationMessages": "ApplicationEncryption",

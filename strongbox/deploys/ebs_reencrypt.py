@@ -50,4 +50,4 @@ def ebs_reencrypt() -> None:
 
 def _start_services(context: HostContext) -> Commands:
     for item in context.active_services:
-        yield from item.service.life.start_and_wait(item.service_role_input, "start")
+        yield from item.service.lifecycle.start_and_wait(item.service_role_input, "start")

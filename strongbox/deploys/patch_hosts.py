@@ -82,7 +82,7 @@ def _patch_hosts_one_at_a_time(names: list[str], context: HostContext, node: Pat
             volumes.unlock_volumes(context.volumes)
             for item in host.loop(context.services):  # type: ignore[no-untyped-call]
                 if not item.is_idle:
-                    item.service.life.start_on_current_host(item.hosts_of_same_service)
+                    item.service.lifecycle.start_on_current_host(item.hosts_of_same_service)
 
 
 def _patch_brokers_in_batches(
@@ -92,7 +92,7 @@ def _patch_brokers_in_batches(
         if not context.volumes.settings.unencrypted:
             yield from ensure_volumes_mounted._inner(volumes=context.volumes, set_up=False)
         yield from ensure_service_started._inner(
-            service=context.service.life, hosts=context.hosts_of_same_service
+            service=context.service.lifecycle, hosts=context.hosts_of_same_service
         )
 
     for step in loop_with_barriers(

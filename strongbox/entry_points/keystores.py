@@ -180,5 +180,5 @@ def _list_next_steps(certificates: HostCertificates, renew: bool) -> Iterator[st
         if decision.has_wrong_format_files:
             yield f"delete the files of {base} in the former format, once nothing uses them"
     yield from list_group_warnings(certificates.owner)
-    for base in plan.seen.unused:
+    for base in plan.observed.unused:
         yield f"{base} is no longer declared: delete its files, once nothing uses them"

@@ -6,6 +6,7 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.inventory.python_literal import format_literal
 from strongbox.operator_io.text import count_with_noun
 from strongbox.project.host_survey import Disk
@@ -61,6 +62,7 @@ def _get_quorum(uses_zookeeper: bool) -> _Quorum:
     return _Quorum("controller", "controllers", "controller_id", 1001, "controller_heap")
 
 
+@accepts_former_fields(further_addresses="other_addresses")
 @dataclass(frozen=True)
 class NewHost:
     """A host of the new cluster.
@@ -77,7 +79,7 @@ class NewHost:
     is_broker: bool
     is_container: bool
     disks: Sequence[Disk] = ()
-    further_addresses: Sequence[str] = ()
+    other_addresses: Sequence[str] = ()
     uses_tpm: bool = False
     resources: Resources | None = None
     uses_zookeeper: bool = False
@@ -100,7 +102,7 @@ class NewHost:
 
     @property
     def addresses(self) -> list[str]:
-        return [self.address, *self.further_addresses] if self.address else []
+        return [self.address, *self.other_addresses] if self.address else []
 
     @property
     def volumes(self) -> dict[str, Disk]:

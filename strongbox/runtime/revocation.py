@@ -394,7 +394,8 @@ def _read_loaded(
     """Return a holder's certificates by base path, or why its services may use others."""
     context = get_host_context(cluster, host.name)
     service_probes = [
-        service.service.life.make_probe(service.service_role_input) for service in context.services
+        service.service.lifecycle.make_probe(service.service_role_input)
+        for service in context.services
     ]
     calls = map(_as_call, (make_keystores_probe(context.certificates), *service_probes))
     is_deploy_running, report, *states = run_calls(host, host_call(is_locked, LOCK), *calls)

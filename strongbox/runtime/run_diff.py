@@ -13,6 +13,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.runtime.host_list_abbreviation import sort_naturally
 from strongbox.runtime.run_output_lines import format_host_list, format_merged_output
 
@@ -30,14 +31,15 @@ class _File(NamedTuple):
     is_new: bool
 
 
+@accepts_former_args(said="lines_by_host")
 def condense_step_output(
-    said: Mapping[str, Sequence[str]], everyone: Collection[str]
+    lines_by_host: Mapping[str, Sequence[str]], everyone: Collection[str]
 ) -> tuple[list[str], bool]:
     """Return the lines to print for the hosts' output, and whether any are left out."""
     notes: dict[str, list[str]] = {}
     files: dict[_File, dict[str, list[str]]] = {}
-    for host in sort_naturally(said):
-        notes[host], diffs = _split_output(said[host])
+    for host in sort_naturally(lines_by_host):
+        notes[host], diffs = _split_output(lines_by_host[host])
         for path, hunks in diffs.items():
             created = f"{path}: create"
             is_new = hunks[0].startswith("@@ -0,0 ")
@@ -47,7 +49,7 @@ def condense_step_output(
     settings, summaries = list[str](), list[str]()
     is_condensed = False
     for file, by_host in files.items():
-        is_of_all = by_host.keys() == said.keys()
+        is_of_all = by_host.keys() == lines_by_host.keys()
         where = "" if is_of_all else f" [{format_host_list(by_host, everyone)}]"
         if _PROGRAM.fullmatch(file.path):
             summaries += _summarize_program(file, where, by_host, everyone)

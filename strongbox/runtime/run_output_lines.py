@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
 from typing import TYPE_CHECKING
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.host_list_abbreviation import collapse_host_ranges, sort_naturally
 
@@ -104,12 +105,13 @@ def list_step_lines(
     return [f"{name} [{where}]" if where else name, *(f"{STEP_INDENT}{it}" for it in shown)]
 
 
+@accepts_former_args(said="lines_by_host")
 def format_merged_output(
-    said: Mapping[str, Sequence[str]], everyone: Collection[str]
+    lines_by_host: Mapping[str, Sequence[str]], everyone: Collection[str]
 ) -> Iterator[str]:
     """Yield each line of the hosts once. One that not all of them have begins with its hosts."""
-    for line, hosts in _merge_lines(said):
-        yield _prefix_with_hosts(line, hosts, len(said), everyone)
+    for line, hosts in _merge_lines(lines_by_host):
+        yield _prefix_with_hosts(line, hosts, len(lines_by_host), everyone)
 
 
 def _prefix_with_hosts(
@@ -147,11 +149,12 @@ def _group_hosts_by_output(
     return hosts
 
 
+@accepts_former_args(said="lines_by_host")
 def format_grouped_output(
-    said: Mapping[str, Sequence[str]], everyone: Collection[str]
+    lines_by_host: Mapping[str, Sequence[str]], everyone: Collection[str]
 ) -> Iterator[str]:
     """Yield the hosts' output lines, once for each group of hosts with identical output."""
-    groups = _group_hosts_by_output(said)
+    groups = _group_hosts_by_output(lines_by_host)
     for text, names in groups.items():
         if text and len(groups) > 1:
             yield f"[{format_host_list(names, everyone)}]"
@@ -165,13 +168,14 @@ def strip_done_marker(text: str) -> str:
     return text.replace(": done: ", ": ", 1)
 
 
-def format_step_failures(name: str, said: Mapping[str, Sequence[str]]) -> Iterator[str]:
+@accepts_former_args(said="lines_by_host")
+def format_step_failures(name: str, lines_by_host: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Yield lines that name the hosts on which a step failed, each with the failed command's
     output.
 
     Long output is cut to its first line and its last lines.
     """
-    for output, hosts in _group_hosts_by_output(said).items():
+    for output, hosts in _group_hosts_by_output(lines_by_host).items():
         host_list = " ".join(collapse_host_ranges(hosts))
         yield (
             f"{host_list} failed: {name}"
@@ -194,16 +198,19 @@ def shorten_error(text: str) -> str:
     return re.sub(r"(could not (?:load|process) fact: \S+).*", r"\1", text, flags=re.DOTALL)
 
 
-def format_abort_message(said: Mapping[str, Sequence[str]], what: str, changing: bool) -> str:
+@accepts_former_args(said="lines_by_host")
+def format_abort_message(
+    lines_by_host: Mapping[str, Sequence[str]], what: str, changing: bool
+) -> str:
     """Return the final message of a failed run: which hosts failed, why, and how to continue.
 
-    :param said: each failed host's error lines, if it had any.
+    :param lines_by_host: each failed host's error lines, if it had any.
     :param what: what happened to the hosts, such as "failed".
     :param changing: whether the run had begun to apply changes.
     """
     causes = {
-        name: _pick_most_telling_error_line(said[name]).removeprefix(f"{name}: ")
-        for name in sort_naturally(said)
+        name: _pick_most_telling_error_line(lines_by_host[name]).removeprefix(f"{name}: ")
+        for name in sort_naturally(lines_by_host)
     }
     listed_causes = [*dict.fromkeys(causes.values())][:_MAX_LISTED]
     hosts: dict[str, list[str]] = {}

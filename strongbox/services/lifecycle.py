@@ -94,7 +94,7 @@ from strongbox.services.systemd_commands import (
 
 T = TypeVar("T")
 Node = TypeVar("Node", bound=JavaServiceHost)
-Seen = TypeVar("Seen", bound=ServiceState)
+Observed = TypeVar("Observed", bound=ServiceState)
 Why = TypeVar("Why")
 Next = TypeVar("Next", bound=ProcedurePhase)
 Differs = Callable[[str, float], str]
@@ -152,18 +152,19 @@ def default_start_action(seen: ServiceState, outdated: bool) -> StartAction:
     return StartAction.NOTHING if seen.running and seen.enabled else StartAction.START
 
 
+@accepts_former_fields(most="max_batch_size", refuses="explain_unsafe_stop")
 @dataclass(frozen=True)
 class BatchRestartHooks(Generic[Node]):
     """The functions that a service provides so that several of its hosts can restart at once.
 
-    :param most: returns the largest batch that the settings allow.
+    :param max_batch_size: returns the largest batch that the settings allow.
     :param placement: returns where replicas are now, or None if that is unknown.
-    :param refuses: returns why these hosts cannot be stopped together now, or an empty string.
+    :param explain_unsafe_stop: returns why these hosts cannot be stopped together now, if so.
     """
 
-    most: Callable[[Mapping[str, Node]], int]
+    max_batch_size: Callable[[Mapping[str, Node]], int]
     placement: Callable[[Mapping[str, Node]], ReplicaPlacement | None]
-    refuses: Callable[[Sequence[str], Mapping[str, Node]], str]
+    explain_unsafe_stop: Callable[[Sequence[str], Mapping[str, Node]], str]
 
 
 @accepts_former_fields(
@@ -171,9 +172,13 @@ class BatchRestartHooks(Generic[Node]):
     question="make_probe",
     fills="describe_disk_use",
     overfills="explain_lack_of_space",
+    started_with="expected_start_digests",
+    refuses="explain_unsafe_stop",
+    to_start="choose_start_action",
+    renews="reloads_keystores",
 )
 @dataclass(frozen=True)
-class ServiceLifecycle(Generic[Node, Seen]):
+class ServiceLifecycle(Generic[Node, Observed]):
     """Configures, starts and restarts one clustered service, using the functions that its role
     provides.
 
@@ -182,14 +187,16 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     :param title: the service's name in output.
     :param render_files: returns its folders, configuration and unit.
-    :param started_with: returns the digests that it records when it starts with those files.
+    :param expected_start_digests: returns the digests that it records at a start with those files.
     :param make_probe: returns the query for its state on a host.
     :param ready: returns the check that it serves.
-    :param to_start: decides how to get it serving, from its state and whether it is outdated.
-    :param refuses: the health check: returns why the named host cannot be stopped now, if so.
+    :param choose_start_action: decides how to get it serving, from its state and whether it is
+        outdated.
+    :param explain_unsafe_stop: the health check: returns why the named host cannot be stopped now,
+        if so.
     :param leader: returns the host whose restart causes an election; None if there is none, or it
         is unknown.
-    :param renews: it reloads its keystores without a restart, and reports which ones it uses.
+    :param reloads_keystores: it needs no restart for new keystores, and reports which ones it uses.
     :param prepare: prepares a node without data for its first start, whether it joins running nodes
         or is among the first.
     :param without_data: describes the hosts that start after the others, for the operation's name.
@@ -201,29 +208,31 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     title: str
     render_files: Callable[[Node], list[ManagedDirectory | ManagedFile]]
-    started_with: Callable[[Node], Mapping[str, str]]
-    make_probe: Callable[[Node], HostQuery[Seen]]
+    expected_start_digests: Callable[[Node], Mapping[str, str]]
+    make_probe: Callable[[Node], HostQuery[Observed]]
     ready: Callable[[Node], ReadinessCheck]
-    refuses: Callable[[str, Mapping[str, Node]], object]
+    explain_unsafe_stop: Callable[[str, Mapping[str, Node]], object]
     leader: Callable[[Mapping[str, Node]], str | None]
-    to_start: Callable[[Seen, bool], StartAction] = default_start_action
-    renews: bool = True
+    choose_start_action: Callable[[Observed, bool], StartAction] = default_start_action
+    reloads_keystores: bool = True
     prepare: Callable[[Mapping[str, Node], bool], Iterable[Any]] = lambda *_: ()
     without_data: str = "the nodes without data"
     describe_disk_use: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
     explain_lack_of_space: Callable[[str, Mapping[str, Node]], str] = lambda *_: ""
     batching: BatchRestartHooks[Node] | None = None
-    has_declared_port: Callable[[Seen, Node], bool] = lambda *_: True
+    has_declared_port: Callable[[Observed, Node], bool] = lambda *_: True
 
     @accepts_former_args(**_HOSTS, broker="name", member="name")
-    def observe_host_state(self, name: str, hosts: Mapping[str, Node], now: bool = False) -> Seen:
+    def observe_host_state(
+        self, name: str, hosts: Mapping[str, Node], now: bool = False
+    ) -> Observed:
         """Return the service's state on the named host, from the cache unless *now* is set."""
         fetch = query_uncached if now else get_cached_or_query
         return require_fact(
             fetch(self.make_probe(hosts[name]), name), f"{self.title}'s state on {name}"
         )
 
-    def observe_fresh_if_change_due(self, node: Node, due: Callable[[Seen], bool]) -> Seen:
+    def observe_fresh_if_change_due(self, node: Node, due: Callable[[Observed], bool]) -> Observed:
         """Return the service's state on the current host. If the cached state suggests that a
         change is needed, probe the host again to be sure.
         """
@@ -231,7 +240,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
             self.make_probe(node), f"{self.title}'s state on {host.name}", due
         )
 
-    def needs_restart(self, seen: Seen, node: Node) -> bool:
+    def needs_restart(self, seen: Observed, node: Node) -> bool:
         """Return whether the service is known to run with a configuration other than the
         declared one: the digests that it recorded at its start are not those of the declared files.
 
@@ -239,23 +248,23 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """
         return node.is_software_known and self._may_be_outdated(seen, node)
 
-    def _may_be_outdated(self, observed: Seen, node: Node) -> bool:
+    def _may_be_outdated(self, observed: Observed, node: Node) -> bool:
         return observed.running and observed.configuration != self._get_start_digests(node)
 
     def _get_start_digests(self, node: Node) -> Mapping[str, str]:
-        """Return `started_with`, rendered once, although every host asks about every other."""
+        """Return `expected_start_digests`, rendered once, although each host asks about all."""
         # The objects are kept with the result, so that their IDs are not reused.
         key = f"start digests {id(self)} {id(node)}"
-        return once_per_run(key, lambda: (self.started_with(node), self, node))[0]
+        return once_per_run(key, lambda: (self.expected_start_digests(node), self, node))[0]
 
-    def needs_restart_to_load_keystores(self, seen: Seen, node: Node) -> bool:
+    def needs_restart_to_load_keystores(self, seen: Observed, node: Node) -> bool:
         """Return whether a service that normally reloads its keystores would need a restart for new
         ones.
 
         That is so if an earlier release started it, or its listeners differ from the declared ones.
         """
         is_reloading = RENEWED in seen.started_with and seen.has_current_keystores
-        return self.renews and self._may_be_outdated(seen, node) and not is_reloading
+        return self.reloads_keystores and self._may_be_outdated(seen, node) and not is_reloading
 
     @accepts_former_args(**_HOSTS)
     def require_safe_to_stop(self, name: str, hosts: Mapping[str, Node]) -> None:
@@ -264,7 +273,9 @@ class ServiceLifecycle(Generic[Node, Seen]):
         :raises OperationError: if the other nodes still cannot do without it after 30 seconds.
         """
         condition = f"the other nodes to be in sync before {self.title} is stopped"
-        refusal = poll_until_no_problem(lambda: self.refuses(name, hosts), condition=condition)
+        refusal = poll_until_no_problem(
+            lambda: self.explain_unsafe_stop(name, hosts), condition=condition
+        )
         if refusal:
             raise OperationError(str(refusal))
 
@@ -286,7 +297,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
 
     def observe_all(
         self, hosts: Mapping[str, Node], closed: OfHost = lambda _: False
-    ) -> Mapping[str, Seen]:
+    ) -> Mapping[str, Observed]:
         """Return the service's state on every host, as it was when the run was planned.
 
         :param closed: says whether a host's volumes were locked then. Their content was unknown, so
@@ -433,7 +444,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         batching = self.batching
         if batching is None or len(due) < 2:
             return None
-        batch_size = self._limit_batch_size(batching.most(hosts), len(hosts))
+        batch_size = self._limit_batch_size(batching.max_batch_size(hosts), len(hosts))
         if batch_size < 2:
             return None
         placement = batching.placement(hosts)
@@ -449,7 +460,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         def explain_unsafe_stop(batch: Sequence[str]) -> str:
             condition = f"the other nodes to be in sync before {self.title} is stopped"
             return poll_until_no_problem(
-                lambda: batching.refuses(batch, hosts), condition=condition
+                lambda: batching.explain_unsafe_stop(batch, hosts), condition=condition
             )
 
         schedule = BatchSchedule(
@@ -521,7 +532,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
         """Have every host's service load the keystores and truststores on disk; one at a time if
         that may need restarts.
         """
-        if self.renews:
+        if self.reloads_keystores:
             turns = [sorted(hosts)] if hosts else []
         else:
             turns = [[name] for name in self.restart_order(hosts, hosts)]
@@ -567,7 +578,7 @@ class ServiceLifecycle(Generic[Node, Seen]):
 )
 @operation()
 def ensure_service_started(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
     askable: bool = True,
     after_others: bool = False,
@@ -629,17 +640,21 @@ def ensure_service_started(
 
 
 def _choose_start_action(
-    service: ServiceLifecycle[Node, Seen], node: Node, observed: Seen, *, restart_follows: bool
+    service: ServiceLifecycle[Node, Observed],
+    node: Node,
+    observed: Observed,
+    *,
+    restart_follows: bool,
 ) -> StartAction:
-    action = service.to_start(observed, service.needs_restart(observed, node))
+    action = service.choose_start_action(observed, service.needs_restart(observed, node))
     if restart_follows or action is StartAction.RESTART:
         return action
     # No rolling restart will take care of it, so treat it as if it were up to date.
-    return service.to_start(observed, False)
+    return service.choose_start_action(observed, False)
 
 
 def _require_first_start_possible(
-    service: ServiceLifecycle[Node, Seen], node: Node, *, was_closed: bool
+    service: ServiceLifecycle[Node, Observed], node: Node, *, was_closed: bool
 ) -> None:
     """Refuse to start a service without data if the plan counted on data, or has no archive."""
     if was_closed:
@@ -652,9 +667,9 @@ def _require_first_start_possible(
 
 
 def _start_and_wait_if_reachable(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
-    observed: Seen,
+    observed: Observed,
     verb: str,
     needs_stores: bool,
 ) -> Commands:
@@ -664,9 +679,9 @@ def _start_and_wait_if_reachable(
 
 
 def _wait_if_reachable(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
-    observed: Seen,
+    observed: Observed,
     needs_stores: bool = False,
 ) -> Commands:
     """Wait until this host's service serves, unless the readiness check cannot reach it.
@@ -682,7 +697,7 @@ def _wait_if_reachable(
     follows_unchecked_service = bool(unchecked.keys() - {service.title})
     if state.is_executing and (not is_reachable or follows_unchecked_service):
         started = service.observe_host_state(host.name, hosts, now=True)
-        if started.running and started.configuration != service.started_with(node):
+        if started.running and started.configuration != service.expected_start_digests(node):
             unchecked.setdefault(service.title, set()).add(host.name)
             add_next_step(
                 f"{service.title} runs, but was not waited for, as the declared ports or "
@@ -707,12 +722,12 @@ def advise_revoking_predecessor(hostname: str) -> None:
     )
 
 
-def _bring_up(service: ServiceLifecycle[Node, Seen], node: Node, verb: str) -> Commands:
+def _bring_up(service: ServiceLifecycle[Node, Observed], node: Node, verb: str) -> Commands:
     """Start or restart this host's service, and wait until it is ready."""
     return track_until_ready(node, service.start_and_wait(node, verb))
 
 
-def _wait_until_ready(service: ServiceLifecycle[Node, Seen], node: Node) -> Commands:
+def _wait_until_ready(service: ServiceLifecycle[Node, Observed], node: Node) -> Commands:
     """Wait until this host's service, which is already starting, is ready."""
     _start, wait = service.start_and_wait(node, "start")
     return track_until_ready(node, [wait])
@@ -721,7 +736,7 @@ def _wait_until_ready(service: ServiceLifecycle[Node, Seen], node: Node) -> Comm
 @accepts_former_args(**_HOSTS)
 @operation()
 def restart_if_outdated(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
     of: Collection[str] = (),
     turn: int = 0,
@@ -742,7 +757,7 @@ def restart_if_outdated(
 
 @operation()
 def restart_in_batch(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
     rounds: BatchSchedule,
     step: int,
@@ -761,7 +776,7 @@ def restart_in_batch(
 
 
 def _restart_commands(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
     require_safe_to_stop: Callable[[], None],
     has_turn: bool,
@@ -777,7 +792,7 @@ def _restart_commands(
     if state.is_executing:
         # Not during planning, when other nodes may be down that are started before this turn.
         require_safe_to_stop()
-    elif service.to_start(observed, True) is StartAction.RESTART:
+    elif service.choose_start_action(observed, True) is StartAction.RESTART:
         host.noop(f"{service.title} was already restarted, because it was not ready")
         return
     report_change("its configuration changed")
@@ -785,14 +800,14 @@ def _restart_commands(
 
 
 def _bring_up_if_not_serving(
-    service: ServiceLifecycle[Node, Seen], node: Node, observed: Seen, *, has_turn: bool
+    service: ServiceLifecycle[Node, Observed], node: Node, observed: Observed, *, has_turn: bool
 ) -> Commands:
     """Start or wait for a service that turns out to need no restart when its turn comes."""
     action = StartAction.NOTHING
     # A service in a crash loop may have crashed again since it was left for its turn. One that was
     # stopped on purpose meanwhile stays down.
     if has_turn and state.is_executing and (observed.running or observed.under_way):
-        action = service.to_start(observed, False)
+        action = service.choose_start_action(observed, False)
     if action is StartAction.NOTHING and is_awaited(node):
         action = StartAction.WAIT if observed.running else StartAction.START
     if action is StartAction.NOTHING:
@@ -803,7 +818,7 @@ def _bring_up_if_not_serving(
 
 
 @operation()
-def restart_without_health_check(service: ServiceLifecycle[Node, Seen], node: Node) -> Commands:
+def restart_without_health_check(service: ServiceLifecycle[Node, Observed], node: Node) -> Commands:
     """Restart this host's service without a health check. For when the nodes no longer trust each
     other.
     """
@@ -814,7 +829,7 @@ def restart_without_health_check(service: ServiceLifecycle[Node, Seen], node: No
 @accepts_former_args("service", "hosts", "stores_change", "differs", "comes_again", **_HOSTS)
 @operation()
 def ensure_keystores_loaded(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
     stores_change: bool,
     differs: Differs,
@@ -849,7 +864,7 @@ def ensure_keystores_loaded(
     report_change(Change(text, depends_on_run=not state.is_executing))
     # A service that is still starting loads them by itself; a restart would make it begin again.
     patience_s = node.settings.start_timeout_s if observed.silent else RELOAD_TIMEOUT_S
-    if service.renews:
+    if service.reloads_keystores:
         digest_command = keystores_digest_command(node)
         yield wait_for_keystore_reload_command(node.layout.service, digest_command, patience_s)
         if observed.silent:
@@ -859,7 +874,7 @@ def ensure_keystores_loaded(
 
 
 def _restart_unless_certificates_served(
-    service: ServiceLifecycle[Node, Seen],
+    service: ServiceLifecycle[Node, Observed],
     hosts: Mapping[str, Node],
     differs: Differs,
     patience_s: float,

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.system.package_managers import MANAGERS, Manager
 
 # Debian 13's package of a Java with hybrid key exchange.
@@ -145,12 +146,13 @@ _END_OF_LIFE = {
 _IDS = {"red": "rhel", "oracle": "ol", "amazon": "amzn"}
 
 
-def find_distro(said: str) -> Distro | None:
+@accepts_former_args(said="os_release")
+def find_distro(os_release: str) -> Distro | None:
     """Return the supported distribution for an os-release identification, or None.
 
-    :param said: ID and VERSION_ID, which may have a minor release.
+    :param os_release: ID and VERSION_ID, which may have a minor release.
     """
-    return DISTROS.get(said) or DISTROS.get(said.partition(".")[0])
+    return DISTROS.get(os_release) or DISTROS.get(os_release.partition(".")[0])
 
 
 def find_end_of_life(pretty_name: str) -> datetime.date | None:

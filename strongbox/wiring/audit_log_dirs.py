@@ -24,7 +24,7 @@ def optional_audit_dirs(cluster: Cluster, name: str) -> list[str]:
     services that have moved away, and of a controller that waits for a migration to KRaft.
     """
     audit_host = get_host_context(cluster, name).get_role(AuditHostRole).host
-    idle = (item.records for item in audit_host.further if item.is_idle)
+    idle = (item.records for item in audit_host.other_services if item.is_idle)
     return [*idle, *audit_host.former_records.values()]
 
 

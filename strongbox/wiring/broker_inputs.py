@@ -24,7 +24,7 @@ from strongbox.wiring import shared_role_inputs
 # This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
 unit = USER  # the systemd unit and account
-life = KAFKA  # the `ServiceLifecycle`, which configures, starts and restarts the service
+lifecycle = KAFKA  # configures, starts and restarts the service
 
 
 def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:

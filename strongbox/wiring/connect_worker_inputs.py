@@ -22,7 +22,7 @@ from strongbox.wiring import connectors, shared_role_inputs
 # This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
 unit = USER  # the systemd unit and account
-life = CONNECT  # the `ServiceLifecycle`, which configures, starts and restarts the service
+lifecycle = CONNECT  # configures, starts and restarts the service
 
 
 def build_role_input(cluster: Cluster, node: DeclaredHost) -> ConnectHost:

@@ -111,7 +111,7 @@ def _explain_other_services(context: HostContext) -> str:
     fix = "correct the inventory, or first run deploys/site.py"
     if units := " and ".join(item.unit for item in _find_departed(context.node) if item.is_active):
         return f"{context.name}: runs {units}, which the inventory does not declare there: {fix}"
-    for item in context.further_services:
+    for item in context.other_services:
         file = f"/etc/systemd/system/{item.node.unit}.service"
         is_absent = get_path_states([file], name=context.name)[file].kind is PathKind.ABSENT
         if is_absent and not item.is_idle:

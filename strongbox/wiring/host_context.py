@@ -84,7 +84,7 @@ class ServiceWiring(Protocol):
     """
 
     unit: str  # the name of the systemd unit and of the service's account
-    life: ServiceLifecycle[Any, Any]  # configures, starts and restarts the service
+    lifecycle: ServiceLifecycle[Any, Any]  # configures, starts and restarts the service
 
     def build_role_input(self, cluster: Cluster, node: DeclaredHost) -> Any:
         """Return the input of the service's role for one host."""
@@ -101,8 +101,7 @@ SERVICES: tuple[ServiceWiring, ...] = (
     broker_inputs,
     connect_worker_inputs,
 )
-# The modules above, not the `ServiceLifecycle` objects that the roles call by the same names.
-ZOOKEEPER, CONTROLLER, KAFKA, CONNECT = SERVICES
+ZOOKEEPER_WIRING, CONTROLLER_WIRING, KAFKA_WIRING, CONNECT_WIRING = SERVICES
 
 
 def find_service_wiring(node: DeclaredHost) -> ServiceWiring:
@@ -133,7 +132,7 @@ class HostContext:
         return [_ServiceContext(self, node) for node in self.node.per_service]
 
     @property
-    def further_services(self) -> list[HostContext]:
+    def other_services(self) -> list[HostContext]:
         """Those of `services` that share the host with its main service."""
         return [item for item in self.services if item.node.unit != self.node.unit]
 
@@ -226,7 +225,7 @@ class HostContext:
     def observe_service(self, now: bool = False) -> Any:
         """Return the service's state on this host, from the cache unless *now* is set."""
         hosts = {self.name: self.service_role_input}
-        return self.service.life.observe_host_state(self.name, hosts, now)
+        return self.service.lifecycle.observe_host_state(self.name, hosts, now)
 
     @property
     def root(self) -> str:
@@ -612,7 +611,7 @@ def build_rotation_hosts(cluster: Cluster) -> RotationHosts:
 
     def needs_restart_to_load_keystores(name: str) -> bool:
         return any(
-            service.service.life.needs_restart_to_load_keystores(
+            service.service.lifecycle.needs_restart_to_load_keystores(
                 service.observe_service(), service.service_role_input
             )
             for service in services[name]
@@ -690,7 +689,7 @@ def hosts_in_restart_order(cluster: Cluster) -> list[str]:
         shared = [name for name in names if cluster.nodes[name].other_services]
         dedicated = [name for name in names if name not in shared]
         order += _order_shared_hosts([cluster_context.hosts[name] for name in shared])
-        order += service.life.restart_order(hosts, dedicated)
+        order += service.lifecycle.restart_order(hosts, dedicated)
     return order
 
 
@@ -704,7 +703,7 @@ def _order_shared_hosts(hosts: Sequence[HostContext]) -> list[str]:
             service.node.unit: service for context in hosts for service in context.active_services
         }.values()
         leaders = {
-            service.service.life.leader(service.hosts_of_same_service) for service in services
+            service.service.lifecycle.leader(service.hosts_of_same_service) for service in services
         }
         candidates = []
         for context in hosts:
@@ -727,7 +726,7 @@ def make_safe_to_stop_check(cluster: Cluster, name: str, unit: str = "") -> Call
     def require_safe_to_stop() -> None:
         for item in get_host_context(cluster, name).active_services:
             if unit in ("", item.node.unit):
-                item.service.life.require_safe_to_stop(name, item.hosts_of_same_service)
+                item.service.lifecycle.require_safe_to_stop(name, item.hosts_of_same_service)
 
     return require_safe_to_stop
 

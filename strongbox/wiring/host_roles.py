@@ -53,7 +53,7 @@ def build_host_roles(context: HostContext) -> list[HostRole]:
     Every host has every role, so that pyinfra runs the same step on all hosts at once.
     """
     name, node, is_idle = context.name, context.node, context.is_idle
-    others = context.further_services
+    others = context.other_services
     has_external_ca = node.tls.client_issuer == "external"
     return [
         _build_common_role(context),
@@ -62,7 +62,7 @@ def build_host_roles(context: HostContext) -> list[HostRole]:
             settings=node.hardening,
             unit=node.unit,
             build_host=partial(_build_hardened_host, context),
-            further_units=[service.node.unit for service in others],
+            other_units=[service.node.unit for service in others],
         ),
         _build_service_role(context),  # the broker, controller, ZooKeeper server or Connect worker
         VolumesHostRole(build_host=lambda: context.volumes, custody=node.custody),
@@ -113,7 +113,7 @@ def _build_service_role(context: HostContext) -> ServiceHostRole:
         return {base: replace(store, owner=unit) for base, store in stores.items()}
 
     return ServiceHostRole(
-        unit, context.service.life, lambda: context.service_role_input, list_stores
+        unit, context.service.lifecycle, lambda: context.service_role_input, list_stores
     )
 
 
@@ -151,7 +151,7 @@ def _build_hardened_host(context: HostContext) -> HardenedHost:
         guard=guard.command if guard else "",
         software=context.software_folders,
         other_directories=list_other_directories,
-        further=[*map(_build_hardened_host, context.further_services)],
+        other_services=[*map(_build_hardened_host, context.other_services)],
     )
 
 
@@ -169,8 +169,8 @@ def _build_metrics_host(context: HostContext) -> MetricsHost | None:
         settings=node.metrics,
         # The redactor needs Kafka's archive, which commands that only list certificates lack.
         redact=lambda text: context.redactor.redact(text),
-        further=[item.node.unit for item in context.further_services],
-        idle=[item.node.unit for item in context.further_services if item.is_idle],
+        other_services=[item.node.unit for item in context.other_services],
+        idle=[item.node.unit for item in context.other_services if item.is_idle],
         guard=guard.command if guard else "",
     )
 
@@ -193,11 +193,11 @@ def _build_audit_host(context: HostContext) -> AuditHost:
         root=own.root,
         mounts=guard.mounts if guard else (),
         records=own.records,
-        told=own.told,
+        metrics_dir=own.metrics_dir,
         rules=[rule.pattern for rule in context.redactor.rules],
         redact=context.redactor.redact,
         replaces=node.volumes_host if node.volumes_host != node.common.hostname else "",
-        further=[*map(_describe_audited_service, context.further_services)],
+        other_services=[*map(_describe_audited_service, context.other_services)],
         former_records={unit: f"{node.common.base_dir}/{unit}/audit" for unit in sorted(absent)},
         guard=guard.command if guard else "",
     )
@@ -209,7 +209,7 @@ def list_units_using_volumes(context: HostContext) -> list[str]:
 
     The result is empty on any other host, where the forwarder and exporter stop with the service.
     """
-    if not context.further_services:
+    if not context.other_services:
         return []
     helpers = [AUDIT_UNIT, *([METRICS_UNIT] if context.node.metrics.port else ())]
     return [*(item.node.unit for item in reversed(context.active_services)), *helpers]
@@ -276,7 +276,7 @@ class SuitabilityHostRole(HostRole):
         """Warn if the broker's partitions can fill the volume that a quorum member needs."""
         context, volumes = self.context, self.context.node.volumes
         voters = [
-            service.node.unit for service in context.further_services if not service.node.connect
+            service.node.unit for service in context.other_services if not service.node.connect
         ]
         is_shared = not (volumes.unencrypted or volumes.log_dir_volume_names)
         if voters and is_shared and len(context.cluster.nodes) > 1:

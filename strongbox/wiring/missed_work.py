@@ -30,7 +30,7 @@ def prefetch_missed_work(here: HostContext) -> None:
             make_paths_probe([item.path for item in list_expected_files(here)]),
             make_keystores_probe(here.certificates),
             *(
-                service.service.life.make_probe(service.service_role_input)
+                service.service.lifecycle.make_probe(service.service_role_input)
                 for service in here.active_services
             ),
         )
@@ -92,5 +92,5 @@ def _has_outdated_files(context: HostContext) -> bool:
 
 
 def _needs_restart(service: HostContext) -> bool:
-    lifecycle = service.service.life
+    lifecycle = service.service.lifecycle
     return lifecycle.needs_restart(service.observe_service(), service.service_role_input)

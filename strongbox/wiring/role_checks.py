@@ -53,7 +53,7 @@ def _for_common(context: HostContext) -> common.CheckInput:
     return common.CheckInput(
         name=context.name,
         unit=context.node.unit,
-        lifecycle=context.service.life,
+        lifecycle=context.service.lifecycle,
         hosts=context.hosts_of_same_service,
         list_accounts=lambda: context.host_prerequisites.accounts,
         list_forbidden_keys=partial(list_forbidden_keys, context.whole_host),
@@ -180,7 +180,7 @@ def _for_connectors(context: HostContext) -> connectors.CheckInput | None:
 def _for_patches(context: HostContext) -> OverdueUpdatesCheck:
     previous = partial(context.find_previous_check_evidence, patches.UPDATES_ID)
     days = context.node.patch.within_days
-    other_units = [item.node.unit for item in context.further_services]
+    other_units = [item.node.unit for item in context.other_services]
     return OverdueUpdatesCheck(
         context.name, context.java, context.node.unit, days, previous, other_units
     )
@@ -234,7 +234,7 @@ def _bind_module_checks(module: ModuleType, here: HostContext) -> list[RoleCheck
         return [] if declared is None else bind_checks(checks, declared)
 
     checks = collect_checks_from_modules(vars(module))
-    repeated = [item for item in checks if item in _PER_SERVICE and here.further_services]
+    repeated = [item for item in checks if item in _PER_SERVICE and here.other_services]
     by_unit = {item.node.unit: bind(repeated, item) for item in here.active_services}
     return combine_role_checks(by_unit) + bind(
         [check for check in checks if check not in repeated], here

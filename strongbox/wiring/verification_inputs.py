@@ -206,7 +206,7 @@ def _build_expected_host(
     main = by_unit.pop(node.unit)
     return replace(
         main,
-        further=[*by_unit.values()],
+        other_services=[*by_unit.values()],
         other_units=_list_other_units(main, [service.node.unit for service in context.services]),
         is_only_host=len(cluster.nodes) == 1,
         issuers=issuers,
@@ -221,7 +221,7 @@ def _build_expected_host(
                 *(f"tcp/{port}" for port in _takeover_plaintext_ports(context).values()),
             }
         ),
-        questions=[
+        role_checks=[
             *context.role_checks,
             *bind_checks([check_accepted_risks], (node, weaker_lines)),
         ],
@@ -287,7 +287,7 @@ def _is_root_on_encrypted_ebs(cluster: Cluster, node: DeclaredHost) -> bool | No
 def _build_expected_service(context: HostContext) -> ExpectedHost:
     """Return the expected state of one service, with the files and ports of its whole host."""
     host, node = context.whole_host, context.node
-    lifecycle, role_input = context.service.life, context.service_role_input
+    lifecycle, role_input = context.service.lifecycle, context.service_role_input
     root, certificates = role_input.layout.root, host.certificates
     unit_file = _render_unit_file(context)
     other_roots = [path for path in role_input.writable_folders if not path.startswith(f"{root}/")]
@@ -305,10 +305,10 @@ def _build_expected_service(context: HostContext) -> ExpectedHost:
         folders=guard.command.split()[1:] if guard else [root],
         guard=scripts.read_start_guard_script().decode() if guard else "",
         command=parse_unit_java_command(unit_file, node.common.java),
-        started_with=lifecycle.started_with(role_input),
+        started_with=lifecycle.expected_start_digests(role_input),
         listeners=_list_open_listeners(host),
         identities=_list_client_keystores(context, certificates),
-        stores=role_input.keystore_and_truststore_files if lifecycle.renews else (),
+        stores=role_input.keystore_and_truststore_files if lifecycle.reloads_keystores else (),
         broker=_build_expected_broker(context),
         controller=_build_expected_controller(context),
     )
@@ -323,7 +323,7 @@ def _render_unit_file(context: HostContext) -> str:
 
 def _list_idle_roles(context: HostContext) -> list[ServiceHostRole]:
     """An idle controller has its folders and keystores, but no configuration, unit or open port."""
-    return [service.service_role for service in context.further_services if service.is_idle]
+    return [service.service_role for service in context.other_services if service.is_idle]
 
 
 def _list_written_files(context: HostContext) -> list[ManagedDirectory | ManagedFile]:

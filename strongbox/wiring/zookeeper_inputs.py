@@ -17,7 +17,7 @@ from strongbox.wiring import shared_role_inputs
 # This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
 unit = files.USER  # the systemd unit and account
-life = ZOOKEEPER  # the `ServiceLifecycle`, which configures, starts and restarts the service
+lifecycle = ZOOKEEPER  # configures, starts and restarts the service
 
 
 def _store_base_path(node: DeclaredHost) -> str:

@@ -26,12 +26,12 @@ def parse_paths(lines: Sequence[str], paths: Iterable[str]) -> dict[str, PathSta
         before, found, after = text.partition(f"\n{path}\t")
         if not found:
             continue
-        told, _, rest = after.partition("\n")
+        header, _, rest = after.partition("\n")
         text = f"{before}\n{rest}"
-        if told == "-":
+        if header == "-":
             seen[path] = PathState(PathKind.ABSENT)
             continue
-        raw, owner, group, mode = told.split("\t")
+        raw, owner, group, mode = header.split("\t")
         seen[path] = PathState(_KINDS.get(int(raw, 16) >> 12, PathKind.OTHER), owner, group, mode)
     digests = {name: digest for digest, _, name in (line.partition("  ") for line in lines)}
     for path, item in seen.items():

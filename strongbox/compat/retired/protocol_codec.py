@@ -37,6 +37,6 @@ class RetiredResponseReader:
         return [(read(), self.length())[0] for _ in range(self.length())]
 
     def refuse_error(self: Any, text: Callable[[], str | None]) -> None:
-        code, said = self.number("h"), text()
+        code, message = self.number("h"), text()
         if code:
-            raise ProtocolError(format_kafka_error(code, said), code)
+            raise ProtocolError(format_kafka_error(code, message), code)

@@ -12,7 +12,7 @@ def as_host_check(check_id: str) -> HostCheck:
     check = next(item for item in list_all_checks() if item.id == check_id)
 
     def find(declared: ExpectedHost) -> list[RoleCheck]:
-        return [item for item in declared.questions if item.check == check]
+        return [item for item in declared.role_checks if item.check == check]
 
     def judge(declared: ExpectedHost, _seen: object) -> CheckResult:
         (role_check,) = find(declared)

@@ -31,7 +31,9 @@ def kept_topics(answer: bytes) -> list[Refusal]:
 
 
 def refused_settings(answer: bytes) -> list[Refusal]:
-    return [Refusal(f"topic {name}", code, said) for name, code, said in configs_refused(answer)]
+    return [
+        Refusal(f"topic {name}", code, message) for name, code, message in configs_refused(answer)
+    ]
 
 
 def refused_acls(acls: Sequence[Acl], answer: bytes) -> list[Refusal]:

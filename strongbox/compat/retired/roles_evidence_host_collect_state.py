@@ -96,8 +96,8 @@ def kernel(names: list[str]) -> dict[str, str | None]:
 
 
 def in_force(configuration: str) -> dict[str, str]:
-    said = _printed("systemd-analyze", "cat-config", configuration)
-    return dict(re.findall(r"^(\w+)[ \t]*=[ \t]*(.*?)[ \t]*$", said, re.MULTILINE))
+    output = _printed("systemd-analyze", "cat-config", configuration)
+    return dict(re.findall(r"^(\w+)[ \t]*=[ \t]*(.*?)[ \t]*$", output, re.MULTILINE))
 
 
 def texts(paths: list[str]) -> dict[str, str | None]:

@@ -9,6 +9,7 @@ from typing import Any
 from strongbox.compat.retired.evidence_mappings import convert_inspection
 from strongbox.compat.retired.released_calls import initialize
 from strongbox.compat.retired.withdrawn import WithdrawnError
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.roles.evidence.model import ExpectedHost
 
 
@@ -21,7 +22,7 @@ class Talk:
 
 
 _OPTIONAL_FIELDS = (
-    "issuers", "renew_fraction", "guard", "ports", "sysctls", "texts", "questions", "broker",
+    "issuers", "renew_fraction", "guard", "ports", "sysctls", "texts", "role_checks", "broker",
     "weaker",
 )  # fmt: skip
 
@@ -35,6 +36,7 @@ def _kernel_settings_error() -> WithdrawnError:
 
 
 class RetiredExpectedHost:
+    @accepts_former_args(questions="role_checks", further="other_services")
     def __init__(self, *given: Any, **named: Any) -> None:
         named |= zip(_OPTIONAL_FIELDS, given[13:], strict=False)
         if named.pop("sysctls", None) or named.pop("texts", None):

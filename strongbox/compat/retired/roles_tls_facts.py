@@ -63,10 +63,10 @@ class PortHandshakes(OptionalCallFact):
 def parse(
     lines: list[str], kinds: Mapping[str, StoreType], asked: float, answered: float
 ) -> ObservedHostStores:
-    told: dict[str, str] = defaultdict(str)
+    sections: dict[str, str] = defaultdict(str)
     for line in lines:
         what, _, value = line.partition("\t")
-        told[what] += f"{value}\n"
+        sections[what] += f"{value}\n"
     paths = lines_with_prefix(lines, "path")
     there = parse_paths(paths, [path.partition("\t")[0] for path in paths])
     stores = {}
@@ -74,12 +74,12 @@ def parse(
         store = keystores.build_store_paths(base, kind)
         stores[base] = ObservedStore(
             keystore=store.keystore in there,
-            chain=parse_pem_or_empty(told[f"pem {store.keystore}"].encode()),
-            key_spki_sha256=_spki_sha256(told[f"key {base}"]),
+            chain=parse_pem_or_empty(sections[f"pem {store.keystore}"].encode()),
+            key_spki_sha256=_spki_sha256(sections[f"key {base}"]),
             truststore=store.truststore in there,
-            trusted=parse_pem_or_empty(told[f"pem {store.truststore}"].encode()),
-            left_over=f"left {base}" in told,
-            new_spki_sha256=_spki_sha256(told[f"new {base}"]),
+            trusted=parse_pem_or_empty(sections[f"pem {store.truststore}"].encode()),
+            left_over=f"left {base}" in sections,
+            new_spki_sha256=_spki_sha256(sections[f"new {base}"]),
         )
     all_there = {path.rpartition("-trust.")[0] for path in lines_with_prefix(lines, "store")}
     return ObservedHostStores(stores, there, sorted(all_there - kinds.keys()))

@@ -7,4 +7,4 @@ from strongbox.wiring import broker_inputs
 
 
 class Kafka(ReleasedService):
-    wiring, unit, life = broker_inputs, broker_inputs.unit, broker_inputs.life
+    wiring, unit, life = broker_inputs, broker_inputs.unit, broker_inputs.lifecycle

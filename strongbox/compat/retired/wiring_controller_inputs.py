@@ -7,4 +7,4 @@ from strongbox.wiring import controller_inputs
 
 
 class Controller(ReleasedService):
-    wiring, unit, life = controller_inputs, controller_inputs.unit, controller_inputs.life
+    wiring, unit, life = controller_inputs, controller_inputs.unit, controller_inputs.lifecycle

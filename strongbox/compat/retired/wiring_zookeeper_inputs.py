@@ -11,7 +11,7 @@ from strongbox.wiring import zookeeper_inputs
 
 
 class Zookeeper(ReleasedService):
-    wiring, unit, life = zookeeper_inputs, zookeeper_inputs.unit, zookeeper_inputs.life
+    wiring, unit, life = zookeeper_inputs, zookeeper_inputs.unit, zookeeper_inputs.lifecycle
 
     def listeners(self, cluster: Cluster, node: DeclaredHost) -> tuple[Any, ...]:
         """Return all three ports, also those that a standalone server does not open."""

@@ -7,6 +7,7 @@ from functools import partial
 
 from pyinfra import host, state
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import (
@@ -35,15 +36,18 @@ from strongbox.services.broker_confirmation import (
 BrokerConnections = Mapping[str, ServerConnection | str]
 
 
+@accepts_former_args(questions="connections")
 def apply_declared_access(
-    wanted: DesiredAccess, questions: BrokerConnections, deferred: list[Confirmation] | None = None
+    wanted: DesiredAccess,
+    connections: BrokerConnections,
+    deferred: list[Confirmation] | None = None,
 ) -> None:
     """Apply the declared topics, ACLs and quotas through one broker. Call on every host.
 
-    :param questions: by broker name, the connection details with which it reaches all brokers.
+    :param connections: by broker name, the connection details with which it reaches all brokers.
     :param deferred: see `require_confirmations`.
     """
-    name = _select_broker(questions)
+    name = _select_broker(connections)
     if not name:
         raise host_error(
             "--limit excludes every broker, but topics, ACLs and quotas are managed through one: "
@@ -51,32 +55,33 @@ def apply_declared_access(
         )
     if host.name == name:
         sync_topics_acls_quotas(
-            name="Kafka: topics, ACLs and quotas", question=questions[name], wanted=wanted
+            name="Kafka: topics, ACLs and quotas", question=connections[name], wanted=wanted
         )
-        confirm = partial(_confirm_access, "the topics, ACLs and quotas", wanted, questions)
+        confirm = partial(_confirm_access, "the topics, ACLs and quotas", wanted, connections)
         require_confirmations([*_get_confirmations_awaiting_acls(), confirm], deferred)
 
 
+@accepts_former_args(questions="connections")
 def grant_service_acls(
     of: str,
     wanted: DesiredAccess,
-    questions: BrokerConnections,
+    connections: BrokerConnections,
     deferred: list[Confirmation] | None = None,
 ) -> None:
     """Create the ACLs that a service needs before it starts. Call on every host, once the brokers
     serve.
 
     :param of: the name of the service, for messages.
-    :param questions: as for `apply_declared_access`.
+    :param connections: as for `apply_declared_access`.
     :param deferred: see `require_confirmations`.
     :raises OperationError: if ACLs are missing and --limit excludes every broker.
     """
-    name = _select_broker(questions)
+    name = _select_broker(connections)
     if host.name == name:
-        add_missing_acls(name=f"Kafka: ACLs of {of}", question=questions[name], wanted=wanted)
+        add_missing_acls(name=f"Kafka: ACLs of {of}", question=connections[name], wanted=wanted)
     elif not name and once_per_run(
         f"missing rights of {of}",
-        lambda: fetch_access_diff(*_select_broker_to_read(questions), wanted).changes,
+        lambda: fetch_access_diff(*_select_broker_to_read(connections), wanted).changes,
     ):
         raise host_error(
             f"--limit excludes every broker, but one must create the ACLs of {of}: add one to "
@@ -84,13 +89,14 @@ def grant_service_acls(
         )
     # If --limit excludes every broker, any one host of the run asks them.
     if host.name == (name or once_per_run("host that asks the brokers", lambda: host.name)):
-        confirm = partial(_confirm_access, f"the ACLs of {of}", wanted, questions)
+        confirm = partial(_confirm_access, f"the ACLs of {of}", wanted, connections)
         require_confirmations([confirm], deferred)
 
 
+@accepts_former_args(questions="connections")
 def restore_revocation_list_and_acls(
     of: RevocationContext,
-    questions: BrokerConnections,
+    connections: BrokerConnections,
     in_kafka: bool = True,
     deferred: list[Confirmation] | None = None,
 ) -> None:
@@ -99,30 +105,31 @@ def restore_revocation_list_and_acls(
 
     Call on every host, once the brokers are up. A run without brokers does nothing.
 
-    :param questions: by broker name, the connection details with which it reaches all brokers.
+    :param connections: by broker name, the connection details with which it reaches all brokers.
     :param in_kafka: False to add no ACLs here, because `apply_declared_access` follows and adds
         them.
     :param deferred: see `require_confirmations`.
     """
-    if host.name == _select_broker(questions):
+    if host.name == _select_broker(connections):
         sync_revocations(
-            name="Kafka: revocations", question=questions[host.name], of=of, in_kafka=in_kafka
+            name="Kafka: revocations", question=connections[host.name], of=of, in_kafka=in_kafka
         )
         if not in_kafka and deferred is None:
             deferred = _get_confirmations_awaiting_acls()
-        require_confirmations([partial(_confirm_revocations, of, questions)], deferred)
+        require_confirmations([partial(_confirm_revocations, of, connections)], deferred)
 
 
-def require_complete_revocation_list(of: RevocationContext, questions: BrokerConnections) -> None:
+@accepts_former_args(questions="connections")
+def require_complete_revocation_list(of: RevocationContext, connections: BrokerConnections) -> None:
     """Refuse a run without brokers, which cannot restore the revocation list, if that lacks an
     operator. Call on every Connect worker, as these are configured from the list.
     """
-    if any(map(is_host_in_limit, questions)):
+    if any(map(is_host_in_limit, connections)):
         return
     _, unlisted = once_per_run(
         "revocation differences",
         lambda: compare_revocations(
-            *_select_broker_to_read(questions), of, of.load_revocation_list()
+            *_select_broker_to_read(connections), of, of.load_revocation_list()
         ),
     )
     if operators := select_operators(unlisted):

@@ -201,7 +201,7 @@ def _select_services(host: AuditHost, *, is_main: bool, others: Collection[str])
     :param others: the additional services that it names.
     """
     units = [host.service] if is_main else []
-    for additional in host.further:
+    for additional in host.other_services:
         if not additional.is_idle and additional.service in others:
             units.append(additional.service)
     return units

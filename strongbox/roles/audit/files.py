@@ -13,6 +13,7 @@ from pathlib import Path
 
 from cryptography import x509
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import SettingsError
@@ -33,12 +34,13 @@ CONFIG = f"/etc/strongbox/{UNIT}.json"
 TRUSTED = f"/etc/strongbox/{UNIT}.pem"
 _UNITS = [f"{UNIT}.service", f"{UNIT}-keep.service", f"{UNIT}-keep.timer"]
 #: The retention job of each further service on a shared host.
-FURTHER_RETENTION_UNIT = f"/etc/systemd/system/{UNIT}-keep@.service"
+ADDITIONAL_RETENTION_UNIT = f"/etc/systemd/system/{UNIT}-keep@.service"
 PATHS = (*PROGRAMS.values(), CONFIG, *(f"/etc/systemd/system/{name}" for name in _UNITS))
 _ROLE_DIR = Path(__file__).parent
 _TEMPLATES = load_role_templates(_ROLE_DIR / "templates")
 
 
+@accepts_former_fields(told="metrics_dir")
 @dataclass(frozen=True)
 class AuditedService:
     """A service on a host, with the folders that `AuditHost` describes.
@@ -49,10 +51,11 @@ class AuditedService:
     service: str
     root: str
     records: str
-    told: str
+    metrics_dir: str
     is_idle: bool = False
 
 
+@accepts_former_fields(told="metrics_dir", further="other_services")
 @dataclass(frozen=True)
 class AuditHost:
     """The settings and paths from which a host's audit files are rendered.
@@ -61,11 +64,11 @@ class AuditHost:
     :param root: the service's folder, on an encrypted volume if there is one.
     :param mounts: the mount points that the forwarder requires.
     :param records: the folder of the service's audit log; empty if the service writes none.
-    :param told: the folder for node_exporter's text files; empty if the host exports no metrics.
+    :param metrics_dir: the folder for node_exporter's text files; empty on a host without metrics.
     :param rules: the redaction rules for the host's own events.
     :param redact: masks the secrets in the journal lines that a failed start shows.
     :param replaces: the host whose volumes, with its audit logs, this one has taken over.
-    :param further: the other services of a shared host.
+    :param other_services: the other services of a shared host.
     :param former_records: the folders in which services that have moved to another host may have
         left their audit log, by service.
     :param guard: the start guard's command; empty if the volumes are unencrypted.
@@ -77,18 +80,21 @@ class AuditHost:
     root: str
     mounts: Sequence[str]
     records: str
-    told: str
+    metrics_dir: str
     rules: Sequence[str]
     redact: Callable[[str], str] = field(default=mask_text_secrets, compare=False, repr=False)
     replaces: str = ""
-    further: Sequence[AuditedService] = ()
+    other_services: Sequence[AuditedService] = ()
     former_records: Mapping[str, str] = field(default_factory=dict)
     guard: str = ""
 
     @property
     def services(self) -> list[AuditedService]:
         """All services of the host, the main one first."""
-        return [AuditedService(self.service, self.root, self.records, self.told), *self.further]
+        return [
+            AuditedService(self.service, self.root, self.records, self.metrics_dir),
+            *self.other_services,
+        ]
 
     @property
     def host_log_folder(self) -> str:
@@ -134,9 +140,9 @@ def unused_tls_paths(host: AuditHost) -> list[str]:
 
 
 def unused_paths(host: AuditHost) -> list[str]:
-    """Return the paths of all files that only other settings, or further services, would use."""
-    names = [*host.former_records, *(() if host.further else (host.service,))]
-    unit = [] if host.further else [FURTHER_RETENTION_UNIT]
+    """Return the paths of all files that only other settings, or other services, would use."""
+    names = [*host.former_records, *(() if host.other_services else (host.service,))]
+    unit = [] if host.other_services else [ADDITIONAL_RETENTION_UNIT]
     return [*unused_tls_paths(host), *map(_retention_config_path, names), *unit]
 
 
@@ -179,7 +185,7 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
         "config": CONFIG,
         "receiver": host.settings.siem,
         "services": host.services,
-        "keeper_config": _retention_config_path(host.service) if host.further else CONFIG,
+        "keeper_config": _retention_config_path(host.service) if host.other_services else CONFIG,
     }
     template_vars |= {"program": PROGRAMS["siem_forwarder"], "keeper": PROGRAMS["retention"]}
     managed = [
@@ -201,7 +207,7 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
         f"/etc/systemd/system/{name}": _TEMPLATES.get_template(f"{name}.j2").render(template_vars)
         for name in _UNITS
     }
-    if host.further:
+    if host.other_services:
         # Each retention job runs as its service, and can read no other service's log.
         texts |= {
             _retention_config_path(item.service): _render_config(host, identity, [item])
@@ -209,13 +215,15 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
             if item.records
         }
         root = f"{Path(host.root).parent}/%i"
-        texts[FURTHER_RETENTION_UNIT] = _TEMPLATES.get_template(f"{UNIT}-keep.service.j2").render(
+        texts[ADDITIONAL_RETENTION_UNIT] = _TEMPLATES.get_template(
+            f"{UNIT}-keep.service.j2"
+        ).render(
             template_vars,
             service="%i",
             root=root,
             records=f"{root}/audit",
-            further=(),
-            told=host.told and f"{root}/metrics",
+            other_services=(),
+            metrics_dir=host.metrics_dir and f"{root}/metrics",
             keeper_config=_retention_config_path("%i"),
         )
     return managed + [
@@ -244,7 +252,7 @@ def _render_config(host: AuditHost, identity: str, services: Sequence[AuditedSer
         "places": f"{host.host_log_folder}/places",
         "keep": {"days": host.settings.keep_days, "gib": host.settings.keep_gib},
         "period_s": host.settings.period_s,
-        "metrics": f"{first.told}/audit.prom" if first.told else "",
+        "metrics": f"{first.metrics_dir}/audit.prom" if first.metrics_dir else "",
         "rules": [*host.rules],
     }
     return json.dumps(data, indent=2) + "\n"

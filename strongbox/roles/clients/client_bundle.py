@@ -20,6 +20,7 @@ from typing import ClassVar
 
 from cryptography import x509
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import validate_principal_name
 from strongbox.operator_io import atomic_write, git
@@ -241,7 +242,7 @@ class ClientCertIssuer:
         record = issued_client_certs.find_issued_cert_record(self.authorities.folder, *who)
         principal = issued_client_certs.format_client_principal(client.name, client.operator)
         name = issued_client_certs.format_bundle_name(principal, client.listener)
-        if not (name in self.keys.list_own_key_bundles() or (record and record.told.key)):
+        if not (name in self.keys.list_own_key_bundles() or (record and record.options.key)):
             return
         if record and (problem := self.records.find_problem(record)):
             raise BundleError(
@@ -300,11 +301,11 @@ class ClientCertIssuer:
 
         The client's private key is written there, and anyone could have changed the record.
         """
-        entry = trust_anchor.make_output_entry(identity, identity.told.out)
+        entry = trust_anchor.make_output_entry(identity, identity.options.out)
         if entry and self.authenticate(identity.ca_name).describe_unlisted(entry):
             raise BundleError(
                 f"the record of {identity.principal} in {self.authorities.folder} names "
-                f"{identity.told.out!r} as the folder for its private key, but the trust anchor "
+                f"{identity.options.out!r} as the folder for its private key, but the trust anchor "
                 "does not, so anyone could have changed it: confirm the folder, or choose "
                 "another, with --out"
             )
@@ -314,7 +315,7 @@ class ClientCertIssuer:
 
         :param given: those of ``days`` and ``location`` that the renewal does not take from it.
         """
-        recorded = {"days": identity.told.days, "location": identity.told.location}
+        recorded = {"days": identity.options.days, "location": identity.options.location}
         taken = [f"--{key}" for key, value in recorded.items() if value and key not in given]
         if taken and (problem := self.records.find_problem(identity)):
             raise BundleError(
@@ -333,8 +334,8 @@ class ClientCertIssuer:
         written first, so that no certificate is recorded that the client does not have.
         """
         folder, who = self.authorities.folder, (identity.name, identity.operator, identity.listener)
-        self.add_to_anchor(trust_anchor.make_output_entry(identity, identity.told.out))
-        if identity.told.key:
+        self.add_to_anchor(trust_anchor.make_output_entry(identity, identity.options.out))
+        if identity.options.key:
             self.keys.add_own_key(identity)
         if renewed := issued_client_certs.has_issued_cert_record(folder, *who):
             write()
@@ -417,7 +418,7 @@ def create_bundle(
 
         # 2. A renewal keeps the options and edits of the previous bundle.
         if renew:
-            recorded = previous.told if previous else RecordedBundleOptions()
+            recorded = previous.options if previous else RecordedBundleOptions()
             location, in_doubt = previous_bundle_install_path(
                 location, recorded, target / LIBRDKAFKA, _PLACE
             )
@@ -860,8 +861,9 @@ def resolve_bundle_install_path(folder: Path, location: str) -> str:
     return location.rstrip("/") or "/"
 
 
+@accepts_former_args(told="options")
 def previous_bundle_install_path(
-    location: str, told: RecordedBundleOptions, file: Path, place: re.Pattern[str]
+    location: str, options: RecordedBundleOptions, file: Path, place: re.Pattern[str]
 ) -> tuple[str, bool]:
     """Return the folder in which a renewed client bundle will be used, and whether that is a guess.
 
@@ -872,8 +874,8 @@ def previous_bundle_install_path(
     :param file: a file of the old bundle, which the regex *place* searches for the folder. Earlier
         releases recorded it nowhere else.
     """
-    if location or told.out or told.location:
-        return location or told.location, False
+    if location or options.out or options.location:
+        return location or options.location, False
     found = place.search(decode_text(file.read_bytes(), "replace") if file.exists() else "")
     if not found or found[1] == str(file.parent.absolute()):
         return "", False

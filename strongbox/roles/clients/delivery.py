@@ -50,11 +50,11 @@ def find_renewal_reason(
     (status,) = report_client_certificates([client], issuer.authorities, fraction, issuer.now)
     if location is None:
         return status.problem
-    if client.told.undelivered:
+    if client.options.undelivered:
         return "its last delivery did not succeed"
-    if not client.told.delivery:
+    if not client.options.delivery:
         return "it has not been delivered yet"
-    if client.told.location != location:
+    if client.options.location != location:
         return "its location has changed"
     if status.problem:
         return status.problem
@@ -108,7 +108,7 @@ def find_local_output_folder(previous: ClientIdentity | None) -> str:
     """Return the folder that a client's bundle was written to before its first delivery, if any."""
     if not previous:
         return ""
-    return previous.told.out or ("" if previous.told.delivery else "clients")
+    return previous.options.out or ("" if previous.options.delivery else "clients")
 
 
 def deliver_and_record(
@@ -126,12 +126,12 @@ def deliver_and_record(
         ca_folder, client.name, client.operator, client.listener
     )
     state = DeliveryState.PENDING_KEY if has_new_signing_key else DeliveryState.PENDING
-    pending = replace(client.told, out=find_local_output_folder(previous), delivery=state)
+    pending = replace(client.options, out=find_local_output_folder(previous), delivery=state)
     # A command that fails may still have stored the key.
     issued_client_certs.keep_as_superseded(ca_folder, client)
     if previous and records.find_problem(previous):
         previous = None  # saving it would list it
-    records.save(replace(previous or client, told=pending))
+    records.save(replace(previous or client, options=pending))
     if problem := _run_delivery_command(declared, client, bundle):
         again = "`strongbox clients renew --due` repeats the delivery"
         if has_new_signing_key:
@@ -144,7 +144,7 @@ def deliver_and_record(
             f"Commit {ca_folder} and {records.anchor}; once that is fixed, {again}"
         )
     done = replace(pending, out="", delivery=DeliveryState.DONE)
-    records.save(replace(client, told=done))
+    records.save(replace(client, options=done))
     records.resume(client.bundle_name)
 
 

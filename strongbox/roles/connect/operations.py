@@ -42,10 +42,10 @@ def _find_restart_refusal(name: str, workers: Workers) -> NodeRefusal | None:
 CONNECT: ServiceLifecycle[ConnectHost, ObservedWorker] = ServiceLifecycle(
     "Kafka Connect",
     render_files=render_worker_files,
-    started_with=expected_start_digests,
+    expected_start_digests=expected_start_digests,
     make_probe=make_worker_probe,
     ready=make_readiness_check,
-    refuses=_find_restart_refusal,
+    explain_unsafe_stop=_find_restart_refusal,
     leader=lambda _: None,  # which worker leads is of no consequence for a restart
     has_declared_port=lambda observed, node: observed.port in (None, node.worker.port),
 )

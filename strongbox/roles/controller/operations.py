@@ -364,10 +364,10 @@ def unregister_old_controllers(controllers: Controllers) -> Commands:
 CONTROLLER: ServiceLifecycle[ControllerHost, ObservedController] = ServiceLifecycle(
     "Kafka controller",
     render_files=render_controller_files,
-    started_with=expected_start_digests,
+    expected_start_digests=expected_start_digests,
     make_probe=make_controller_probe,
     ready=make_readiness_check,
-    refuses=_find_stop_refusal,
+    explain_unsafe_stop=_find_stop_refusal,
     leader=find_active_controller,
     prepare=_format_controller_storage,
     has_declared_port=lambda observed, node: observed.port in (None, node.settings.port),

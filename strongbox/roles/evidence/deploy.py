@@ -255,7 +255,7 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
         host_state = fetch_host_state(of, declared)
         additional_states = {
             service.unit: fetch_host_state(of, service, is_main=False)
-            for service in declared.further
+            for service in declared.other_services
         }
     except InspectionError as error:
         # On a host without Python the roles' probes return defaults meant for planning, which are
@@ -263,7 +263,7 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
         return HostInspection(problem=str(error))
     answers = [
         answer
-        for item in declared.questions
+        for item in declared.role_checks
         for answer in evaluate.evaluate_check(item.check, name, item.evaluate)
     ]
     assets = declared.assets() + tls_port_crypto_assets.list_tls_inventory_entries(
@@ -273,4 +273,6 @@ def _inspect_host(name: str, hosts: Hosts) -> HostInspection:
         wire = fetch_port_scans(of, declared, evaluate.list_ports_to_scan(hosts, name))
     except InspectionError as error:
         return HostInspection(answers=answers, problem=str(error), assets=assets)
-    return HostInspection(host_state, wire, answers, assets=assets, further=additional_states)
+    return HostInspection(
+        host_state, wire, answers, assets=assets, other_service_states=additional_states
+    )

@@ -139,7 +139,7 @@ def evaluate_all_checks(
         observed = looked.get(name, HostInspection(problem="the host was not inspected"))
         role_answers = observed.answers or [
             CheckAnswer(it.check, name, *_outcome_if_uninspected(it, observed.problem))
-            for it in expected.questions
+            for it in expected.role_checks
         ]
         ports = [ScannedPort(it, answers[name, it.port], now) for it in expected.listeners]
         results.append(_evaluate_availability(name, observed))
@@ -164,7 +164,7 @@ def _evaluate_state_checks(
     declared: ExpectedHost, observed: HostInspection
 ) -> Iterator[CheckAnswer]:
     """Evaluate the checks of files, processes and brokers, on a shared host for each service."""
-    states = {**observed.further, declared.unit: observed.host}
+    states = {**observed.other_service_states, declared.unit: observed.host}
 
     def judge(item: HostCheck, service: ExpectedHost) -> CheckResult:
         return item.judge(service, states[service.unit])
@@ -173,7 +173,7 @@ def _evaluate_state_checks(
         checks_by_unit = {
             it.unit: partial(judge, item, it) for it in declared.services if item.where(it)
         }
-        if not declared.further or item in _OF_WHOLE_HOST:
+        if not declared.other_services or item in _OF_WHOLE_HOST:
             yield from _evaluate_applicable_checks(
                 [item], declared, observed.host, observed.problem
             )

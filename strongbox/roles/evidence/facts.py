@@ -78,7 +78,7 @@ def prefetch_inspection(declared: ExpectedHost, targets: Sequence[ScanTarget]) -
     calls: list[HostCall[Any]] = [
         *(
             host_call(inspect_host, make_host_state_query(service, service is declared))
-            for service in (declared, *declared.further)
+            for service in (declared, *declared.other_services)
         ),
         _make_tls_support_call(declared),
         _make_scan_call(declared, targets),

@@ -10,6 +10,7 @@ from typing import Any, ClassVar
 
 from cryptography import x509
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.compliance.check_types import Check as Check
 from strongbox.compliance.check_types import CheckResult as CheckResult
 from strongbox.compliance.check_types import InspectionError as InspectionError
@@ -100,6 +101,7 @@ class ExpectedBroker:
     is_config_complete: bool = False
 
 
+@accepts_former_fields(questions="role_checks", further="other_services")
 @dataclass(frozen=True)
 class ExpectedHost:
     """The declared state of a host, with which a verification compares the observed state.
@@ -117,7 +119,7 @@ class ExpectedHost:
     :param renew_fraction: a certificate is due for renewal when less than this fraction of its
         lifetime is left.
     :param ports: further ports that may be open, such as ``tcp/22``.
-    :param questions: the checks that the host's roles contribute.
+    :param role_checks: the checks that the host's roles contribute.
     :param metrics: the host's folder for the verification's Prometheus metrics; empty for none.
     :param weaker: a line for each setting that is weaker than its default.
     :param accepted: the ``reason`` and ``until`` date of each accepted security-weakening setting,
@@ -133,8 +135,8 @@ class ExpectedHost:
     :param company_roots: root certificates in PEM, by the name of the CA that chains to them.
     :param assets: returns the entries of the host's roles in the cryptographic inventory.
     :param ebs_only_volumes: the IDs of the volumes that EBS encrypts without LUKS.
-    :param further: the other services of a shared host. Only their fields that describe a service
-        are used; those of this object that describe the host cover all services.
+    :param other_services: the other services of a shared host. Only their fields that describe a
+        service are used; those of this object that describe the host cover all services.
     :param is_only_host: the cluster has no other host, so this one scans its own ports.
     :param is_root_on_encrypted_ebs: asks AWS, if the host is there; None if that is unknown.
     :param risks: the known gaps that apply to the cluster, the worst first.
@@ -161,7 +163,7 @@ class ExpectedHost:
     renew_fraction: float = 0.0
     guard: str = ""
     ports: frozenset[str] = frozenset()
-    questions: Sequence[RoleCheck] = ()
+    role_checks: Sequence[RoleCheck] = ()
     metrics: str = ""
     broker: ExpectedBroker | None = None
     weaker: Sequence[str] = ()
@@ -175,7 +177,7 @@ class ExpectedHost:
     cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
     ebs_only_volumes: Sequence[str] = ()
     signing: ReportSigning | None = None
-    further: Sequence[ExpectedHost] = ()
+    other_services: Sequence[ExpectedHost] = ()
     is_only_host: bool = False
     scanner: LibraryScanner | None = None
     company_roots: Mapping[str, str] = field(default_factory=dict)
@@ -187,7 +189,7 @@ class ExpectedHost:
     @property
     def services(self) -> list[ExpectedHost]:
         """The declared state of each of the host's services, the main one first."""
-        return [self, *self.further]
+        return [self, *self.other_services]
 
 
 def parse_setting_name(choice: str) -> str:
@@ -196,6 +198,7 @@ def parse_setting_name(choice: str) -> str:
     return found[0] if found else ""
 
 
+@accepts_former_fields(further="other_service_states")
 @dataclass(frozen=True)
 class HostInspection:
     """The results of all probes on one host. ``host`` and ``wire`` are None if probing failed.
@@ -205,7 +208,7 @@ class HostInspection:
     :param problem: why the host could not be inspected.
     :param assets: the host's entries in the cryptographic inventory.
     :param outage: the finding, with its fix, if the host is unreachable, refused or locked.
-    :param further: the state of a shared host's other services, by unit.
+    :param other_service_states: the state of a shared host's other services, by unit.
     :param has_proved_identity: the host has presented the certificate that its TPM seals.
     :param is_root_on_encrypted_ebs: None if that is unknown.
     :param has_failed_proof: the host has a pin, and has not presented that certificate.
@@ -218,7 +221,7 @@ class HostInspection:
     problem: str = ""
     assets: AssetListing = field(default_factory=AssetListing)
     outage: str = ""
-    further: Mapping[str, HostState] = field(default_factory=dict)
+    other_service_states: Mapping[str, HostState] = field(default_factory=dict)
     has_proved_identity: bool = False
     is_root_on_encrypted_ebs: bool | None = False
     has_failed_proof: bool = False

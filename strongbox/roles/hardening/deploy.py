@@ -28,7 +28,7 @@ def harden_kernel(node: HardenedHost) -> None:
     Call this before the host receives any key: memory may already have been written to a disk by
     then.
     """
-    other_units = [item.unit for item in node.further]
+    other_units = [item.unit for item in node.other_services]
     if files := render_needrestart_override(node.unit, host_distro(), *other_units):
         ensure_files_and_folders(
             name="Hardening: disable automatic restarts by needrestart", wanted=files

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.hardening.plan import AT_LEAST, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
@@ -34,6 +35,7 @@ restore() { # FILE TEST VALUE
 _HEAD = "# Written by strongbox: a change made here is undone.\n"
 
 
+@accepts_former_fields(further="other_services")
 @dataclass(frozen=True)
 class HardenedHost:
     """All inputs of the hardening role for one host.
@@ -46,7 +48,7 @@ class HardenedHost:
     :param software: the directories with all software that the service runs, except Java.
     :param other_directories: returns the other managed directories on the main volume, such as
         those of audit logs and keys. Only the owners of their files are corrected.
-    :param further: the other services of a shared host.
+    :param other_services: the other services of a shared host.
     """
 
     settings: HardeningSettings
@@ -58,12 +60,12 @@ class HardenedHost:
     guard: str
     software: Sequence[str] = ()
     other_directories: Callable[[], Sequence[ManagedDirectory]] = tuple
-    further: Sequence[HardenedHost] = ()
+    other_services: Sequence[HardenedHost] = ()
 
     @property
     def services(self) -> list[HardenedHost]:
         """The input for each of the host's services, the main one first."""
-        return [self, *self.further]
+        return [self, *self.other_services]
 
     @property
     def state(self) -> str:
@@ -74,7 +76,7 @@ class HardenedHost:
 
 
 def render_needrestart_override(
-    unit: str, system: Distro, *further_units: str
+    unit: str, system: Distro, *other_units: str
 ) -> list[ManagedDirectory | ManagedFile]:
     """Return the files that stop needrestart from restarting the services after package upgrades,
     which would bypass the rolling restart.
@@ -83,7 +85,7 @@ def render_needrestart_override(
         return []
     lines = _HEAD + "".join(
         f"$nrconf{{override_rc}}{{qr(^{name}\\.service$)}} = 0;\n".replace("@", "\\@")
-        for name in (unit, *further_units)
+        for name in (unit, *other_units)
     )
     return [
         ManagedDirectory(str(Path(NEEDRESTART).parents[1]), "root", "root", "755"),

@@ -195,7 +195,7 @@ def _describe_permission_fix(node: HardenedHost, path: str) -> str:
 
 def _find_user(node: HardenedHost, path: str) -> str:
     """Return the service in whose folders a path is."""
-    for item in node.further:
+    for item in node.other_services:
         if f"{path}/".startswith(tuple(f"{folder}/" for folder in (*item.folders, item.state))):
             return item.unit
     return node.unit

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
@@ -21,17 +22,18 @@ from strongbox.roles.hardening.operations import check_kernel_can_be_hardened
 from strongbox.roles.hardening.settings import HardeningSettings
 
 
+@accepts_former_fields(further_units="other_units")
 @dataclass
 class HardeningHostRole(HostRole):
     """:param unit: the service that must not be restarted by package upgrades.
-    :param further_units: the other services of a shared host.
+    :param other_units: the other services of a shared host.
     """
 
     name: str
     settings: HardeningSettings
     unit: str
     build_host: Callable[[], HardenedHost]
-    further_units: Sequence[str] = ()
+    other_units: Sequence[str] = ()
 
     @cached_property
     def host(self) -> HardenedHost:
@@ -40,7 +42,7 @@ class HardeningHostRole(HostRole):
     @property
     def files(self) -> Iterable[ManagedDirectory | ManagedFile]:
         return [
-            *render_needrestart_override(self.unit, host_distro(self.name), *self.further_units),
+            *render_needrestart_override(self.unit, host_distro(self.name), *self.other_units),
             *render_hardening_files(self.settings),
         ]
 

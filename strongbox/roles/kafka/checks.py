@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import (
     CheckResult,
     InspectionError,
@@ -32,14 +33,15 @@ class CheckInput:
         }
 
 
-def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) -> CheckResult:
+@accepts_former_args(told="report")
+def evaluate_rack_placement(report: ClusterReport, declared: Mapping[int, str]) -> CheckResult:
     """Check that every broker has a rack and that replicas are spread over the reported racks.
 
     :param declared: the declared rack of each broker, used for those that are down.
     """
-    if told.partitions is None:
-        raise InspectionError(f"no broker could report the partitions: {told.problem}")
-    racks, findings = {**declared, **told.racks}, []
+    if report.partitions is None:
+        raise InspectionError(f"no broker could report the partitions: {report.problem}")
+    racks, findings = {**declared, **report.racks}, []
     labels = sorted({*racks.values()} - {""})
     if without := sorted(broker for broker, rack in racks.items() if not rack):
         findings.append(
@@ -47,14 +49,14 @@ def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) ->
             "for them, and run deploys/site.py"
         )
     if lost := sorted(
-        {broker for partition in told.partitions for broker in partition.replicas} - racks.keys()
+        {broker for partition in report.partitions for broker in partition.replicas} - racks.keys()
     ):
         findings.append(
             "the brokers with these IDs hold replicas, but are neither running nor in the "
             f"inventory: {abbreviate(lost)}: put them back into the inventory, then start them or "
             "run deploys/move_partitions.py --data move_off=HOST"
         )
-    sharing = find_rack_violations(told.partitions, racks)
+    sharing = find_rack_violations(report.partitions, racks)
     if len(labels) == 1 and not (sharing or without):
         findings.append(f"all brokers are in the rack {labels[0]}: run them in at least two racks")
     if sharing:
@@ -63,10 +65,12 @@ def evaluate_rack_placement(told: ClusterReport, declared: Mapping[int, str]) ->
             f"replicas share a rack in {count_with_noun(len(sharing), 'partition')} "
             f"({abbreviate(sharing)}): {first}run deploys/move_partitions.py"
         )
-    count = len(told.partitions)
-    text = f"{count_with_noun(count, 'partition')} on {count_with_noun(len(told.racks), 'broker')}"
+    count = len(report.partitions)
+    text = (
+        f"{count_with_noun(count, 'partition')} on {count_with_noun(len(report.racks), 'broker')}"
+    )
     where = f"in the racks {abbreviate(labels)}" if labels else "without racks"
-    return CheckResult(findings, PassEvidence(len(told.racks), f"{text}, {where}"))
+    return CheckResult(findings, PassEvidence(len(report.racks), f"{text}, {where}"))
 
 
 @define_check(

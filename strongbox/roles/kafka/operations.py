@@ -610,10 +610,10 @@ def _find_resync_space_problem(name: str, brokers: Brokers) -> str:
 KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     "Kafka",
     render_files=render_broker_files,
-    started_with=expected_start_digests,
+    expected_start_digests=expected_start_digests,
     make_probe=make_broker_probe,
     ready=lambda node: partial(make_readiness_wait, node),
-    refuses=_explain_unsafe_restart,
+    explain_unsafe_stop=_explain_unsafe_restart,
     leader=_find_controller_broker,
     prepare=_prepare_empty_broker_start,
     has_declared_port=lambda observed, node: (
@@ -622,9 +622,9 @@ KAFKA: ServiceLifecycle[BrokerHost, ObservedBroker] = ServiceLifecycle(
     describe_disk_use=_describe_largest_topics,
     explain_lack_of_space=_find_resync_space_problem,
     batching=BatchRestartHooks(
-        most=_max_restart_batch_size,
+        max_batch_size=_max_restart_batch_size,
         placement=_fetch_replica_placement,
-        refuses=_explain_unsafe_batch_stop,
+        explain_unsafe_stop=_explain_unsafe_batch_stop,
     ),
 )
 # Deploys import these from here.

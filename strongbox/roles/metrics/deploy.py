@@ -51,7 +51,7 @@ def configure_exporter(node: MetricsHost | None, root: str) -> None:
         wanted=render_exporter_files(node),
         after=[daemon_reload_command(UNIT)],
     )
-    if not node.further:
+    if not node.other_services:
         remove_shared_host_files(name="Metrics: remove unused files")
 
 

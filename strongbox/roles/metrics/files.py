@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.roles.metrics.settings import MetricsSettings
@@ -41,6 +42,7 @@ _LABELLED = f"/run/{UNIT}"
 _TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 
 
+@accepts_former_fields(further="other_services")
 @dataclass(frozen=True)
 class MetricsHost:
     """One host's node_exporter configuration.
@@ -51,7 +53,7 @@ class MetricsHost:
     :param renew_fraction: a certificate is due for renewal once less than this fraction of its
         lifetime is left.
     :param redact: masks the secrets in the journal lines that a failed start shows.
-    :param further: the other services of a shared host, whose directories are beside *root*.
+    :param other_services: the other services of a shared host, whose directories are beside *root*.
     :param idle: those among them that do not run yet.
     :param guard: the start guard's command; empty if the volumes are unencrypted.
     """
@@ -63,13 +65,13 @@ class MetricsHost:
     renew_fraction: float
     settings: MetricsSettings
     redact: Callable[[str], str] = field(default=mask_text_secrets, compare=False, repr=False)
-    further: Sequence[str] = ()
+    other_services: Sequence[str] = ()
     idle: Sequence[str] = ()
     guard: str = ""
 
     @property
-    def running_further(self) -> list[str]:
-        return [name for name in self.further if name not in self.idle]
+    def running_other_services(self) -> list[str]:
+        return [name for name in self.other_services if name not in self.idle]
 
     def get_root(self, service: str) -> str:
         return f"{Path(self.root).parent}/{service}"
@@ -123,16 +125,19 @@ def exporter_directories(host: MetricsHost) -> list[ManagedDirectory]:
         # The keystore has the service's group, so this folder's group keeps the service out.
         ManagedDirectory(keys, "root", UNIT, "750"),
         ManagedDirectory(textfiles, host.service, host.service, "750"),
-        *(ManagedDirectory(host.get_textfile_directory(it), it, it, "750") for it in host.further),
+        *(
+            ManagedDirectory(host.get_textfile_directory(it), it, it, "750")
+            for it in host.other_services
+        ),
     ]
 
 
 def exporter_command(host: MetricsHost) -> str:
     """Return the shell command that runs node_exporter. Further options can be appended."""
     collectors = ("cpu", "diskstats", "filesystem", "loadavg", "meminfo", "netdev", "time")
-    units = "|".join(f"{name}[.]service" for name in (host.service, *host.running_further))
+    units = "|".join(f"{name}[.]service" for name in (host.service, *host.running_other_services))
     units += "|host-(audit-keep|metrics-look).+"  # for the alert TimerFailing
-    directory = _LABELLED if host.further else host.textfile_directory
+    directory = _LABELLED if host.other_services else host.textfile_directory
     parts = (
         # Before version 1.5, as in Ubuntu 22.04, the option has another name.
         f"tls=--web.config.file; {host.exporter_binary_path} $tls= --version >/dev/null 2>&1 ||",
@@ -150,23 +155,25 @@ def _label_command(host: MetricsHost) -> str:
 
     If it ends, it kills node_exporter, so that systemd starts both again.
     """
-    folders = [f"{name}={host.get_textfile_directory(name)}" for name in host.running_further]
+    folders = [
+        f"{name}={host.get_textfile_directory(name)}" for name in host.running_other_services
+    ]
     program = f"/usr/bin/python3 -I {SERVICE_LABELS_SCRIPT} {_LABELLED} {host.textfile_directory}"
     return f"{{ {' '.join((program, *folders))}; kill -KILL $$; }} & "
 
 
 def render_exporter_files(host: MetricsHost) -> list[ManagedFile]:
-    template_vars = {**vars(host), "store": host.store, "told": host.textfile_directory}
+    template_vars = {**vars(host), "store": host.store, "metrics_dir": host.textfile_directory}
     template_vars |= {
         "host": host,
-        "command": (_label_command(host) if host.further else "") + exporter_command(host),
+        "command": (_label_command(host) if host.other_services else "") + exporter_command(host),
         "visible": exporter_directory_paths(host.root),
         "look": CERTIFICATE_METRICS_SCRIPT,
         "is_main": True,
     }
     programs = Path(__file__).parent / "host"
     texts = {CERTIFICATE_METRICS_SCRIPT: (programs / "cert_expiry_metrics.py").read_text("utf-8")}
-    if host.further:
+    if host.other_services:
         texts[SERVICE_LABELS_SCRIPT] = (programs / "service_labels.py").read_text("utf-8")
         texts[_ADDITIONAL_CERTIFICATES_UNIT] = _TEMPLATES.get_template(
             f"{UNIT}-look.service.j2"
@@ -175,7 +182,7 @@ def render_exporter_files(host: MetricsHost) -> list[ManagedFile]:
             service="%i",
             root=host.get_root("%i"),
             is_main=False,
-            told=host.get_textfile_directory("%i"),
+            metrics_dir=host.get_textfile_directory("%i"),
         )
     for name, path in _PATHS.items():
         texts[path] = _TEMPLATES.get_template(name).render(template_vars)

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.moves.operations import (
@@ -21,12 +22,13 @@ from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 Connections = Mapping[str, ServerConnection | str]
 
 
-def check_broker_connectivity(wanted: DesiredPlacement, questions: Connections) -> None:
+@accepts_former_args(questions="connections")
+def check_broker_connectivity(wanted: DesiredPlacement, connections: Connections) -> None:
     """Test that every broker can replicate from every other one. Call on every host."""
-    if host.name == (relay_host := next(iter(questions))):
+    if host.name == (relay_host := next(iter(connections))):
         run_broker_replication_test(
             name="Kafka: test connectivity between brokers",
-            ask=make_kafka_request_relay(relay_host, questions[relay_host]),
+            ask=make_kafka_request_relay(relay_host, connections[relay_host]),
             wanted=wanted,
         )
     barrier(
@@ -35,38 +37,42 @@ def check_broker_connectivity(wanted: DesiredPlacement, questions: Connections) 
     )
 
 
-def unregister_removed_brokers(wanted: DesiredPlacement, questions: Connections) -> None:
+@accepts_former_args(questions="connections")
+def unregister_removed_brokers(wanted: DesiredPlacement, connections: Connections) -> None:
     """Unregister the decommissioned brokers. Call on every host once they are stopped."""
-    if host.name == (relay_host := next(iter(questions))):
-        broker_relay = make_kafka_request_relay(relay_host, questions[relay_host])
+    if host.name == (relay_host := next(iter(connections))):
+        broker_relay = make_kafka_request_relay(relay_host, connections[relay_host])
         unregister_drained_brokers(
             name="Kafka: unregister removed brokers", ask=broker_relay, wanted=wanted
         )
 
 
+@accepts_former_args(questions="connections")
 def move_partitions_and_drain(
-    wanted: DesiredPlacement, questions: Connections, cancel: bool = False
+    wanted: DesiredPlacement, connections: Connections, cancel: bool = False
 ) -> None:
     """Reassign partitions, then stop and unregister the drained brokers. Call on every host.
 
-    :param questions: by host, how it connects to the brokers.
+    :param connections: by host, how it connects to the brokers.
     :param cancel: only cancel the reassignments in progress.
     """
     to_remove = set[str]() if wanted.old else {wanted.names[id_] for id_ in wanted.off}
     relay_host = next(
-        (name for name in questions if is_host_in_limit(name) and name not in to_remove), None
+        (name for name in connections if is_host_in_limit(name) and name not in to_remove), None
     )
     if relay_host is None:
         raise host_error(
             "the run needs at least one broker that stays in the cluster, to send the requests: "
             "check --limit, --exclude and move_off"
         )
-    if left_out := [name for name in to_remove if name in questions and not is_host_in_limit(name)]:
+    if left_out := [
+        name for name in to_remove if name in connections and not is_host_in_limit(name)
+    ]:
         raise host_error(
             f"{', '.join(left_out)} is being removed, so it must be in the run: check --limit and "
             "--exclude"
         )
-    broker_relay = make_kafka_request_relay(relay_host, questions[relay_host])
+    broker_relay = make_kafka_request_relay(relay_host, connections[relay_host])
     if host.name == relay_host:
         if cancel:
             cancel_all_reassignments(name="Kafka: cancel partition reassignments", ask=broker_relay)

@@ -6,6 +6,7 @@ import datetime
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.fact_cache import get_cached_or_query
@@ -23,9 +24,10 @@ class OverdueUpdatesCheck:
     :param days: how long an update may be pending.
     :param before: returns the host's pending updates as the previous compliance report listed them,
         which tells since when each has been pending.
-    :param further_units: the other services of a shared host.
+    :param other_units: the other services of a shared host.
     """
 
+    @accepts_former_args(further_units="other_units")
     def __init__(
         self,
         name: str,
@@ -33,10 +35,10 @@ class OverdueUpdatesCheck:
         unit: str,
         days: int,
         before: Callable[[], Sequence[str]],
-        further_units: Sequence[str] = (),
+        other_units: Sequence[str] = (),
     ) -> None:
         self.name, self.days, self.before = name, days, before
-        self.java, self.unit, self._other_units = java, unit, further_units
+        self.java, self.unit, self._other_units = java, unit, other_units
 
     def get_pending_updates(self) -> PendingUpdates:
         """Return the updates that are not in effect yet.

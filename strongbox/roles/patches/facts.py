@@ -10,7 +10,7 @@ UPDATES_LIMIT_S = 1800
 
 
 def make_updates_probe(
-    unit: str, manager: str, java: str, *further_units: str
+    unit: str, manager: str, java: str, *other_units: str
 ) -> HostQuery[PendingUpdates | None]:
     """Return the query for `find_pending_updates`. A host without Python has no result."""
     return make_probe_query(
@@ -18,7 +18,7 @@ def make_updates_probe(
         unit,
         manager,
         java,
-        *further_units,
+        *other_units,
         blank=None,
         limit_s=UPDATES_LIMIT_S,
     )

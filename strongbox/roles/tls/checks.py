@@ -84,7 +84,7 @@ def find_unauthenticated_ca_files(
 )
 def check_certificates(host: HostCertificates) -> CheckResult:
     plan = get_cached_keystore_plan(host)
-    unused = [f"{base}: no declared service uses it" for base in plan.seen.unused]
+    unused = [f"{base}: no declared service uses it" for base in plan.observed.unused]
     due = [
         f"{base}: {decision}"
         for base, decision in plan.decisions.items()
@@ -100,7 +100,7 @@ def check_certificates(host: HostCertificates) -> CheckResult:
     if any(store.chains for store in desired):
         examined += _warn_of_permissive_chains(host)
     return CheckResult(
-        find_unauthenticated_ca_files(host, plan.seen.stores)
+        find_unauthenticated_ca_files(host, plan.observed.stores)
         + due
         + unused
         + _find_chain_problems(host),
@@ -159,7 +159,7 @@ def check_ca_keys(host: HostCertificates) -> CheckResult:
     "SC-12",
 )
 def check_key_files(host: HostCertificates) -> CheckResult:
-    files = get_cached_keystore_plan(host).seen.files
+    files = get_cached_keystore_plan(host).observed.files
     findings = [
         f"{path} is a {file.kind.value} of {file.owner}:{file.group} with mode {file.mode}"
         for path, file in files.items()

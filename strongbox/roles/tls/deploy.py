@@ -62,10 +62,10 @@ def deploy_key_and_trust_stores(
     plan = get_cached_keystore_plan(certificates)
     if renew:
         cutoffs = dict.fromkeys(CaName, get_renewal_reference_time())
-        plan = plan_host_keystore_actions(certificates, plan.seen, cutoffs)
+        plan = plan_host_keystore_actions(certificates, plan.observed, cutoffs)
 
     # 2. Refuse a CA directory or an external CA's certificate that does not fit the host.
-    require_ca_dir_matches_host(certificates, plan.seen.stores)
+    require_ca_dir_matches_host(certificates, plan.observed.stores)
     reject_earlier_format_outside_limit(certificates, all_hosts)
     reject_unusable_external_certs(certificates, plan.decisions)
 
@@ -234,4 +234,4 @@ def remove_obsolete_keystores(certificates: HostCertificates, before: HostStoreP
         for base, decision in decisions
         if decision.has_wrong_format_files
     }
-    yield from remove_obsolete_store_files(old, before.seen.unused)
+    yield from remove_obsolete_store_files(old, before.observed.unused)

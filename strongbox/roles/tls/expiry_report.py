@@ -300,7 +300,9 @@ def report_client_certificates(
         )
         if not problem and not is_issued_by(certificate, issuing.certificate):
             problem = "its CA is being replaced, or was replaced"
-        forget = "`forget` in place of `renew`" + (", without --csr," if identity.told.key else "")
+        forget = "`forget` in place of `renew`" + (
+            ", without --csr," if identity.options.key else ""
+        )
         remedy = f"{identity.command}, or {forget} when it is no longer used"
         yield CertificateStatus(
             CertificateLocation.IDENTITY,

@@ -12,7 +12,10 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from pyinfra import logger
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
+from strongbox.compat_support.former_argument_names import (
+    accepts_former_args,
+    accepts_former_fields,
+)
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.engine.run_options import is_folder_outdated
@@ -60,13 +63,14 @@ class _HostRefusalError(CertificateError):
         self.problem = problem
 
 
+@accepts_former_fields(seen="observed")
 @dataclass(frozen=True)
 class HostStorePlan:
     """The observed state of a host's keystores and truststores, and the planned action for each, by
     path without suffix.
     """
 
-    seen: ObservedHostStores
+    observed: ObservedHostStores
     decisions: Mapping[str, StoreDecision]
 
 

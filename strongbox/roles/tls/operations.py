@@ -81,8 +81,8 @@ def write_key_and_trust_stores(
     plan = read()
     due = _select_due_stores(plan, only_trust=only_trust)
     may_wait = {} if only_trust else dict(plan.decisions)
-    wrong_permissions = find_wrong_store_permissions(plan.seen, certificates.get_owner)
-    abandoned_keys = plan.seen.list_abandoned_keys()
+    wrong_permissions = find_wrong_store_permissions(plan.observed, certificates.get_owner)
+    abandoned_keys = plan.observed.list_abandoned_keys()
     if not due and not wrong_permissions and not abandoned_keys:
         if blockers := _report_stores_awaiting_action(may_wait):
             raise host_error(blockers)
@@ -90,7 +90,7 @@ def write_key_and_trust_stores(
         return
 
     # 2. Report the changes, and repair what needs no CA.
-    _report_store_changes(plan.seen, due, wrong_permissions)
+    _report_store_changes(plan.observed, due, wrong_permissions)
     yield from _repair_store_files(certificates, wrong_permissions, abandoned_keys)
     if not state.is_executing:
         yield StringCommand(":")  # the rest needs CA keys, so it is not run while planning
@@ -107,7 +107,7 @@ def write_key_and_trust_stores(
         if chains is None:
             return
         own = {base: decision for base, decision in due.items() if base not in for_external_ca}
-        yield from merge_file_writes(_list_store_writes(certificates, own, plan.seen, chains))
+        yield from merge_file_writes(_list_store_writes(certificates, own, plan.observed, chains))
         for base, planned in for_external_ca.items():
             decision = yield from _write_externally_signed_store(certificates, base, plan)
             is_tolerated = continues_if_unsigned and not decision.is_current_store_usable
@@ -200,7 +200,9 @@ def _write_externally_signed_store(
     decision = plan.decisions[base]
     if decision.needs_external_signer:
         decision = yield from sign_with_external_signer(certificates, base, decision)
-    yield from merge_file_writes(_list_store_writes(certificates, {base: decision}, plan.seen, {}))
+    yield from merge_file_writes(
+        _list_store_writes(certificates, {base: decision}, plan.observed, {})
+    )
     yield from _write_external_keystore_or_csr(certificates, base, decision)
     return decision
 
@@ -244,7 +246,7 @@ def _authenticate_newly_trusted_cas(
         )
     keys = get_shared_ca_keyring(certificates.settings)
     ca_directory_authentication.authenticate_host_cas(
-        certificates, plan.seen.stores, authorities, get_renewal_reference_time(), keys
+        certificates, plan.observed.stores, authorities, get_renewal_reference_time(), keys
     )
 
 

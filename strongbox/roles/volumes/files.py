@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -55,6 +56,7 @@ class LuksVolume:
         return KeyContext(self.cluster, self.host, self.volume, purpose)
 
 
+@accepts_former_fields(further_units="other_units")
 @dataclass(frozen=True)
 class VolumesHost:
     """All inputs of the volumes role for one host.
@@ -65,7 +67,7 @@ class VolumesHost:
     :param unit: name of the service that stores its data on the volumes, such as ``kafka``;
         empty if strongbox does not manage it.
     :param records_dir: directory on the operator's machine with recovery keys and header backups.
-    :param further_units: the other services of a shared host.
+    :param other_units: the other services of a shared host.
     :param erasure_log: where erasures are recorded; None for nowhere.
     :param revocation: returns how to revoke the host's access to the key service.
     :param trust_folder: the cluster's trust anchor, which lists the authentic header backups.
@@ -81,7 +83,7 @@ class VolumesHost:
     unit: str
     records_dir: str
     cryptoperiods: Cryptoperiods = field(default_factory=Cryptoperiods)
-    further_units: Sequence[str] = ()
+    other_units: Sequence[str] = ()
     erasure_log: ErasureLog | None = None
     revocation: Callable[[], str] = field(default=str, compare=False)
     trust_folder: str = ""
@@ -123,7 +125,7 @@ class VolumesHost:
         if not self.unit:
             return volumes
         # systemctl ignores a pattern that matches no unit.
-        on_main = (self.unit, *self.further_units, "host-audit*", "host-metrics*")
+        on_main = (self.unit, *self.other_units, "host-audit*", "host-metrics*")
         return [
             replace(volume, units=on_main if volume.name == MAIN else (self.unit,))
             for volume in volumes

@@ -514,7 +514,7 @@ def _disable_services(volumes: VolumesHost) -> Commands:
     """Keep the host's services from starting unchecked at the next boot, on an empty volume."""
     if not volumes.unit:
         return
-    for unit in (volumes.unit, *volumes.further_units):
+    for unit in (volumes.unit, *volumes.other_units):
         yield StringCommand(
             f"! systemctl is-enabled --quiet {unit} 2>/dev/null || systemctl disable --quiet {unit}"
         )

@@ -73,18 +73,20 @@ def _find_leader_host(ensemble: Ensemble) -> str | None:
 ZOOKEEPER: ServiceLifecycle[ZookeeperHost, ObservedZookeeper] = ServiceLifecycle(
     "ZooKeeper",
     render_files=render_zookeeper_files,
-    started_with=expected_start_digests,
+    expected_start_digests=expected_start_digests,
     make_probe=make_zookeeper_probe,
     ready=readiness_check_command,
-    refuses=lambda name, ensemble: "".join(find_zookeeper_stop_blockers([name], ensemble)),
+    explain_unsafe_stop=lambda name, ensemble: "".join(
+        find_zookeeper_stop_blockers([name], ensemble)
+    ),
     leader=_find_leader_host,
-    to_start=lambda observed, outdated: restart_safety.choose_start_action(
+    choose_start_action=lambda observed, outdated: restart_safety.choose_start_action(
         _derive_server_state(observed, outdated), observed.enabled
     ),
     has_declared_port=lambda observed, node: (
         observed.client_port in (None, node.settings.client_port)
     ),
-    renews=False,
+    reloads_keystores=False,
     without_data="the remaining servers",
 )
 # Deploys import these from here.

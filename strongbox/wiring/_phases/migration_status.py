@@ -29,10 +29,15 @@ from strongbox.wiring._phases.irreversible_steps import (
     require_agreement_or_confirmation,
     require_majority_or_record,
 )
-from strongbox.wiring.host_context import CONTROLLER, KAFKA, find_service_wiring, get_host_context
+from strongbox.wiring.host_context import (
+    CONTROLLER_WIRING,
+    KAFKA_WIRING,
+    find_service_wiring,
+    get_host_context,
+)
 
 Node = TypeVar("Node", bound=JavaServiceHost)
-Seen = TypeVar("Seen", bound=ServiceState)
+Observed = TypeVar("Observed", bound=ServiceState)
 _Query = Callable[[HostQuery[dict[str, str]], str], dict[str, str] | None]
 
 
@@ -50,9 +55,9 @@ def with_migration_phase(cluster: Cluster, without: Collection[str] = ()) -> Clu
     controllers = [
         name for name in cluster.controllers.keys() - without if inventory.get_host(name).connected
     ]
-    controller_phases = _read_hosts_migration_phases(cluster, controllers, CONTROLLER.unit)
+    controller_phases = _read_hosts_migration_phases(cluster, controllers, CONTROLLER_WIRING.unit)
     broker_phases = _read_hosts_migration_phases(
-        cluster, cluster.brokers.keys() - without, KAFKA.unit
+        cluster, cluster.brokers.keys() - without, KAFKA_WIRING.unit
     )
     # Controllers that cannot be inspected may still be needed.
     phase = cluster_migration_phase(
@@ -98,7 +103,10 @@ def _require_agreed_finalisation(
 
 def prefetch_migration_phases(cluster: Cluster) -> None:
     """Have the current host's first command read what `refuse_zookeeper_removal` needs."""
-    for unit, group in ((CONTROLLER.unit, cluster.controllers), (KAFKA.unit, cluster.brokers)):
+    for unit, group in (
+        (CONTROLLER_WIRING.unit, cluster.controllers),
+        (KAFKA_WIRING.unit, cluster.brokers),
+    ):
         if host.name in group:
             path = server_properties_path(cluster, host.name, unit)
             add_to_next_prefetch(make_properties_probe(path, plan.PROPERTIES))
@@ -110,11 +118,11 @@ def refuse_zookeeper_removal(cluster: Cluster, query: _Query = _query_host) -> N
         [name for name in group if name not in cluster.excluded_down_hosts]
         for group in (cluster.controllers, cluster.brokers)
     )
-    phases = _read_hosts_migration_phases(cluster, controllers, CONTROLLER.unit, query)
+    phases = _read_hosts_migration_phases(cluster, controllers, CONTROLLER_WIRING.unit, query)
     # If every controller is finalised, no broker's word decides, and one is enough.
     is_final = all(phases.get(name) is MigrationPhase.FINAL for name in controllers)
     of_brokers = _read_hosts_migration_phases(
-        cluster, brokers[: 1 if is_final else None], KAFKA.unit, query
+        cluster, brokers[: 1 if is_final else None], KAFKA_WIRING.unit, query
     )
     # Kafka 4 cannot finalise a migration: none of its controllers would become the active one.
     can_finalise = shared_role_inputs.node_kafka_release(
@@ -138,7 +146,7 @@ def _read_hosts_migration_phases(
     """
     found = fetch_server_properties(cluster, names, plan.PROPERTIES, unit, query)
     for name, properties in found.items():
-        wrong_role = "broker" if unit == CONTROLLER.unit else "controller"
+        wrong_role = "broker" if unit == CONTROLLER_WIRING.unit else "controller"
         if properties.get("process.roles") == wrong_role:
             raise OperationError(
                 f"{name}: {server_properties_path(cluster, name, unit)} has "
@@ -152,7 +160,7 @@ def server_properties_path(cluster: Cluster, name: str, unit: str = "") -> str:
     """Return the path of the properties file of a broker or controller; by default, of the host's
     main service.
     """
-    node = (cluster.controllers if unit == CONTROLLER.unit else cluster.nodes)[name]
+    node = (cluster.controllers if unit == CONTROLLER_WIRING.unit else cluster.nodes)[name]
     return str(find_service_wiring(node).build_role_input(cluster, node).properties)
 
 
@@ -215,8 +223,8 @@ def observe_migration_status(
     name = next(iter(cluster.brokers))
     host_site = get_host_context(cluster, name)
     unsettled = [
-        *_find_unready_hosts(CONTROLLER.life, host_site.controllers),
-        *_find_unready_hosts(KAFKA.life, host_site.brokers),
+        *_find_unready_hosts(CONTROLLER_WIRING.lifecycle, host_site.controllers),
+        *_find_unready_hosts(KAFKA_WIRING.lifecycle, host_site.brokers),
     ]
     return MigrationStatus(
         name=cluster.name,
@@ -229,7 +237,7 @@ def observe_migration_status(
 
 
 def _find_unready_hosts(
-    lifecycle: ServiceLifecycle[Node, Seen], hosts: Mapping[str, Node]
+    lifecycle: ServiceLifecycle[Node, Observed], hosts: Mapping[str, Node]
 ) -> list[str]:
     """Return the hosts whose service is down, does not respond or has an outdated configuration."""
     observed = {name: lifecycle.observe_host_state(name, hosts, now=True) for name in hosts}

@@ -78,7 +78,7 @@ from strongbox.wiring.access import (
     list_kafka_servers,
 )
 from strongbox.wiring.desired_placement import declared_replica_placement
-from strongbox.wiring.host_context import CONTROLLER, KAFKA, get_host_context
+from strongbox.wiring.host_context import CONTROLLER_WIRING, KAFKA_WIRING, get_host_context
 
 # Phases whose next step depends on which clients use the brokers.
 _CLIENT_CHECK_PHASES = (Phase.MOVED, Phase.SHARED, Phase.KEPT, Phase.ALONE)
@@ -155,7 +155,10 @@ def with_adoption_phase(cluster: Cluster, without: Collection[str] = ()) -> Clus
     """
     of_brokers, of_controllers = (
         fetch_server_properties(cluster, sorted(group.keys() - without), PROPERTIES, service.unit)
-        for group, service in ((cluster.brokers, KAFKA), (cluster.controllers, CONTROLLER))
+        for group, service in (
+            (cluster.brokers, KAFKA_WIRING),
+            (cluster.controllers, CONTROLLER_WIRING),
+        )
     )
     phase = infer_adoption_phase(cluster, of_brokers, of_controllers)
     brokers = {name: of_brokers[name] for name in cluster.brokers if of_brokers.get(name)}
@@ -252,7 +255,7 @@ def observe_adoption_status(cluster: Cluster, back: bool) -> AdoptionStatus:
 
 def _are_all_serving(brokers: Mapping[str, BrokerHost], phase: Phase) -> bool:
     """Return whether all new brokers respond; from `Phase.SHARED` on, with current settings."""
-    lifecycle = KAFKA.life
+    lifecycle = KAFKA_WIRING.lifecycle
     for name, state in lifecycle.observe_all(brokers).items():
         if not state.running or state.silent:
             return False

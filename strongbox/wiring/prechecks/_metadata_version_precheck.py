@@ -7,7 +7,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.engine.operations import is_host_in_limit
 from strongbox.operator_io.text import abbreviate
 from strongbox.services.release_lines import list_lines
-from strongbox.wiring.host_context import CONTROLLER, HostContext
+from strongbox.wiring.host_context import CONTROLLER_WIRING, HostContext
 from strongbox.wiring.shared_role_inputs import node_kafka_release
 
 
@@ -17,7 +17,7 @@ def refuse_archives_below_metadata_version(context: HostContext) -> None:
     Only a quorum with a leader reports ``metadata.version``. A run must be able to start one that
     is down, so it is not refused.
     """
-    observed = CONTROLLER.life.observe_all(context.controllers).values()
+    observed = CONTROLLER_WIRING.lifecycle.observe_all(context.controllers).values()
     level = max((state.quorum.level for state in observed if state.quorum), default=0)
     too_old = {
         node.name

@@ -45,7 +45,7 @@ class RestartPrecheck:
     def try_after_installation(self) -> None:
         """Add the trial as a step, if it needs software that the run installs."""
         if self._is_trial_due() and not (self._is_software_installed() and self._has_own_folders()):
-            title = self.here.service.life.title
+            title = self.here.service.lifecycle.title
             try_new_configuration(name=f"{title}: try the new configuration", trial=self._try_start)
 
     def _is_trial_due(self) -> bool:
@@ -58,7 +58,7 @@ class RestartPrecheck:
         if self.here.is_idle:  # if it runs, a rollback is about to stop it
             return False
         node = self.here.service_role_input
-        return self.here.service.life.needs_restart(self.here.observe_service(), node)
+        return self.here.service.lifecycle.needs_restart(self.here.observe_service(), node)
 
     def _is_software_installed(self) -> bool:
         """Whether the host already has the declared Java, Kafka and plugins."""
@@ -89,7 +89,7 @@ class RestartPrecheck:
             if not self.here.zookeeper:
                 settings.insert(0, "connect_config" if self.here.worker else "kafka_config")
             raise OperationError(
-                f"{self.here.name}: {self.here.service.life.title} would not start with the "
+                f"{self.here.name}: {self.here.service.lifecycle.title} would not start with the "
                 f"declared {' and '.join(settings)}: {node.log.redact(reason).rstrip('.')}. "
                 "Correct that setting, then run again"
             )

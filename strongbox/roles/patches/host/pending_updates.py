@@ -52,13 +52,13 @@ class PendingUpdates:
         return self.packages if self.security is None else self.security
 
 
-def find_pending_updates(unit: str, manager: str, java: str, *further_units: str) -> PendingUpdates:
+def find_pending_updates(unit: str, manager: str, java: str, *other_units: str) -> PendingUpdates:
     """Return the host's pending updates.
 
     :param unit: the host's systemd service.
     :param manager: the package manager; empty to skip listing packages.
     :param java: the Java launcher.
-    :param further_units: the other services of a shared host.
+    :param other_units: the other services of a shared host.
     """
     try:
         listed: dict[str, Any] = MANAGERS[manager].list_pending_updates(java) if manager else {}
@@ -66,7 +66,7 @@ def find_pending_updates(unit: str, manager: str, java: str, *further_units: str
         raise CallError(str(error)) from None
     return PendingUpdates(
         kernel=find_newer_kernel(os.uname().release, list_kernels_installed_since_boot()),
-        stale=any(map(is_using_replaced_libraries, (unit, *further_units))),
+        stale=any(map(is_using_replaced_libraries, (unit, *other_units))),
         newer_kernel=_find_newer_installed_kernel(os.uname().release),
         stale_units=_list_units_with_replaced_code(),
         **listed,

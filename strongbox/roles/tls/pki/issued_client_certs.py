@@ -33,6 +33,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
@@ -98,6 +99,7 @@ class RecordedBundleOptions:
         return self.delivery not in ("", DeliveryState.DONE)
 
 
+@accepts_former_fields(told="options")
 @dataclass(frozen=True)
 class ClientIdentity:
     """The recorded certificate and trusted CAs of an application, an operator or Prometheus."""
@@ -107,7 +109,7 @@ class ClientIdentity:
     certificate: x509.Certificate
     trusts: tuple[x509.Certificate, ...]
     listener: str = ""
-    told: RecordedBundleOptions = RecordedBundleOptions()
+    options: RecordedBundleOptions = RecordedBundleOptions()
 
     def is_expired(self, now: datetime.datetime) -> bool:
         return now > self.certificate.not_valid_after_utc
@@ -160,7 +162,7 @@ class ClientIdentity:
             return "strongbox metrics -i INVENTORY --renew"
         operator = "--operator " if self.operator else ""
         listener = f"--listener {self.listener} " if self.listener else ""
-        csr = f" --csr {self.name}.csr" if self.told.key else ""
+        csr = f" --csr {self.name}.csr" if self.options.key else ""
         return f"strongbox clients renew -i INVENTORY {operator}{listener}{self.name}{csr}"
 
 
@@ -190,7 +192,7 @@ def save_issued_cert_record(folder: Path, identity: ClientIdentity) -> None:
     """Write the record of a client's newest certificate. The previous one is kept as superseded."""
     path = _issued_cert_record_path(folder, identity.name, identity.operator, identity.listener)
     path.parent.mkdir(mode=0o755, exist_ok=True)
-    recorded, local = identity.told, _local_out_path(path)
+    recorded, local = identity.options, _local_out_path(path)
     if recorded.out.startswith("/"):
         local.parent.mkdir(mode=0o755, exist_ok=True)
         atomic_write.write_atomically(local.with_name(".gitignore"), b"*\n", 0o644)
@@ -254,7 +256,7 @@ def _delete_expired_certificates(folder: Path, record: Path, now: datetime.datet
 def load_superseded_certificates(folder: Path, now: datetime.datetime) -> list[ClientIdentity]:
     """Return the unexpired certificates that are in no client's record, the oldest first.
 
-    They include those of forgotten clients. Their `trusts` and `told` are empty.
+    They include those of forgotten clients. Their `trusts` and `options` are empty.
     """
     current = {record.certificate for record in load_issued_cert_records(folder)}
     kept = _read_records(_find_superseded_files(folder))
@@ -278,7 +280,7 @@ def _local_out_path(record: Path) -> Path:
 def move_absolute_paths_out_of_records(folder: Path) -> None:
     """Rewrite the records of earlier releases that name an output folder on this machine."""
     for identity in load_issued_cert_records(folder):
-        if identity.told.out.startswith("/") and os.path.isdir(identity.told.out):  # noqa: PTH112
+        if identity.options.out.startswith("/") and os.path.isdir(identity.options.out):  # noqa: PTH112
             save_issued_cert_record(folder, identity)
 
 

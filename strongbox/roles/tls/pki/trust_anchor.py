@@ -197,7 +197,7 @@ def list_output_entries(folder: Path, name: CaName | None = None) -> dict[str, s
     entries: dict[str, str] = {}
     for identity in issued_client_certs.load_issued_cert_records(folder):
         if name in (None, identity.ca_name):
-            entries |= make_output_entry(identity, identity.told.out)
+            entries |= make_output_entry(identity, identity.options.out)
     return entries
 
 

@@ -25,7 +25,7 @@ _COMPLETE = ("complete", _RECORDS)
 
 def _hash_record(identity: ClientIdentity) -> str:
     """Return a record's digest. The output folder has its own entry, as it differs by clone."""
-    recorded = identity.told
+    recorded = identity.options
     certificates = [
         certificate_fingerprint(certificate)
         for certificate in (identity.certificate, *identity.trusts)

@@ -308,7 +308,8 @@ def _build_and_print_plan(rotation: RotationHosts) -> RotationPlan:
     """
     authorities, issued = load_rotation_participants(rotation)
     observed = {
-        name: get_cached_keystore_plan(item).seen.stores for name, item in rotation.hosts.items()
+        name: get_cached_keystore_plan(item).observed.stores
+        for name, item in rotation.hosts.items()
     }
     for name, item in rotation.hosts.items():
         require_ca_dir_matches_host(item, observed[name])
@@ -324,7 +325,7 @@ def _build_and_print_plan(rotation: RotationHosts) -> RotationPlan:
     uses = [
         use
         for certificates in rotation.hosts.values()
-        for use in get_cached_keystore_plan(certificates).seen.uses
+        for use in get_cached_keystore_plan(certificates).observed.uses
     ]
     ca_states = build_ca_rotation_states(
         authorities, rotation.hosts, observed, issued, get_renewal_reference_time(), confirmed, uses
@@ -350,7 +351,7 @@ def _warn_of_retirements(forecasts: Mapping[CaName, CaRotationForecast]) -> None
 
 def _require_installed_stores(name: str, item: HostCertificates) -> None:
     """Refuse a host that lacks a keystore."""
-    observed = get_cached_keystore_plan(item).seen.stores
+    observed = get_cached_keystore_plan(item).observed.stores
     units = {*map(item.get_owner, item.list_service_stores())}
     if not all(
         any(observed[base].keystore for base in item.list_service_stores(unit))
@@ -371,7 +372,9 @@ def _require_installed_stores(name: str, item: HostCertificates) -> None:
 def _decide_for_each_store(rotation: RotationHosts) -> dict[StoreRef, StoreDecision]:
     decisions: dict[StoreRef, StoreDecision] = {}
     for name, item in rotation.hosts.items():
-        host_decisions = _plan_stores(rotation, name, get_cached_keystore_plan(item).seen).decisions
+        host_decisions = _plan_stores(
+            rotation, name, get_cached_keystore_plan(item).observed
+        ).decisions
         reject_unusable_external_certs(item, host_decisions)
         decisions |= {(name, base): decision for base, decision in host_decisions.items()}
     return decisions
@@ -434,8 +437,8 @@ def _list_changed_hosts(
     changes[RotationStep.TRUST] |= {
         name
         for name, item in rotation.hosts.items()
-        if find_wrong_store_permissions(get_cached_keystore_plan(item).seen, item.get_owner)
-        or get_cached_keystore_plan(item).seen.list_abandoned_keys()
+        if find_wrong_store_permissions(get_cached_keystore_plan(item).observed, item.get_owner)
+        or get_cached_keystore_plan(item).observed.list_abandoned_keys()
     }
     changes[RotationStep.ISSUE] |= {
         name for (name, _), decision in decisions.items() if decision.request

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 from collections.abc import Callable, Mapping, Sequence
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.header_backup_list import HeaderBackupList
@@ -214,8 +215,9 @@ def _find_earlier_record(
     return log.find_newest(volume.name, found.serial) if log and not found.metadata else None
 
 
+@accepts_former_args(life="executor")
 def crypto_erase_volume(
-    life: KeyExecutor,
+    executor: KeyExecutor,
     confirm: str = "",
     log: ErasureLog | None = None,
     *,
@@ -232,23 +234,23 @@ def crypto_erase_volume(
     :param log: the records of earlier runs.
     :param announce: called before the first change, with whether the key backups are kept.
     """
-    volume, context = life.volume, life.volume.make_encryption_context(BACKUP)
-    header = fetch_luks_header(life.runner, volume)
+    volume, context = executor.volume, executor.volume.make_encryption_context(BACKUP)
+    header = fetch_luks_header(executor.runner, volume)
     check_safe_to_erase(volume, header)
     if confirm:
         find_volume_to_erase(confirm, {volume: header}, log.list_unfinished() if log else ())
     device, digest, serial = volume.device, header.digest, header.serial
-    are_its_keys = do_keys_belong_to_disk(volume, header, life.records)
-    if are_its_keys is None and (volume.confirmed or _is_backup_of_disk(life, header)):
+    are_its_keys = do_keys_belong_to_disk(volume, header, executor.records)
+    if are_its_keys is None and (volume.confirmed or _is_backup_of_disk(executor, header)):
         are_its_keys = True
-    listed = get_header_list(volume, life.records)
+    listed = get_header_list(volume, executor.records)
     listed.read()  # a damaged list must not stop the run halfway
     announce(not are_its_keys)
     if not are_its_keys:
-        life.run_call(host_call(erase_luks_header, device, digest, serial))
+        executor.run_call(host_call(erase_luks_header, device, digest, serial))
         if are_its_keys is False:
             return "erased; the key backups and the pin are kept, as they are another disk's"
-        life.warn(
+        executor.warn(
             "nothing proves that the key backups are this disk's. If they are, they still open "
             "it. Only if the volume has no other disk, delete them and its pin: pyinfra INVENTORY "
             f"deploys/erase_volumes.py --data volumes_erase_confirm={serial or 'SERIAL'} "
@@ -257,10 +259,10 @@ def crypto_erase_volume(
         return "erased; the key backups and the pin are kept, as they may be another disk's"
     # Without a serial number or a header, nothing shows that this is still the same disk.
     if serial or not is_header_erased(volume, header):
-        life.run_call(host_call(erase_luks_header, device, digest, serial, volume.uuid))
-    backups = life.records.list_header_backups(context)
-    listed.mark_erased(find_last_epoch(volume, life.records, *backups))
-    life.records.delete_volume_backups(context)
+        executor.run_call(host_call(erase_luks_header, device, digest, serial, volume.uuid))
+    backups = executor.records.list_header_backups(context)
+    listed.mark_erased(find_last_epoch(volume, executor.records, *backups))
+    executor.records.delete_volume_backups(context)
     return (
         "erased; its key backups are deleted, but their copies in Git and snapshots of the disk "
         "can restore its header until the wrapping key is destroyed"

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io._problem import Problem
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -69,24 +70,25 @@ def describe_header_pin_update(
     return [*steps, *listing]
 
 
-def update_header_pin(life: KeyAccess, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
+@accepts_former_args(life="executor")
+def update_header_pin(executor: KeyAccess, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
     """Authenticate the LUKS header and store its updated pin (the host's file of its trusted
     digests). Return the header with that pin, and messages for the operator.
 
     :raises OperatorError, CustodyError: on failure, which leaves the pin unchanged.
     """
-    assessed = header_authentication.assess_header_trust(life.volume, found, life.records)
+    assessed = header_authentication.assess_header_trust(executor.volume, found, executor.records)
     if assessed.adoption:
-        return _create_first_header_pin(life, found, assessed.pin, assessed.adoption)
+        return _create_first_header_pin(executor, found, assessed.pin, assessed.adoption)
     entries = [
-        _verify_changed_key_backup(life, found, assessed.pin, key_backup)
+        _verify_changed_key_backup(executor, found, assessed.pin, key_backup)
         for key_backup in assessed.changed
     ]
     messages = []
     for key_backup, entry in zip(assessed.changed, entries, strict=True):
         if not entry.fingerprint:
             continue
-        if entry.digest == life.records.backup_sha256(key_backup):
+        if entry.digest == executor.records.backup_sha256(key_backup):
             messages.append(f"done: {key_backup.path} holds the pinned key")
         else:
             messages.append(
@@ -94,23 +96,28 @@ def update_header_pin(life: KeyAccess, found: LuksHeader) -> tuple[LuksHeader, l
                 "not wrapped for the declared recipients or key. Run `strongbox custody rewrap`, "
                 "then run again"
             )
-    found = life.write_header_pin_to_host(found, assessed.pin.with_entries(*entries))
-    if backup := header_authentication.find_backup_to_list(life.volume, assessed.pin, life.records):
-        header_authentication.get_header_list(life.volume, life.records).replace_older(backup)
+    found = executor.write_header_pin_to_host(found, assessed.pin.with_entries(*entries))
+    if backup := header_authentication.find_backup_to_list(
+        executor.volume, assessed.pin, executor.records
+    ):
+        header_authentication.get_header_list(executor.volume, executor.records).replace_older(
+            backup
+        )
     return found, messages
 
 
-def make_pin_entry_with_fingerprint(life: KeyAccess, pin: Pin, token: Token) -> PinEntry:
+@accepts_former_args(life="executor")
+def make_pin_entry_with_fingerprint(executor: KeyAccess, pin: Pin, token: Token) -> PinEntry:
     """Return the record, with digest and fingerprint, that marks a key as trusted after it has
     opened its keyslot.
     """
     entry = pin.find_entry(token.purpose, token.epoch) or make_pin_entry_for_token(token)
     if entry.fingerprint:
         return entry
-    key = life.unwrap_token_key(token)
+    key = executor.unwrap_token_key(token)
     return replace(
         entry,
-        fingerprint=compute_key_fingerprint(key, life.volume.uuid, token.purpose, token.epoch),
+        fingerprint=compute_key_fingerprint(key, executor.volume.uuid, token.purpose, token.epoch),
     )
 
 

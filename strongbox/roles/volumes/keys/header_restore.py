@@ -8,6 +8,7 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Any
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
@@ -150,30 +151,31 @@ def _get_pinned_header_backup(
     return newest
 
 
-def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
+@accepts_former_args(life="executor")
+def recover_luks_header(executor: KeyExecutor) -> tuple[HeaderRemedy, str]:
     """Repair or restore the LUKS header and test the machine key. Return the remedy and the test
     result as text.
 
     :raises OperatorError: if the header is intact or newer than the backup, or the machine key does
         not open it afterwards.
     """
-    volume = life.volume
-    header = fetch_luks_header(life.runner, volume)
-    action = choose_header_remedy(volume, header, life.records)
+    volume = executor.volume
+    header = fetch_luks_header(executor.runner, volume)
+    action = choose_header_remedy(volume, header, executor.records)
     if action is HeaderRemedy.REPAIR:
-        life.run_call(host_call(repair_header, volume.device, header.digest, volume.uuid))
+        executor.run_call(host_call(repair_header, volume.device, header.digest, volume.uuid))
     else:
-        is_authentic = _has_authentic_header_copy(volume, header, life.records)
-        if is_authentic and (slot := _find_keyslot_if_header_usable(life, header)) is not None:
+        is_authentic = _has_authentic_header_copy(volume, header, executor.records)
+        if is_authentic and (slot := _find_keyslot_if_header_usable(executor, header)) is not None:
             raise OperatorError(
                 f"the header of {volume.device} is intact: the machine key opens keyslot {slot}, "
                 "so there is nothing to restore. To open the volume, run deploys/unlock.py"
             )
-        newest = _get_pinned_header_backup(volume, header, life.records)
-        image = life.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
-        _restore_from_backup(life, header, newest, image, is_authentic)
-    header = fetch_luks_header(life.runner, volume)
-    slot = _find_slot_machine_key_opens(life, header) if header.is_intact else None
+        newest = _get_pinned_header_backup(volume, header, executor.records)
+        image = executor.records.decrypt_header(volume.make_encryption_context(BACKUP), newest.path)
+        _restore_from_backup(executor, header, newest, image, is_authentic)
+    header = fetch_luks_header(executor.runner, volume)
+    slot = _find_slot_machine_key_opens(executor, header) if header.is_intact else None
     if slot is None:
         raise OperatorError(
             f"the LUKS header of {volume.device} was "
@@ -188,7 +190,8 @@ def recover_luks_header(life: KeyExecutor) -> tuple[HeaderRemedy, str]:
     return action, f"the machine key opens keyslot {slot}"
 
 
-def update_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
+@accepts_former_args(life="executor")
+def update_header_of_snapshot(executor: KeyExecutor) -> SnapshotHeader:
     """Replace the LUKS header of a disk that was restored from a snapshot with the newest backup,
     so that only the current keys open it. No key of the snapshot's time is used.
 
@@ -198,11 +201,11 @@ def update_header_of_snapshot(life: KeyExecutor) -> SnapshotHeader:
     :raises OperatorError: if the backup is older than the header, or does not decrypt the data.
     """
     try:
-        return _replace_header_of_snapshot(life)
+        return _replace_header_of_snapshot(executor)
     except (header_authentication.NotAuthenticError, KeyBackupError, CustodyError) as error:
-        if not life.volume.confirmed or isinstance(error, CustodyAway):
+        if not executor.volume.confirmed or isinstance(error, CustodyAway):
             raise
-        life.warn(f"the disk keeps its own header, as confirmed: {error}")
+        executor.warn(f"the disk keeps its own header, as confirmed: {error}")
         return SnapshotHeader.KEPT
 
 
@@ -301,14 +304,15 @@ def _restore_from_backup(
         )
 
 
-def unwrap_key_of_backup(life: KeyExecutor, backup: HeaderCopy) -> bytes:
+@accepts_former_args(life="executor")
+def unwrap_key_of_backup(executor: KeyExecutor, backup: HeaderCopy) -> bytes:
     """Return the machine key of a header backup or, if custody has changed, its recovery key."""
     keys = seen(backup.metadata)
     try:
-        return life.unwrap_token_key(select_unlocking_token(keys))
+        return executor.unwrap_token_key(select_unlocking_token(keys))
     except CustodyError:
         if token := keys.get_current_token(Purpose.RECOVERY):
-            return life.unwrap_token_key(token)
+            return executor.unwrap_token_key(token)
         raise
 
 

@@ -6,6 +6,7 @@ import datetime
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 
+from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.operator_io.errors import OperatorError
@@ -18,8 +19,9 @@ from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.token import Purpose
 
 
+@accepts_former_args(life="executor")
 def run_recovery_drill(
-    life: KeyExecutor, records_dir: str, trust_folder: str = ""
+    executor: KeyExecutor, records_dir: str, trust_folder: str = ""
 ) -> Iterator[str]:
     """Test that both keys open their keyslots and that the newest header backup is current, and
     record the test.
@@ -29,18 +31,18 @@ def run_recovery_drill(
     :param trust_folder: the cluster's trust anchor. If it has one, only the record there counts.
     :raises OperatorError, CustodyError: if any test fails.
     """
-    volume = life.volume
-    header, observed = life.fetch_header_and_keys()
+    volume = executor.volume
+    header, observed = executor.fetch_header_and_keys()
     for purpose in Purpose:
         token = observed.get_current_token(purpose)
         if token is None:
             raise OperatorError(
                 f"{volume.name} has no {purpose.display_name}: run deploys/site.py, which adds it"
             )
-        life.check_key_opens_keyslot(header, token)
-    backups = life.records.list_header_backups(volume.make_encryption_context("header"))
+        executor.check_key_opens_keyslot(header, token)
+    backups = executor.records.list_header_backups(volume.make_encryption_context("header"))
     image = (
-        life.records.decrypt_header(volume.make_encryption_context("header"), backups[0].path)
+        executor.records.decrypt_header(volume.make_encryption_context("header"), backups[0].path)
         if backups
         else b""
     )
@@ -49,7 +51,7 @@ def run_recovery_drill(
             f"the newest header backup of {volume.name} does not match its current header: run "
             "deploys/site.py to take a new one"
         )
-    holders = life.custody.opened_as()
+    holders = executor.custody.opened_as()
     tested = _identify_keys(volume, header)
     for folder in filter(None, (trust_folder, records_dir)):  # earlier releases read the second
         recovery_drill_log.record_drill_date(folder, holders, volume.name, today_utc(), tested)

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
+from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import HEADER
@@ -71,6 +72,7 @@ def _check_can_reencrypt(volume: LuksVolume, found: LuksHeader, offline: bool = 
         raise OperatorError(f"{volume.name} is not open: open it with deploys/unlock.py first")
 
 
+@accepts_former_fields(life="executor")
 @dataclass(frozen=True)
 class Reencryption:
     """Carries out or resumes the re-encryption of one LUKS volume.
@@ -79,7 +81,7 @@ class Reencryption:
     :param follow: calls the function that rewrites the data, which may take days.
     """
 
-    life: KeyExecutor
+    executor: KeyExecutor
     offline: bool = False
     follow: Callable[[Callable[[], None]], None] = lambda rewrite: rewrite()
 
@@ -89,53 +91,55 @@ class Reencryption:
         :raises OperatorError, CustodyError: if a step fails. The same call resumes from that point.
         """
         _check_can_reencrypt(
-            self.life.volume, fetch_luks_header(self.life.runner, self.life.volume), self.offline
+            self.executor.volume,
+            fetch_luks_header(self.executor.runner, self.executor.volume),
+            self.offline,
         )
-        yield from self.life.fetch_and_pin_header()
+        yield from self.executor.fetch_and_pin_header()
         header = self._fetch_authenticated_header()
         if needs_recovery_key_readded(header):
-            yield from map(str, self.life.run_key_steps_until_done())
+            yield from map(str, self.executor.run_key_steps_until_done())
             yield FINISH
             return
         if not is_reencryption_in_progress(header):
-            yield from map(str, self.life.run_key_steps_until_done())
+            yield from map(str, self.executor.run_key_steps_until_done())
             header = self._fetch_authenticated_header()
             token = plan.select_unlocking_token(header.keyslots_and_tokens)
             # The recovery key loses its keyslot, and only its fingerprint can authenticate it then.
-            header = self.life.write_header_pin_to_host(
-                header, self.life.test_keys_before_header_backup(header)
+            header = self.executor.write_header_pin_to_host(
+                header, self.executor.test_keys_before_header_backup(header)
             )
             self._begin(header, token)
             yield BEGIN
             header = self._fetch_authenticated_header()
-        self.life.check_key_opens_keyslot(
+        self.executor.check_key_opens_keyslot(
             header, replace(plan.select_unlocking_token(header.keyslots_and_tokens), slot=None)
         )
         # From now on, any backup that is restored must show that the re-encryption has begun.
         pin, backups = (
-            self.life.get_stored_header_pin(header),
-            header_authentication.list_header_backups(self.life.volume, self.life.records),
+            self.executor.get_stored_header_pin(header),
+            header_authentication.list_header_backups(self.executor.volume, self.executor.records),
         )
         epoch = max([pin.get_newest_epoch(HEADER), *(item.epoch for item in backups)]) + 1
-        header = self.life.store_header_backup(header, pin, epoch)
+        header = self.executor.store_header_backup(header, pin, epoch)
         yield BACKUP
         token = plan.select_unlocking_token(header.keyslots_and_tokens)
-        key = self.life.unwrap_verified_key(header, token)
-        call = host_call(resume_reencryption, self.life.volume.device, header.digest, key)
-        self.follow(lambda: self.life.run_call(call.within(REENCRYPTION_LIMIT_S)))
+        key = self.executor.unwrap_verified_key(header, token)
+        call = host_call(resume_reencryption, self.executor.volume.device, header.digest, key)
+        self.follow(lambda: self.executor.run_call(call.within(REENCRYPTION_LIMIT_S)))
         yield GO_ON
-        yield from map(str, self.life.run_key_steps_until_done())
+        yield from map(str, self.executor.run_key_steps_until_done())
 
     def _begin(self, header: LuksHeader, token: Token) -> None:
         assert token.slot is not None
-        volume, key = self.life.volume, self.life.unwrap_verified_key(header, token)
+        volume, key = self.executor.volume, self.executor.unwrap_verified_key(header, token)
         call = host_call(
             begin_reencryption, volume.device, header.digest, token.slot, volume.uuid, key
         )
-        with self.life.explain_wrong_key(header, token):
-            self.life.run_call(call)
+        with self.executor.explain_wrong_key(header, token):
+            self.executor.run_call(call)
 
     def _fetch_authenticated_header(self) -> LuksHeader:
-        header = fetch_luks_header(self.life.runner, self.life.volume)
-        _check_can_reencrypt(self.life.volume, header, self.offline)
-        return self.life.authenticate_and_pin_header(header)
+        header = fetch_luks_header(self.executor.runner, self.executor.volume)
+        _check_can_reencrypt(self.executor.volume, header, self.offline)
+        return self.executor.authenticate_and_pin_header(header)
