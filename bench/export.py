@@ -41,8 +41,8 @@ def export(lab: Lab, cluster: Cluster, folder: Path) -> Path:
 
 
 def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any]:
-    life, running = here.service.life, here.service_role_input
-    wanted = life.render_files(running)
+    lifecycle, running = here.service.lifecycle, here.service_role_input
+    wanted = lifecycle.render_files(running)
     files = [item for item in wanted if isinstance(item, ManagedFile)]
     trusted, installed = _stores(here), list_installed_packages(lab, name)
     for path, content in [
@@ -68,7 +68,7 @@ def _host(lab: Lab, here: HostContext, name: str, folder: Path) -> dict[str, Any
         "files": [_attributes(item) for item in files],
         "stores": trusted,
         "unit": here.service.unit,
-        "started_with": life.started_with(running)["config"],
+        "started_with": lifecycle.expected_start_digests(running)["config"],
         **(
             {"four_letter": four_letter_command(here.zookeeper, "srvr", "mntr")}
             if here.zookeeper

@@ -37,7 +37,7 @@ MAX_QUORUM, MAX_BROKERS, MAX_WORKERS, MAX_DATA_DISKS = 9, 50, 9, 4
 NSPAWN, UML = "nspawn", "uml"
 MAIN_GIB, DATA_GIB = 2.0, 1.5
 _MEMORY_MIB = {"brokers": 1536, "zookeepers": 704, "controllers": 896, "connect": 1152}
-_FURTHER_SERVICE_MIB = 512
+_OTHER_SERVICE_MIB = 512
 # Folders of `.lab` that all labs share.
 IMAGES, ARCHIVES, BOXES = "image", "dist", "box"
 
@@ -112,7 +112,7 @@ class Host:
     @property
     def memory_mib(self) -> int:
         """The host's memory as a guest."""
-        return _MEMORY_MIB[self.role] + _FURTHER_SERVICE_MIB * len(self.shared_with)
+        return _MEMORY_MIB[self.role] + _OTHER_SERVICE_MIB * len(self.shared_with)
 
     @property
     def fqdn(self) -> str:

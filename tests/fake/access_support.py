@@ -23,11 +23,11 @@ def answer(inventory, outdated=(), changes=(), **changed):
         for it in changes
     ]
     changed |= {"changes": list_unmarked_lines(pending), "pending": pending}
-    said = {"refused": [], "others": NOTHING,
+    reply = {"refused": [], "others": NOTHING,
             "kept": {"topics": 1, "rights": 9998, "quotas": 0},
             "replicas": [], "absent": []}  # fmt: skip
     inventory.data("kafka1")["fake_responses"] = {
-        ".compare_access": call_replies.answer(said | changed),
+        ".compare_access": call_replies.answer(reply | changed),
         ".wait_for_acls": call_replies.answer(UnconfirmedBrokers(outdated)),
         ".list_access": call_replies.answer(AccessListing()),
         "collect_state.inspect_host": call_replies.unreadable_host_state(),

@@ -23,6 +23,6 @@ from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_ca": "cluster,clients"})
-fleet = RotationHosts({"@local": host}, {}, settings, None, lambda _: False)
-deploy.run_create_cas_step(fleet, deploy.plan_cert_rotation(fleet))
+rotation = RotationHosts({"@local": host}, {}, settings, None, lambda _: False)
+deploy.run_create_cas_step(rotation, deploy.plan_cert_rotation(rotation))
 """

@@ -162,11 +162,11 @@ def forked_run(ready, folder, words, variables=None, answer="", cwd=PROJECT, sho
     return subprocess.CompletedProcess(words, code, *(path.read_text() for path in files[1:]))
 
 
-def ended(result, code, *said):
-    """Assert the exit code, no traceback, and each text of *said*; return stdout and stderr."""
+def ended(result, code, *messages):
+    """Assert the exit code, no traceback, and each text of *messages*; return stdout and stderr."""
     output = result.stdout + result.stderr
     assert result.returncode == code, output
     assert "Traceback" not in output
-    for text in said:
+    for text in messages:
         assert text in output, output
     return output

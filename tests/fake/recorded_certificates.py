@@ -42,7 +42,7 @@ class Recorded:
     leaves: dict[tuple[str, str], IssuedLeaf] = field(default_factory=dict)
     shown: dict[tuple[str, int], x509.Certificate | None] = field(default_factory=dict)
     revocations: tuple[str, ...] = ()
-    fleet: RotationHosts = field(init=False)
+    rotation: RotationHosts = field(init=False)
     hosts: dict[str, HostCertificates] = field(init=False)
 
     def __post_init__(self):
@@ -55,8 +55,8 @@ class Recorded:
             path = self.authorities.folder / f"{name}-g1.crt"
             path.write_bytes(keystores.encode_pem_certificates([certificate]))
             path.with_suffix(".key.age").write_text("sealed")
-        self.fleet = build_rotation_hosts(build_cluster(self._declared(), FAKE_KEYS))
-        self.hosts = dict(self.fleet.hosts)
+        self.rotation = build_rotation_hosts(build_cluster(self._declared(), FAKE_KEYS))
+        self.hosts = dict(self.rotation.hosts)
         for host, certificates in self.hosts.items():
             for base in certificates.stores:
                 self.issue(host, base)

@@ -61,5 +61,5 @@ class Replaced(Recorded):
 
     def run(self, work, **more):
         with Run({}) as made:
-            fleet = replace(self.fleet, **more)
-            made.commands(NAMES[0], run_on_operator_machine, work=partial(work, fleet))
+            rotation = replace(self.rotation, **more)
+            made.commands(NAMES[0], run_on_operator_machine, work=partial(work, rotation))

@@ -91,9 +91,9 @@ class _Cluster:
 
     def reply(self, name, here, text):
         now = self.now
-        if here.further_services and _ABOUT_ZOOKEEPER.search(text):
+        if here.other_services and _ABOUT_ZOOKEEPER.search(text):
             # The ZooKeeper server on the shared host kafkaN is called zkN.
-            name, here = name.replace("kafka", "zk"), here.further_services[0]
+            name, here = name.replace("kafka", "zk"), here.other_services[0]
         if "did not come back" in text or ".wait_until_" in text:
             return self.wait(name)
         if found := re.search(r"systemctl (stop|restart) \w+\.service", text):
@@ -147,7 +147,7 @@ class _Cluster:
     def service(self, name, here):
         old = {self.now["outdated_digest"]: "1" * 64} if name in self.now["outdated"] else {}
         started = {
-            **here.service.life.started_with(here.service_role_input),
+            **here.service.lifecycle.expected_start_digests(here.service_role_input),
             "stores": STORES,
         } | old
         shared = {

@@ -44,7 +44,10 @@ class HealthyHosts(Recorded):
         self.services = {name: self._run(get_host_context(cluster, name)) for name in self.hosts}
 
     def _run(self, here):
-        started = {**here.service.life.started_with(here.service_role_input), "stores": _STORES}
+        started = {
+            **here.service.lifecycle.expected_start_digests(here.service_role_input),
+            "stores": _STORES,
+        }
         state = {"running": True, "enabled": True, "has_data": True, "stores": _STORES}
         if here.broker:
             limit = here.broker.record_limit

@@ -150,7 +150,7 @@ def test_access_command_lists_principals_with_their_listeners_and_acls(
     denied = [
         ["TOPIC", "*"], ["GROUP", "*"], ["TRANSACTIONAL_ID", "*"], ["CLUSTER", "kafka-cluster"]
     ]  # fmt: skip
-    said = {
+    reply = {
         "acls": [
             ["TOPIC", "orders", "LITERAL", "User:orders", "*", "WRITE", True],
             ["TOPIC", "orders", "PREFIXED", "User:gone", "*", "READ", True],
@@ -164,7 +164,7 @@ def test_access_command_lists_principals_with_their_listeners_and_acls(
     }
     # If one broker fails, the next one is asked.
     inventory.data("kafka1")["fake_responses"] = {".list_access": call_replies.problem("away")}
-    inventory.data("kafka2")["fake_responses"] = {".list_access": call_replies.answer(said)}
+    inventory.data("kafka2")["fake_responses"] = {".list_access": call_replies.answer(reply)}
     found = holders(recorded, pyinfra)
     assert {name: item["problem"] for name, item in found.items()} == {
         "admin@operators": "", "broker@cluster": "", "orders": "", "billing": "",
@@ -207,8 +207,8 @@ def test_connect_workers_and_connectors_are_listed_as_able_to_authenticate(
     inventory.everywhere(connectors={"shop-db": {"class": "a.Source", "produces": ["shop.*"]}})
     rights = [["TOPIC", "a", "LITERAL", f"User:{name}", "*", "WRITE", True]
               for name in ("connect", "shop-db")]  # fmt: skip
-    said = {"acls": rights, "quotas": [], "scram_users": []}
-    inventory.data("kafka1")["fake_responses"] = {".list_access": call_replies.answer(said)}
+    reply = {"acls": rights, "quotas": [], "scram_users": []}
+    inventory.data("kafka1")["fake_responses"] = {".list_access": call_replies.answer(reply)}
     found = holders(Recorded(inventory, tmp_path / "ca"), pyinfra)
     assert [found[name]["problem"] for name in ("connect", "shop-db")] == ["", ""]
 
@@ -221,12 +221,12 @@ def test_all_principals_are_listed_as_unrestricted_while_a_broker_has_a_plaintex
     inventory.everywhere(kafka_joins=JOINS)
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("orders")
-    said = {"acls": [], "quotas": [], "scram_users": []}
+    reply = {"acls": [], "quotas": [], "scram_users": []}
     for name in ("kafka1", "kafka2", "kafka3"):
         protocols = "INTERNAL:SSL" if name in closed else "INTERNAL:SSL,PLAINTEXT:PLAINTEXT"
         properties = {"listener.security.protocol.map": protocols, "zookeeper.connect": "old1:2181"}
         inventory.data(name)["fake_responses"] = {
-            ".list_access": call_replies.answer(said),
+            ".list_access": call_replies.answer(reply),
             "text_file_probes.probe_properties_file": call_replies.answer(properties),
         }
     found = holders(recorded, pyinfra)
@@ -327,8 +327,8 @@ def test_audit_command_reads_events_from_hosts_and_reports_a_modified_one(invent
     )
     ended(pyinfra(inventory, "check", before=AUDIT), 1, "8 events", "hash chain intact")
     say("kafka1", changed)
-    said = ended(pyinfra(inventory, "check", before=AUDIT), 2, "CHANGED OR MISSING")
-    assert "  before event 7 at 2026-12-22 10:" in said
+    output = ended(pyinfra(inventory, "check", before=AUDIT), 2, "CHANGED OR MISSING")
+    assert "  before event 7 at 2026-12-22 10:" in output
     inventory.data("kafka1")["fake_responses"] = {}
     ended(pyinfra(inventory, "check", before=AUDIT), 1, "kafka1: audit log could not be read")
 

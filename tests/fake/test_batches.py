@@ -83,12 +83,12 @@ def test_a_topic_with_one_replica_is_refused_before_anything_stops(cluster):
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [({"behind": ["kafka1"]}, "holds up its whole batch"), ({"mute": True}, "timed out")],
 )
-def test_batch_is_not_stopped_if_replicas_lag_or_their_state_is_unknown(cluster, change, said):
+def test_batch_is_not_stopped_if_replicas_lag_or_their_state_is_unknown(cluster, change, message):
     cluster.state["after"] = {"kafka1": change}
-    ended(cluster.run("-y"), 1, "not restarted", said)
+    ended(cluster.run("-y"), 1, "not restarted", message)
     assert cluster.rounds() == RACKS[:1]
 
 

@@ -26,9 +26,9 @@ def prepare(inventory, tmp_path):
 def test_cut_off_brokers_alone_confirm_nothing(inventory, pyinfra, tmp_path):
     deploy = prepare(inventory, tmp_path)
     set_replies(inventory, ".confirm_access", kafka1=CUT_OFF, kafka2=CUT_OFF, kafka3=STOPPED)
-    said = "kafka1 has the ACLs of workers, but does not reach the controllers"
-    ended(pyinfra(inventory, deploy, "-y"), 1, said)
-    ended(pyinfra(inventory, deploy, "--dry"), 0, said)
+    message = "kafka1 has the ACLs of workers, but does not reach the controllers"
+    ended(pyinfra(inventory, deploy, "-y"), 1, message)
+    ended(pyinfra(inventory, deploy, "--dry"), 0, message)
     set_replies(inventory, ".confirm_access", kafka3=CURRENT)
     ended(pyinfra(inventory, deploy, "-y"), 0)
 
@@ -36,8 +36,8 @@ def test_cut_off_brokers_alone_confirm_nothing(inventory, pyinfra, tmp_path):
 def test_unlisted_broker_that_has_not_confirmed_fails_the_run(inventory, pyinfra, tmp_path):
     deploy = prepare(inventory, tmp_path)
     set_replies(inventory, ".confirm_access", kafka2=UNLISTED, kafka3=OUTDATED)
-    said = "not in the inventory and have not confirmed the ACLs of workers (kafka9:9093)"
-    ended(pyinfra(inventory, deploy, "-y"), 1, said, "skip_hosts=@fake/kafka3")
+    message = "not in the inventory and have not confirmed the ACLs of workers (kafka9:9093)"
+    ended(pyinfra(inventory, deploy, "-y"), 1, message, "skip_hosts=@fake/kafka3")
 
 
 def test_brokers_confirm_although_the_limit_names_none(inventory, pyinfra, tmp_path):

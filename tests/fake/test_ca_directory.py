@@ -40,14 +40,16 @@ from strongbox.roles.tls.rotation import expiry_recovery
 from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.rotation.settings import RotateSettings
 
-fleet = RotationHosts({"@local": host}, {}, RotateSettings.load({"rotate": "recover"}), None, None)
-expiry_recovery.plan_expiry_recovery(fleet, lambda: False)
-expiry_recovery.replace_expired_cas_and_stores(fleet)
+rotation = RotationHosts(
+    {"@local": host}, {}, RotateSettings.load({"rotate": "recover"}), None, None
+)
+expiry_recovery.plan_expiry_recovery(rotation, lambda: False)
+expiry_recovery.replace_expired_cas_and_stores(rotation)
 """
 # The steps of a scheduled renewal that write to the CA directory.
 RENEW = ANNOUNCE.replace('{"rotate": "ca", "rotate_ca": "cluster,clients"}', "{}") + (
     "deploy.operations.advance_ca_rotation_stages = lambda *_: None\n"
-    "deploy.run_advance_ca_stages_step(fleet, deploy.RotationStep.TRUST)\n"
+    "deploy.run_advance_ca_stages_step(rotation, deploy.RotationStep.TRUST)\n"
 )
 # A whole run of deploys/rotate_certs.py with the given settings, while the service is stopped.
 _ROTATE = """
@@ -80,7 +82,7 @@ class Host:
     def tls(self):
         return self.folder / "tls"
 
-    def run(self, code, *said, how="-y", passphrase="", steps=SITE, limit=False):
+    def run(self, code, *messages, how="-y", passphrase="", steps=SITE, limit=False):
         deploy, inventory = self.folder / "deploy.py", self.folder / "inventory.py"
         paths = {"ca": str(self.ca.parent), "base": str(self.tls / "internal")}
         deploy.write_text(DEPLOY.format(dry=how == "--dry", steps=steps, **paths))
@@ -88,11 +90,11 @@ class Host:
         inventory.write_text(f"hosts = {hosts!r}\n")
         words = ["pyinfra", str(inventory), str(deploy), how, "--limit", "@local"]
         variables = {"STRONGBOX_CA_PASSPHRASE": passphrase} if passphrase else {}
-        return ended(forked_run(self.ready, self.folder, words, variables), code, *said)
+        return ended(forked_run(self.ready, self.folder, words, variables), code, *messages)
 
-    def changes_nothing(self, code, *said, **options):
+    def changes_nothing(self, code, *messages, **options):
         before = snapshot(self.tls), snapshot(self.ca), snapshot(anchor_of(self.ca))
-        output = self.run(code, *said, **options)
+        output = self.run(code, *messages, **options)
         assert (snapshot(self.tls), snapshot(self.ca), snapshot(anchor_of(self.ca))) == before
         return output
 
@@ -137,7 +139,7 @@ def read():  # as deploys/rotate_certs.py, which reads the directory again for e
     plant(Path({str(host.ca)!r}), certificate_profiles.CaName.CLUSTER, 2, RotationStage.ANNOUNCED)
     return plan_host_keystore_actions(host, fetch_keystores_uncached(host))
 
-write_key_and_trust_stores(certificates=host, read=read, foreseen=True)
+write_key_and_trust_stores(certificates=host, read=read, expects_change=True)
 """
     host.run(1, "cluster-g2.announced.crt", steps=steps)
     assert len(host.trusted()) == 1

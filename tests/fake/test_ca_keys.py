@@ -36,15 +36,15 @@ from strongbox.roles.tls.rotation.plan import RotationStep
 
 settings = RotateSettings.load({"rotate": "ca", "rotate_again_after_minutes": 0})
 service = lambda _: SimpleNamespace(has_current_keystores=True)
-fleet = RotationHosts({"@local": host}, {}, settings, service, lambda _: False)
-plan = deploy.plan_cert_rotation(fleet)
-deploy.run_create_cas_step(fleet, plan)
+rotation = RotationHosts({"@local": host}, {}, settings, service, lambda _: False)
+plan = deploy.plan_cert_rotation(rotation)
+deploy.run_create_cas_step(rotation, plan)
 for step in (RotationStep.TRUST, RotationStep.ISSUE, RotationStep.DROP):
     if step is RotationStep.ISSUE:
-        deploy.run_issue_certificates_step(fleet, plan)
+        deploy.run_issue_certificates_step(rotation, plan)
     else:
-        deploy.run_update_truststores_step(fleet, plan, step)
-    deploy.run_advance_ca_stages_step(fleet, step)
+        deploy.run_update_truststores_step(rotation, plan, step)
+    deploy.run_advance_ca_stages_step(rotation, step)
 """
 )
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="files on hosts belong to root")
@@ -60,7 +60,7 @@ def deploy(tmp_path, hsm, ready):
     (tmp_path / "tls").mkdir()
     (tmp_path / "inventory.py").write_text('hosts = [("@local", {"_sudo": False})]\n')
 
-    def run(code, *said, how="-y", steps=SITE, passphrase="", **settings):
+    def run(code, *messages, how="-y", steps=SITE, passphrase="", **settings):
         paths = {"ca": str(tmp_path / "ca"), "base": str(tmp_path / "tls/internal")}
         text = DEPLOY.format(dry=how == "--dry", steps=steps, **paths)
         settings = {"tls_ca_key_service": hsm} | settings
@@ -69,7 +69,7 @@ def deploy(tmp_path, hsm, ready):
         words = ["pyinfra", str(tmp_path / "inventory.py"), str(tmp_path / "deploy.py"), how]
         variables = {"SOFTHSM2_CONF": str(tmp_path / "softhsm2.conf")}
         variables |= {"STRONGBOX_CA_PASSPHRASE": passphrase} if passphrase else {}
-        return ended(forked_run(ready, tmp_path, words, variables), code, *said)
+        return ended(forked_run(ready, tmp_path, words, variables), code, *messages)
 
     return run
 
@@ -130,11 +130,11 @@ def test_the_keys_move_from_files_to_an_hsm_and_on_to_vault(deploy, hsm, tmp_pat
         policy = get_key_service_client(KeyServiceSettings(**transit)).policy("payments")
         vault.as_printed(bao, f"set -e\n{policy}", tmp_path)
 
-        def allowed(uses, *said, **options):
+        def allowed(uses, *messages, **options):
             policies = [f"strongbox-payments-ca-{use}" for use in uses.split()]
             made = bao.call("auth/token/create", policies=policies)
             softhsm.secret_file(token, made["auth"]["client_token"])
-            deploy(0, *said, tls_ca_key_service=transit, **options)
+            deploy(0, *messages, tls_ca_key_service=transit, **options)
 
         allowed("sign create", "pkcs11-tool", steps=ROTATE, tls_ca_old_key_services=[hsm])
         before = (tmp_path / "tls/internal.pem").read_bytes()

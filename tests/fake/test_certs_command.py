@@ -241,8 +241,8 @@ def test_scram_user_is_revoked_on_a_cluster_without_client_certificates(
         assert "denying a principal blocks nobody" in result.stderr
         return
     declare = "declare NEW_NAME in kafka_users in place of billing"
-    said = ended(result, 0, "billing would be denied", declare, "NEW_NAME --listener PARTNERS")
-    assert "INVENTORY" not in said
+    output = ended(result, 0, "billing would be denied", declare, "NEW_NAME --listener PARTNERS")
+    assert "INVENTORY" not in output
 
 
 def test_principal_with_a_certificate_from_an_external_ca_can_be_revoked(recorded, revoke):
@@ -258,7 +258,7 @@ def test_principal_with_a_certificate_from_an_external_ca_can_be_revoked(recorde
 
 
 @pytest.mark.parametrize(
-    ("name", "code", "said"),
+    ("name", "code", "message"),
     [
         ("anna@example.com", 0, "disable the account of anna@example.com"),
         ("Anna@Example.com", 0, "anna@example.com would be denied"),
@@ -271,10 +271,10 @@ def test_principal_with_a_certificate_from_an_external_ca_can_be_revoked(recorde
         ("anna@example.org", 1, "anna@example.org is not in the list of issued certificates"),
     ],
 )
-def test_oidc_principal_can_be_revoked(recorded, revoke, name, code, said):
+def test_oidc_principal_can_be_revoked(recorded, revoke, name, code, message):
     listener = staff(applications={"mail": "9c1e"})
     recorded.inventory.everywhere(kafka_client_auth="none", kafka_listeners={"STAFF": listener})
-    ended(revoke(in_force(), name, "--dry"), code, said)
+    ended(revoke(in_force(), name, "--dry"), code, message)
 
 
 def test_ca_rotation_does_not_wait_for_clients_in_rotate_cut_off(recorded):
@@ -286,7 +286,7 @@ def test_ca_rotation_does_not_wait_for_clients_in_rotate_cut_off(recorded):
         settings = RotateSettings.load({"rotate_cut_off": cut_off})
         return [
             item.principal
-            for item in load_cas_and_clients(replace(recorded.fleet, settings=settings))[1]
+            for item in load_cas_and_clients(replace(recorded.rotation, settings=settings))[1]
         ]
 
     assert waits_for("") == ["billing", "orders", "admin@operators"]

@@ -72,8 +72,8 @@ def test_earlier_pipeline_is_reported_until_it_is_replaced(service, version, tmp
     files = [folder / "ci/run", folder / PIPELINES[service]]
     for file in files:
         file.write_text(re.sub("# strongbox pipeline version.*", version, file.read_text()))
-    said = CliRunner().invoke(new, [str(folder)]).output
-    assert f"delete ci/run and {PIPELINES[service]}, run `strongbox new . --ci {service}`" in said
+    output = CliRunner().invoke(new, [str(folder)]).output
+    assert f"delete ci/run and {PIPELINES[service]}, run `strongbox new . --ci {service}`" in output
     for file in files:
         file.unlink()
     assert "warning" not in create(folder, service)
@@ -88,10 +88,10 @@ def test_an_existing_folder_keeps_its_own_pipeline(tmp_path):
     folder = tmp_path / "payments"
     CliRunner().invoke(new, [str(folder)])
     (folder / ".gitlab-ci.yml").write_text("ours\n")
-    said = create(folder, "gitlab")
-    assert "added ci/run" in said
-    assert ".gitlab-ci.yml has other content, and is kept" in said
-    assert "nothing to do" not in said
+    output = create(folder, "gitlab")
+    assert "added ci/run" in output
+    assert ".gitlab-ci.yml has other content, and is kept" in output
+    assert "nothing to do" not in output
     assert (folder / ".gitlab-ci.yml").read_text() == "ours\n"
 
 

@@ -91,8 +91,8 @@ def test_jobs_push_state_and_reports(ci, service, job_token_in):
 @pytest.mark.parametrize("secrets", [{}, {"PUSH_TOKEN": "expired-token"}])
 def test_deploy_that_could_not_push_does_not_start(ci, secrets):
     ci.environments["kafka-deploy"] = secrets
-    said = ci.run("gitlab", "deploy", 1)
-    assert "a valid PUSH_TOKEN" in said and "<site>" not in said
+    output = ci.run("gitlab", "deploy", 1)
+    assert "a valid PUSH_TOKEN" in output and "<site>" not in output
 
 
 def signal_each_process(group, number):
@@ -121,8 +121,8 @@ def test_cancelled_job_stops_and_pushes_its_state(ci, name, written, service, se
     job = start_and_wait(ci, service, name)
     merge(ci, {"README.md": "merged meanwhile"})
     send(job.pid, number)
-    said = ci.finish(job, status)
-    assert "<access>" not in said and "<clients>" not in said
+    output = ci.finish(job, status)
+    assert "<access>" not in output and "<clients>" not in output
     assert list_pushed(ci, "custody", "README.md") == ["README.md", f"custody/{written}"]
     assert not [*(ci.root / "tmp").iterdir()], "no secret is left on the runner"
     assert ci.clean_up() == ""
@@ -184,10 +184,10 @@ def test_renewal_refuses_merged_changes_of_trust_among_the_state(ci):
     names = ["ca/company.pem", *(f"{anchor}/{it}.txt" for it in ("cas", "chains", "client-shop"))]
     names += [f"{anchor}/issuers/company.pem.list", f"{anchor}/hosts/kafka1.pem"]
     merge(ci, dict.fromkeys(names, "another"))
-    said = ci.run("github", "renew", 1)
-    listed = said.partition("nothing was renewed, as ")[2].partition(" changed since")[0]
+    output = ci.run("github", "renew", 1)
+    listed = output.partition("nothing was renewed, as ")[2].partition(" changed since")[0]
     assert sorted(listed.split(", ")) == sorted(names)
-    assert "<rotate-certs>" not in said and "<clients>" not in said
+    assert "<rotate-certs>" not in output and "<clients>" not in output
 
 
 def test_what_jobs_add_to_the_anchor_is_pushed_and_needs_no_second_approval(ci):
@@ -219,9 +219,9 @@ def test_change_that_is_merged_during_a_deploy_is_not_approved_with_its_state(ci
 def test_refused_renewal_says_whether_certificates_are_due(ci, status, urgency):
     script = f'#!/bin/bash\necho "<$*>"; ls "$TMPDIR"/*; exit {status}'
     (ci.root / "strongbox").write_text(script)
-    said = ci.run("gitlab", "renew", 1, CA_PASSPHRASE="a passphrase")
-    assert "<certs>" in said and said.splitlines()[-1].startswith(urgency)
-    assert "CA_PASSPHRASE" not in said and "PUSH_TOKEN" not in said
+    output = ci.run("gitlab", "renew", 1, CA_PASSPHRASE="a passphrase")
+    assert "<certs>" in output and output.splitlines()[-1].startswith(urgency)
+    assert "CA_PASSPHRASE" not in output and "PUSH_TOKEN" not in output
 
 
 def test_report_that_another_job_overtook_asks_for_a_new_run(ci):
@@ -232,8 +232,8 @@ def test_report_that_another_job_overtook_asks_for_a_new_run(ci):
 @pytest.mark.parametrize(("status", "continues"), [(1, True), (143, False)])
 def test_clients_are_renewed_after_a_failure_but_not_after_a_signal(ci, status, continues):
     git(ci.root / "origin.git", "branch", "strongbox-approved")
-    said = ci.run("gitlab", "renew", status, THEN=f"exit {status}", CA_PASSPHRASE="a passphrase")
-    assert ("<clients><renew><--due><--passphrase-file>" in said) is continues
+    output = ci.run("gitlab", "renew", status, THEN=f"exit {status}", CA_PASSPHRASE="a passphrase")
+    assert ("<clients><renew><--due><--passphrase-file>" in output) is continues
 
 
 @pytest.mark.parametrize("commit", ["", "0123456"])
@@ -245,8 +245,8 @@ def test_github_deploys_only_the_commit_that_was_entered(ci, commit):
 def test_audit_reset_needs_a_reason_and_names_who_started_it(ci):
     assert "AUDIT_RESET_REASON" in ci.run("gitlab", "audit-reset", 1, AUDIT_RESET="kafka3")
     ci.runner["GITHUB_TRIGGERING_ACTOR"] = "ada"
-    said = ci.run("github", "audit-reset", hosts="a,b", reason="it's $(new)")
-    assert "<--audit-reset=a,b><--audit-reset-reason=it's $(new) (started by ada)>" in said
+    output = ci.run("github", "audit-reset", hosts="a,b", reason="it's $(new)")
+    assert "<--audit-reset=a,b><--audit-reset-reason=it's $(new) (started by ada)>" in output
     assert list_pushed(ci, branch="strongbox-reports")
 
 
@@ -298,8 +298,8 @@ def test_state_behind_a_link_within_the_repository_is_pushed(ci):
 
 
 def test_report_in_another_folder_fails_the_job(ci):
-    said = ci.run("gitlab", "verify", 1, THEN="mv evidence/payments elsewhere")
-    assert "no report was pushed" in said
+    output = ci.run("gitlab", "verify", 1, THEN="mv evidence/payments elsewhere")
+    assert "no report was pushed" in output
 
 
 def test_killed_delivery_leaves_no_bundle_on_the_runner(ci):

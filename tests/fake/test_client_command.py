@@ -67,7 +67,7 @@ def test_scram_bundle_contains_the_password_and_is_recorded_as_issued(
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "message"),
     [
         (
             "billing --listener PARTNER",
@@ -85,10 +85,10 @@ def test_scram_bundle_contains_the_password_and_is_recorded_as_issued(
     ],
 )
 def test_invalid_client_request_is_refused_and_writes_no_bundle(
-    declared, pyinfra, tmp_path, words, said
+    declared, pyinfra, tmp_path, words, message
 ):
     out = tmp_path / "out"
-    ended(pyinfra(declared.inventory, *words.split(), "--out", str(out), before=CLIENT), 1, said)
+    ended(pyinfra(declared.inventory, *words.split(), "--out", str(out), before=CLIENT), 1, message)
     assert not out.exists()
 
 

@@ -51,7 +51,7 @@ OLD_LIBS = "/opt/strongbox/dist/old/libs"
 
 
 @pytest.mark.parametrize(
-    ("jar", "libs", "had", "more", "code", "said"),
+    ("jar", "libs", "had", "more", "code", "message"),
     [
         (JAR, OLD_LIBS, [MOVED], {}, 1, "or set its 'allow_missing_classes'"),
         (JAR, OLD_LIBS, [MOVED], {"allow_missing_classes": True}, 0, "NoClassDefFoundError"),
@@ -63,7 +63,7 @@ OLD_LIBS = "/opt/strongbox/dist/old/libs"
     ids=["upgrade", "allowed", "never had it", "new worker", "URL", "no archive"],
 )
 def test_plugin_with_missing_classes_is_refused_unless_allowed(
-    inventory, pyinfra, tmp_path, jar, libs, had, more, code, said
+    inventory, pyinfra, tmp_path, jar, libs, had, more, code, message
 ):
     for name, content in {"sink.jar": jar, "new.tgz": KAFKA, "check.py": CHECK.encode()}.items():
         (tmp_path / name).write_bytes(content)
@@ -81,4 +81,4 @@ def test_plugin_with_missing_classes_is_refused_unless_allowed(
         },
     }
     inventory.groups["connect"] = [("@fake/connect1", worker)]
-    ended(pyinfra(inventory, str(tmp_path / "check.py"), "--dry"), code, said)
+    ended(pyinfra(inventory, str(tmp_path / "check.py"), "--dry"), code, message)

@@ -25,11 +25,11 @@ def test_a_workers_secret_version_must_be_a_positive_integer(inventory, pyinfra,
         inventory.data(name)["fake_responses"] |= replies(
             probe_secret_versions={"shop-db": {"all": versions, "same": versions}}
         )
-    said = ended(
+    output = ended(
         pyinfra(inventory, CONNECTORS, "-y"), 1,
         "@fake/connect2: the connectors' secrets could not be read: unexpected output",
     )  # fmt: skip
-    assert "write the secrets" not in said
+    assert "write the secrets" not in output
 
 
 @pytest.mark.parametrize("names", [[], ["shop-db", "../other"]])
@@ -42,14 +42,14 @@ def test_a_worker_must_report_exactly_the_declared_connectors(inventory, pyinfra
 
 def test_connector_changes_are_shown_without_secrets(inventory, pyinfra, workers):
     answer(inventory, (2, 1), changes=["+ shop-db: topic=a"], undeclared=["old"], paused=["copy"])
-    said = ended(
+    output = ended(
         pyinfra(inventory, CONNECTORS, "--dry", "-v"), 0,
         "+ shop-db: topic=a",
         "write the secrets of shop-db",
         "undeclared connectors, which are kept: old",
         "paused or stopped, and not resumed: copy",
     )  # fmt: skip
-    assert workers not in said
+    assert workers not in output
 
 
 def test_rejected_connector_config_stops_the_run_before_any_change(inventory, pyinfra, workers):
@@ -74,13 +74,13 @@ def test_connector_signing_key_is_recorded_only_by_the_run_that_generates_it(
     hosts.record()
     stores = inventory.data("connect1")["fake_responses"]
 
-    def recorded(code, option, *said, variables=variables, held=None, on_last=None, **changed):
+    def recorded(code, option, *messages, variables=variables, held=None, on_last=None, **changed):
         answer(inventory, changes=["+ connector shop-db"], **changed)
         for name, secrets in (("connect1", held), ("connect2", on_last or held)):
             inventory.data(name)["fake_responses"] |= (
                 replies(probe_newest_secret=secrets or {}) | stores
             )
-        ended(pyinfra(inventory, CONNECTORS, option, variables=variables), code, *said)
+        ended(pyinfra(inventory, CONNECTORS, option, variables=variables), code, *messages)
         return [path.name for path in (tmp_path / "ca").rglob("writer-*")]
 
     assert recorded(1, "-y", "Nothing was changed", refused=["shop-db: topic is missing"]) == []
@@ -189,8 +189,8 @@ def test_connectors_are_listed_with_their_state_as_text_and_json(inventory, pyin
     why = ["task 0 failed: no\x1b[2K"]
     failed = ConnectorSummary("shop-db", "a.Source", "RUNNING", False, 1, ["connect1:8083"], why)
     answer(inventory, there=[failed])
-    said = ended(pyinfra(inventory, before=LIST), 2, "shop-db", r"task 0 failed: no\x1b[2K")
-    assert "task failed" in said and "running" not in said
+    output = ended(pyinfra(inventory, before=LIST), 2, "shop-db", r"task 0 failed: no\x1b[2K")
+    assert "task failed" in output and "running" not in output
     as_json = pyinfra(inventory, "--json", before=LIST)
     assert json.loads(as_json.stdout) == [
         {"name": "shop-db", "class": "a.Source", "state": "RUNNING", "runs": False, "tasks": 1,

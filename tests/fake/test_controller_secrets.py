@@ -10,7 +10,7 @@ CANARY = "CANARY-passphrase-of-the-authorities"
 TELL = """
 import os, resource
 from pathlib import Path
-with open({told!r}, "w") as file:
+with open({record_file!r}, "w") as file:
     file.write(f"limit {{resource.getrlimit(resource.RLIMIT_CORE)}}\\n")
     pid = os.getpid()
     for generation in range({generations}):
@@ -25,10 +25,10 @@ with open({told!r}, "w") as file:
 
 
 def deploy(folder, generations):
-    told = folder / "told"
+    record_file = folder / "record"
     path = folder / "tell.py"
-    path.write_text(TELL.format(told=str(told), generations=generations))
-    return str(path), told
+    path.write_text(TELL.format(record_file=str(record_file), generations=generations))
+    return str(path), record_file
 
 
 @pytest.mark.parametrize(
@@ -42,22 +42,22 @@ def test_run_that_needs_no_ca_key_still_drops_the_passphrase_and_disables_core_d
     inventory, pyinfra, tmp_path, setting, option
 ):
     inventory.everywhere(**setting)
-    path, told = deploy(tmp_path, 1)
+    path, record_file = deploy(tmp_path, 1)
     default = "STRONGBOX_CA_PASSPHRASE"
     variables = dict.fromkeys([default, setting.get("tls_passphrase_env", default)], CANARY)
     result = pyinfra(inventory, path, option, variables=variables | {"OTHER": "kept"}, forked=False)
     assert result.returncode == 0, result.stdout + result.stderr
-    assert told.read_text() == "limit (0, 0)\n0 False\nchild False\n"
+    assert record_file.read_text() == "limit (0, 0)\n0 False\nchild False\n"
 
 
 def test_drift_drops_the_passphrase_and_does_not_pass_it_to_child_processes(
     inventory, pyinfra, tmp_path
 ):
     inventory.everywhere(tls_passphrase_env="OUR_CA")
-    path, told = deploy(tmp_path, 2)
+    path, record_file = deploy(tmp_path, 2)
     result = pyinfra(
         inventory, path, before=("-m", "strongbox", "drift"),
         variables={"OUR_CA": CANARY, "OTHER": "kept"}, forked=False,
     )  # fmt: skip
     assert result.returncode == 0, result.stdout + result.stderr
-    assert told.read_text() == "limit (0, 0)\n0 False\n1 False\nchild False\n"
+    assert record_file.read_text() == "limit (0, 0)\n0 False\n1 False\nchild False\n"

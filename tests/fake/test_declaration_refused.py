@@ -29,7 +29,7 @@ def even_ensemble(inventory):
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         (controllers(), "neither group 'zookeepers' nor 'controllers' has a host"),
         (controllers(1001, 1002), "there is an even number of controllers (2)"),
@@ -47,15 +47,15 @@ def even_ensemble(inventory):
     ],
 )  # fmt: skip
 def test_invalid_inventory_is_refused_with_a_message_that_names_the_cause(
-    inventory, pyinfra, change, said
+    inventory, pyinfra, change, message
 ):
     """One case for each validator. The validators' own tests cover their other refusals."""
     change(inventory)
-    assert said in refused(pyinfra(inventory, SITE, "--dry"))
+    assert message in refused(pyinfra(inventory, SITE, "--dry"))
 
 
 @pytest.mark.parametrize(
-    ("name", "content", "said"),
+    ("name", "content", "message"),
     [
         (
             "brokers.py",
@@ -107,7 +107,7 @@ def test_invalid_inventory_is_refused_with_a_message_that_names_the_cause(
     ],
 )
 def test_group_data_that_pyinfra_would_silently_ignore_is_refused(
-    inventory, pyinfra, tmp_path, name, content, said
+    inventory, pyinfra, tmp_path, name, content, message
 ):
     """pyinfra reads group_data beside the inventory."""
     (tmp_path / "group_data").mkdir()
@@ -116,11 +116,11 @@ def test_group_data_that_pyinfra_would_silently_ignore_is_refused(
     path.write_bytes(content)
     (tmp_path / ".ci.yml").write_text("steps:")
     inventory.over_ssh()  # as a file name cannot contain the slash of @fake/NAME
-    assert said in refused(pyinfra(inventory, SITE, "--dry"))
+    assert message in refused(pyinfra(inventory, SITE, "--dry"))
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "message"),
     [
         ("brokers = brokers,", "brokers has to be a list: [(HOST,"),
         ("brokers = dict(brokers)", "brokers has to be a list: [(HOST,"),
@@ -135,13 +135,13 @@ def test_group_data_that_pyinfra_would_silently_ignore_is_refused(
     ],
 )
 def test_inventory_group_that_pyinfra_would_silently_ignore_is_refused(
-    inventory, ready, tmp_path, line, said
+    inventory, ready, tmp_path, line, message
 ):
     inventory.over_ssh()
     path = inventory.write(tmp_path)
     path.write_text(f"{path.read_text()}{line}\n")
     words = ["pyinfra", str(path), SITE, "--dry"]
-    assert said in refused(forked_run(ready, tmp_path, words))
+    assert message in refused(forked_run(ready, tmp_path, words))
 
 
 def test_group_data_for_other_inventories_is_not_refused(inventory, pyinfra, tmp_path):
@@ -167,15 +167,15 @@ def test_hosts_in_no_known_group_are_refused_with_the_expected_group_names(inven
 
 
 @pytest.mark.parametrize(
-    ("asked", "said"),
+    ("asked", "message"),
     [
         ("rotate=leafs", "did you mean 'leaf'?"),
         ("regenerate_keystore_and_truststore=True", "did you mean 'rotate'?"),
         ("regenerate_keystore_and_trustore=True", "did you mean 'rotate'?"),
     ],
 )
-def test_misspelt_rotation_setting_is_refused(inventory, pyinfra, asked, said):
-    assert said in refused(pyinfra(inventory, "deploys/rotate_certs.py", "-y", "--data", asked))
+def test_misspelt_rotation_setting_is_refused(inventory, pyinfra, asked, message):
+    assert message in refused(pyinfra(inventory, "deploys/rotate_certs.py", "-y", "--data", asked))
 
 
 @pytest.mark.parametrize("option", ["--no-wait", "--serial"])
@@ -253,7 +253,7 @@ def test_kraft_controllers_with_a_kafka_3_9_archive_are_refused(inventory, pyinf
 
 
 @pytest.mark.parametrize(
-    ("jars", "config", "said"),
+    ("jars", "config", "message"),
     [
         (("kafka-clients-3.9.1", "zookeeper-3.8.6"), {},
          "has Kafka 3.9.1, which may lose metadata in a migration"),
@@ -264,7 +264,7 @@ def test_kraft_controllers_with_a_kafka_3_9_archive_are_refused(inventory, pyinf
     ],
 )  # fmt: skip
 def test_kraft_migration_with_an_unsuitable_release_or_settings_is_refused(
-    inventory, pyinfra, tmp_path, jars, config, said
+    inventory, pyinfra, tmp_path, jars, config, message
 ):
     archive = tmp_path / "kafka.tgz"
     with tarfile.open(archive, "w:gz") as packed:
@@ -276,7 +276,7 @@ def test_kraft_migration_with_an_unsuitable_release_or_settings_is_refused(
     controllers(1001, 1002, 1003)(inventory)
     inventory.groups["zookeepers"] = ensemble
     found = problems(refused(pyinfra(inventory, SITE, "--dry")))
-    assert found and all(said in problem for problem in found)
+    assert found and all(message in problem for problem in found)
 
 
 def test_removing_zookeeper_from_the_inventory_during_a_migration_is_refused(inventory, pyinfra):
@@ -376,8 +376,8 @@ def test_new_on_premises_project_lacks_only_custody_recipients(ready, tmp_path, 
         if zookeeper:
             file.write_text(text.replace(old, new))
     words = ["strongbox", "ca", "show", "-i", "inventories/payments.py"]
-    said = forked_run(ready, tmp_path, words, cwd=tmp_path / "payments")
-    (line,) = said.stderr.splitlines()
+    result = forked_run(ready, tmp_path, words, cwd=tmp_path / "payments")
+    (line,) = result.stderr.splitlines()
     assert "custody_recipients: is empty, so nobody could unlock the volumes" in line
     assert line.partition(": custody")[0].count(",") == 5, "all six hosts"
 

@@ -26,9 +26,9 @@ def test_host_kafka_config_that_replaces_the_groups_gives_a_warning(inventory, r
 
 
 def test_kafka_config_on_the_command_line_that_replaces_the_groups_gives_a_warning(run):
-    said = run("--data", 'kafka_config={"num.partitions": 3}')
-    assert "@fake/kafka3: the kafka_config of --data replaces that of the group all" in said
-    assert "zk1" not in said
+    output = run("--data", 'kafka_config={"num.partitions": 3}')
+    assert "@fake/kafka3: the kafka_config of --data replaces that of the group all" in output
+    assert "zk1" not in output
 
 
 def test_no_warning_when_only_values_are_overridden(inventory, run):

@@ -71,9 +71,9 @@ class Project:
         (self.folder / "own.py").write_text(imports + code)
         return self.deploy("own.py", *(options or ["-y"]), **variables)
 
-    def refuses(self, code, *said, options=()):
+    def refuses(self, code, *messages, options=()):
         """Check that a run with -y is refused before it executes anything."""
-        output = ended(self.call(code, "-y", *options), 1, *said)
+        output = ended(self.call(code, "-y", *options), 1, *messages)
         assert "Beginning operation run" not in output
 
 
@@ -118,7 +118,7 @@ def test_only_ca_and_custody_commands_work_without_kafka_groups(project):
 
 
 @pytest.mark.parametrize(
-    ("code", "said"),
+    ("code", "message"),
     [
         ("harden_service()", "needs a systemd unit"),
         ("harden_service('kafka; reboot')", "is not a name"),
@@ -137,8 +137,8 @@ def test_only_ca_and_custody_commands_work_without_kafka_groups(project):
         ("ebs_volumes()", "needs ebs_instance"),
     ],
 )
-def test_invalid_arguments_to_a_role_function_are_refused_with_the_reason(project, code, said):
-    project.refuses(code, said)
+def test_invalid_arguments_to_a_role_function_are_refused_with_the_reason(project, code, message):
+    project.refuses(code, message)
 
 
 @pytest.mark.parametrize("option", ["--serial", "--no-wait"])
@@ -156,7 +156,7 @@ def test_skip_hosts_is_refused_and_not_ignored(project):
 
 
 @pytest.mark.parametrize(
-    ("code", "answers", "said"),
+    ("code", "answers", "message"),
     [
         (HARDEN, {"probe_kernel_state": replace(KERNEL, crash_kernel=True)}, "a crash kernel"),
         (HARDEN, {"probe_service": [replace(KAFKA, user="", group="")]}, "an account of its own"),
@@ -183,11 +183,11 @@ def test_skip_hosts_is_refused_and_not_ignored(project):
     ],
 )
 def test_host_that_fails_a_roles_prerequisite_check_is_refused_before_any_change(
-    project, code, answers, said
+    project, code, answers, message
 ):
     del project.hosts["a"]
     project.answer("b", **answers)
-    project.refuses(code, "@fake/b: ", said)
+    project.refuses(code, "@fake/b: ", message)
 
 
 def test_keystore_role_refuses_a_host_without_python(project):
@@ -237,17 +237,17 @@ def test_host_outside_the_limit_reveals_an_outdated_folder(project, argument):
     for name, disk in (("a", EMPTY), ("b", replace(EMPTY, header=LuksHeader(pins=pins)))):
         project.answer(name, probe_volumes=ObservedVolumes({"main": disk}))
         project.hosts[name] |= {} if argument else {"volumes_layout": LAYOUT}
-    code, said = f"encrypted_volumes({argument})", "b.test/main has the recovery key of epoch 2"
-    project.refuses(code, "out of date", said, options=["--limit", "@fake/a"])
-    project.refuses(code, "out of date", said, options=["--exclude", "@fake/b"])
+    code, message = f"encrypted_volumes({argument})", "b.test/main has the recovery key of epoch 2"
+    project.refuses(code, "out of date", message, options=["--limit", "@fake/a"])
+    project.refuses(code, "out of date", message, options=["--exclude", "@fake/b"])
 
 
 def test_single_roles_ignore_a_stored_confirmation(project):
     del project.hosts["b"]
     project.answer("a", probe_volumes=ObservedVolumes({"main": EMPTY}))
     project.hosts["a"] |= {"volumes_erase_confirm": "SERIAL", "volumes_restore": "a.test/main"}
-    said = "volumes_erase_confirm is ignored", "nothing is erased without --data"
-    project.refuses(f"erase_volume({LAYOUT})", *said)
+    messages = "volumes_erase_confirm is ignored", "nothing is erased without --data"
+    project.refuses(f"erase_volume({LAYOUT})", *messages)
     project.refuses(f"restore_volume_header({LAYOUT})", "volumes_restore is for one run")
 
 
@@ -271,8 +271,8 @@ def test_host_outside_the_limit_is_read_over_ssh_with_sudo_and_not_locked(projec
         (project.folder / "two.py").write_text(f"kafka = {hosts!r}")
         code = f"from strongbox.entry_points import *\nunlock_volumes({LAYOUT})"
         (project.folder / "own.py").write_text(code)
-        said = project.run("pyinfra", "two.py", "own.py", "-y", "--limit", "@fake/a").stderr
-    assert "may have newer keys" not in said and "--> Results" in said, said
+        output = project.run("pyinfra", "two.py", "own.py", "-y", "--limit", "@fake/a").stderr
+    assert "may have newer keys" not in output and "--> Results" in output, output
     assert b"python" in peer.read("commands") and b"flock" not in peer.read("commands")
 
 
@@ -282,11 +282,11 @@ def test_unreachable_host_stops_new_keys_but_not_an_unlock(project):
     (project.folder / "two.py").write_text(f"kafka = {(hosts, {'volumes_layout': LAYOUT})!r}")
     for name in ("encrypted_volumes", "unlock_volumes"):
         (project.folder / "own.py").write_text(f"from strongbox.entry_points import *\n{name}()")
-        said = project.run("pyinfra", "two.py", "own.py", "-y", "--limit", "@fake/a").stderr
-        assert "b may have newer keys" in said
-        assert ("--exclude b. Nothing was changed" in said) is (name == "encrypted_volumes")
-        said = project.run("pyinfra", "two.py", "own.py", "-y", "--exclude", "b").stderr
-        assert "b may have newer keys" in said and "add --exclude b" not in said
+        output = project.run("pyinfra", "two.py", "own.py", "-y", "--limit", "@fake/a").stderr
+        assert "b may have newer keys" in output
+        assert ("--exclude b. Nothing was changed" in output) is (name == "encrypted_volumes")
+        output = project.run("pyinfra", "two.py", "own.py", "-y", "--exclude", "b").stderr
+        assert "b may have newer keys" in output and "add --exclude b" not in output
 
 
 def test_check_fails_if_the_volume_guard_names_a_unit_that_does_not_exist(project):

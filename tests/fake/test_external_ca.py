@@ -63,7 +63,9 @@ host = HostCertificates(
 )
 if {renews}:  # as deploys/rotate_certs.py
     read = lambda: plan_host_keystore_actions(host, fetch_keystores_uncached(host))
-    write_key_and_trust_stores(certificates=host, read=read, foreseen=True, goes_on=True)
+    write_key_and_trust_stores(
+        certificates=host, read=read, expects_change=True, continues_if_unsigned=True
+    )
 else:
     deploy_key_and_trust_stores(host)
 clean_up_stores_and_check_csrs(host)
@@ -159,7 +161,7 @@ def host(tmp_path, monkeypatch, ready):
 
 def test_worker_has_an_internal_certificate_and_trusts_the_external_root(host):
     host.stores = ("worker",)
-    assert (said := host.run()).startswith("0 "), said
+    assert (output := host.run()).startswith("0 "), output
     (own,) = keystores.parse_pem_certificates((host.tls / "worker.pem").read_bytes())
     ca, root = keystores.parse_pem_certificates((host.tls / "worker-trust.pem").read_bytes())
     assert (own.issuer, root) == (ca.subject, ROOT.root)
@@ -216,8 +218,10 @@ def test_csr_with_an_undeclared_san_is_refused(host, unattended):
     host.variables = {"PATH": f"{host.folder}:{os.environ['PATH']}"}
     if unattended:
         host.signs_by("exit 1")
-    said = host.run()
-    assert said.startswith("1 ") and "requests the SANs login.test, so it was neither" in said, said
+    output = host.run()
+    assert (
+        output.startswith("1 ") and "requests the SANs login.test, so it was neither" in output
+    ), output
     assert host.asked() == [] and not any(host.external.glob("*.csr"))
 
 
@@ -341,11 +345,11 @@ def test_failing_signer_leaves_the_current_certificates_in_place(signs):
     signs.names = ("lb.bank.test",)
     cases = "".join(f"{name}) {script};;\n" for name, (script, _) in FAULTS.items())
     signs.signs_by(f"case $STRONGBOX_STORE in {cases} *) {SIGN};; esac", timeout_s=20)
-    said = signs.run()
-    assert said.startswith("1 ") and "stopped:" in said.strip().splitlines()[-1], said
-    assert all(reason in said for _, reason in FAULTS.values()), said
-    assert "abcdef" not in said and "its-token" not in said
-    assert "fails: nothing new was signed: " in said.strip().splitlines()[-1]
+    output = signs.run()
+    assert output.startswith("1 ") and "stopped:" in output.strip().splitlines()[-1], output
+    assert all(reason in output for _, reason in FAULTS.values()), output
+    assert "abcdef" not in output and "its-token" not in output
+    assert "fails: nothing new was signed: " in output.strip().splitlines()[-1]
     after = signs.files()
     assert after["client.pem"] != before["client.pem"], "the others are renewed"
     for name in FAULTS:
@@ -369,9 +373,9 @@ def test_failing_signer_stops_an_installation_at_once_and_a_renewal_at_its_end(s
         # A renewal continues after the failure, so that the next host gets its certificate.
         (True, "TLS: every certificate was signed"),
     ):
-        said = signs.run()
-        assert said.startswith("1 ") and "it gave no reason" in said.splitlines()[-1], said
-        assert f"failed: {stops_at}" in said, said
+        output = signs.run()
+        assert output.startswith("1 ") and "it gave no reason" in output.splitlines()[-1], output
+        assert f"failed: {stops_at}" in output, output
         assert (signs.tls / "partners.pem").exists()
 
 

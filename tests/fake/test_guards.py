@@ -77,7 +77,7 @@ def test_unlock_and_rotate_certs_can_leave_out_a_host(
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "message"),
     [
         ("--exclude @fake/zk1,@fake/zk2", "write --exclude @fake/zk1 --exclude @fake/zk2"),
         ("--limit brokers,@fake/zk1", "write --limit brokers --limit @fake/zk1"),
@@ -89,8 +89,8 @@ def test_unlock_and_rotate_certs_can_leave_out_a_host(
         ("--data skip_hosts=@fake/zk1 --data skip_hosts=@fake/kafka1", "is given twice"),
     ],
 )
-def test_host_selection_that_would_be_ignored_is_refused(inventory, pyinfra, options, said):
-    ended(pyinfra(inventory, "deploys/try_keys.py", "-y", *options.split()), 1, said)
+def test_host_selection_that_would_be_ignored_is_refused(inventory, pyinfra, options, message):
+    ended(pyinfra(inventory, "deploys/try_keys.py", "-y", *options.split()), 1, message)
 
 
 def test_nothing_may_follow_a_deploy_that_is_given_by_its_module_name(inventory, pyinfra):

@@ -94,13 +94,15 @@ def test_all_problems_of_all_hosts_are_reported_in_one_run(inventory, pyinfra):
         right | installs | {"os_restrictions.probe_host_restrictions": own}
     )
     output = ended(pyinfra(inventory, "deploys/site.py", "--dry"), 1, "Nothing was changed.")
-    said = [line.partition("@fake/")[2].partition(": ")[::2] for line in output.splitlines()]
-    assert [name for name, why in said if why.startswith("a crash kernel is loaded")] == [
+    host_messages = [
+        line.partition("@fake/")[2].partition(": ")[::2] for line in output.splitlines()
+    ]
+    assert [name for name, why in host_messages if why.startswith("a crash kernel is loaded")] == [
         "kafka1", "kafka2", "kafka3", "zk1", "zk2", "zk3",
     ]  # fmt: skip
-    (lacks,) = [(name, why) for name, why in said if "repository" in why]
+    (lacks,) = [(name, why) for name, why in host_messages if "repository" in why]
     assert lacks[0] == "kafka2" and "has a|b: see `strongbox help prepare-hosts`" in lacks[1]
-    closed, no_folders = [(name, why) for name, why in said if "sudo " in why]
+    closed, no_folders = [(name, why) for name, why in host_messages if "sudo " in why]
     assert closed[0] == no_folders[0] == "kafka3"
     assert closed[1].startswith("firewalld blocks port 9093: ")
     assert no_folders[1].startswith("SELinux prevents systemd from creating")

@@ -65,7 +65,7 @@ stores = dict(
 stores = {{{tls!r} + "/" + name: stores[name] for name in {stores!r}}}
 host = HostCertificates("@local", *names, {java!r}, TlsSettings.load({settings!r}), "root", stores)
 
-def make_fleet(**settings):
+def make_rotation(**settings):
     stopped = ServiceState(running=False, enabled=True, started_with=dict(), stores="")
     settings = RotateSettings.load(dict(settings, rotate_again_after_minutes=0))
     return RotationHosts({{"@local": host}}, dict(), settings, lambda _: stopped, lambda _: False)
@@ -75,17 +75,17 @@ def make_fleet(**settings):
 SITE = "deploy_key_and_trust_stores(host)"
 RENEW = "deploy_key_and_trust_stores(host, renew=True)"
 ROTATE = """
-fleet = make_fleet(rotate={!r})
-plan = deploy.plan_cert_rotation(fleet)
-deploy.run_create_cas_step(fleet, plan)
-deploy.run_update_truststores_step(fleet, plan, deploy.RotationStep.TRUST)
-deploy.run_advance_ca_stages_step(fleet, deploy.RotationStep.TRUST, plan)
-deploy.run_issue_certificates_step(fleet, plan)
+rotation = make_rotation(rotate={!r})
+plan = deploy.plan_cert_rotation(rotation)
+deploy.run_create_cas_step(rotation, plan)
+deploy.run_update_truststores_step(rotation, plan, deploy.RotationStep.TRUST)
+deploy.run_advance_ca_stages_step(rotation, deploy.RotationStep.TRUST, plan)
+deploy.run_issue_certificates_step(rotation, plan)
 """
 RECOVER = """
-fleet = make_fleet(rotate="recover")
-expiry_recovery.plan_expiry_recovery(fleet, lambda: False)
-expiry_recovery.replace_expired_cas_and_stores(fleet)
+rotation = make_rotation(rotate="recover")
+expiry_recovery.plan_expiry_recovery(rotation, lambda: False)
+expiry_recovery.replace_expired_cas_and_stores(rotation)
 """
 CA_AGE_DAYS = 500
 ALL_STORES = (
@@ -123,8 +123,8 @@ class Host:
         words = ["pyinfra", str(inventory), str(deploy), how]
         return forked_run(self.ready, self.folder, words, variables)
 
-    def run(self, code, *said, **options):
-        return ended(self.start(**options), code, *said)
+    def run(self, code, *messages, **options):
+        return ended(self.start(**options), code, *messages)
 
     def read(self, name):
         """Return a keystore's key and certificate, which must belong together."""
@@ -317,7 +317,7 @@ from strongbox.roles.tls.keystore_planning import plan_host_keystore_actions
 from strongbox.roles.tls.operations import write_key_and_trust_stores
 
 read = lambda: plan_host_keystore_actions(host, fetch_keystores_uncached(host))
-write_key_and_trust_stores(certificates=host, read=read, foreseen=True)
+write_key_and_trust_stores(certificates=host, read=read, expects_change=True)
 """
     shutil.rmtree(host.tls)
     host.run(1, "could not be generated: No such file", steps=write)

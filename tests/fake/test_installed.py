@@ -37,9 +37,9 @@ def new(installed, tmp_path_factory):
     folder = tmp_path_factory.mktemp("new")
     made = installed.run(folder, "-c", NEW)
     assert made.returncode == 0, made.stderr
-    said, page = made.stdout.split("\n", 1)
+    output, page = made.stdout.split("\n", 1)
     place = next(installed.python.parents[1].glob("lib/*/site-packages"))
-    assert said == f"{place}/strongbox/__init__.py True", "it is the wheel"
+    assert output == f"{place}/strongbox/__init__.py True", "it is the wheel"
     assert page.startswith((PROJECT / "docs/volumes.md").read_text()), "with the manual"
     return folder / "payments"
 

@@ -24,10 +24,10 @@ def interrupt_at(prompt, number, folder, *words):
         [sys.executable, *words], cwd=folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
     ) as process:  # fmt: skip
-        said = b""
-        while prompt not in said:
-            said += (more := process.stdout.read1())
-            assert more, said
+        output = b""
+        while prompt not in output:
+            output += (more := process.stdout.read1())
+            assert more, output
         # Python handles no signal between printing a prompt and starting to read.
         until(lambda: ") S " in Path(f"/proc/{process.pid}/stat").read_text(), "the prompt")
         process.send_signal(number)

@@ -128,8 +128,8 @@ class Operator:
         # The archive is always named, so that nothing is downloaded from Apache.
         return self.run("new", "payments", *hosts, "--archive", self.archive, *options, **variables)
 
-    def refuses(self, result, *said):
-        ended(result, 1, *said)
+    def refuses(self, result, *messages):
+        ended(result, 1, *messages)
         assert not [*self.work.iterdir()], "no half-made folder"
         assert not [*self.home.glob(".config/strongbox/*")], "no key of a cluster that is not"
 
@@ -330,7 +330,7 @@ def test_given_known_hosts_file_is_the_only_one_trusted_and_is_copied_to_the_pro
 
 
 @pytest.mark.parametrize(
-    ("hosts", "options", "said"),
+    ("hosts", "options", "message"),
     [
         (NAMES, "", "name those to format with --disks one=DISK"),
         (NAMES, "--disks one=sda", "sda is partitioned or in use"),
@@ -359,8 +359,8 @@ def test_given_known_hosts_file_is_the_only_one_trusted_and_is_copied_to_the_pro
         (NAMES, f"{' '.join(DISKS)} --sha512 {'0' * 128}", "expected 0000000000000000"),
     ],
 )
-def test_refused_options_leave_no_files_behind(operator, hosts, options, said):
-    operator.refuses(operator.new(*options.split(), hosts=hosts), said)
+def test_refused_options_leave_no_files_behind(operator, hosts, options, message):
+    operator.refuses(operator.new(*options.split(), hosts=hosts), message)
 
 
 def test_failed_new_command_removes_the_keys_it_created_and_keeps_existing_files(operator):
@@ -480,8 +480,8 @@ def test_only_a_new_folder_overrides_lax_checking_of_a_bastion(operator, words):
     )
     operator.known.write_text("")
     bastion.logins, setting = 0, "common_refuse_unknown_bastions = True"
-    said = operator.run(*words, cwd=operator.folder)
-    assert "No host key" in said.stdout + said.stderr and not bastion.logins
+    result = operator.run(*words, cwd=operator.folder)
+    assert "No host key" in result.stdout + result.stderr and not bastion.logins
     settings = operator.folder / "group_data/all.py"
     settings.write_text(settings.read_text().replace(setting, ""))
     assert operator.run(*words, cwd=operator.folder).stderr.count(setting) == 1

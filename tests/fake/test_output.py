@@ -71,7 +71,7 @@ TOTALS = "15 changes, 0 restarts, 0 destructive"
 PLAN = f"{CHANGES}3 of 4 steps on 6 hosts would change something: {TOTALS}\n"
 
 
-def said(result, deploy):
+def stderr_after_header(result, deploy):
     """Check the header lines that every run prints, and return the rest of stderr."""
     assert result.stdout == ""
     first, _, rest = result.stderr.removeprefix(FIRST).partition("\n")
@@ -85,20 +85,20 @@ def test_run_without_changes_prints_only_a_summary(inventory, pyinfra, tmp_path)
     idle.write_text(DEPLOY.partition("barrier(")[0])
     result = pyinfra(inventory, str(idle), "-y")
     assert result.returncode == 0
-    assert said(result, str(idle)).startswith("nothing changed: 1 step on 6 hosts, ")
+    assert stderr_after_header(result, str(idle)).startswith("nothing changed: 1 step on 6 hosts, ")
 
 
 def test_no_confirmation_prompt_when_nothing_would_change(inventory, pyinfra, write):
     idle = write(DEPLOY.partition("barrier(")[0])
     result = pyinfra(inventory, idle, answer="")
     assert result.returncode == 0
-    assert said(result, idle).startswith("nothing changed: 1 step on 6 hosts, ")
+    assert stderr_after_header(result, idle).startswith("nothing changed: 1 step on 6 hosts, ")
 
 
 def test_each_change_is_a_line_below_its_step(inventory, pyinfra, deploy):
     result = pyinfra(inventory, deploy, "-y")
     assert result.returncode == 0
-    changes, last = said(result, deploy).rsplit("\n", 2)[:2]
+    changes, last = stderr_after_header(result, deploy).rsplit("\n", 2)[:2]
     assert f"{changes}\n" == CHANGES
     assert last.startswith(f"3 of 4 steps on 6 hosts changed something: {TOTALS}, ")
 
@@ -106,13 +106,13 @@ def test_each_change_is_a_line_below_its_step(inventory, pyinfra, deploy):
 def test_dry_run_lists_the_steps_that_would_change_something(inventory, pyinfra, deploy):
     result = pyinfra(inventory, deploy, "--dry")
     assert result.returncode == 0
-    assert said(result, deploy) == PLAN
-    differences = said(pyinfra(inventory, deploy, "--dry", "--diff"), deploy)
+    assert stderr_after_header(result, deploy) == PLAN
+    differences = stderr_after_header(pyinfra(inventory, deploy, "--dry", "--diff"), deploy)
     assert "\n  /etc/x: content\n  --- /etc/x (now)\n  +++ /etc/x (wanted)\n" in differences
     assert "\n  -old\n  +new\n\nStart [all 6 hosts]\n\n" in differences
     skipped = pyinfra(inventory, deploy, "--dry", "-y")
     assert skipped.returncode == 0
-    assert "use --dry without -y to see what would change" in said(skipped, deploy)
+    assert "use --dry without -y to see what would change" in stderr_after_header(skipped, deploy)
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,9 @@ def test_changes_are_shown_before_the_confirmation_prompt(
 ):
     result = pyinfra(inventory, deploy, answer=answer)
     assert result.returncode == code
-    before, question, after = said(result, deploy).partition("Press Enter to apply these changes")
+    before, question, after = stderr_after_header(result, deploy).partition(
+        "Press Enter to apply these changes"
+    )
     assert before == PLAN
     assert question
     assert last in after.splitlines()[-1]
@@ -201,7 +203,7 @@ def test_progress_messages_of_an_operation_are_shown(inventory, pyinfra, write):
     path = write(WORK)
     result = pyinfra(inventory, path, "-y")
     assert result.returncode == 0
-    assert said(result, path).splitlines()[:-1] == [
+    assert stderr_after_header(result, path).splitlines()[:-1] == [
         "@fake/zk1: main: half of it is copied",
         "Volumes: keys [@fake/zk1]",
         "  main: make a key",
@@ -218,7 +220,7 @@ def test_output_ends_with_the_failed_host_and_its_error(inventory, pyinfra, depl
     }
     result = pyinfra(inventory, deploy, "-y")
     assert result.returncode == 1
-    assert said(result, deploy).splitlines()[2:] == [
+    assert stderr_after_header(result, deploy).splitlines()[2:] == [
         "Start [@fake/kafka1 @fake/kafka3 @fake/zk1 @fake/zk2 @fake/zk3]",
         "@fake/kafka2 failed: Start",
         "    starting",
@@ -253,7 +255,7 @@ def test_failed_upload_is_reported_with_its_host(inventory, pyinfra, write):
     result = pyinfra(inventory, path, "-y")
     assert result.returncode == 1
     why = "File upload error: cp: error writing '/tmp/x': No space left on device"
-    assert said(result, path).splitlines()[1:] == [
+    assert stderr_after_header(result, path).splitlines()[1:] == [
         "@fake/kafka2 failed: Upload",
         f"    {why}",
         f"stopped: @fake/kafka2 failed ({why}), so the run ended there. Once disk space is freed "
@@ -282,10 +284,10 @@ server.shell(name="Start", commands=["start it"])
 def test_warning_followed_by_other_steps_is_repeated_at_the_end(inventory, pyinfra, write):
     path = write(WARNS)
     warning = "@fake/kafka2: Kafka is restarted"
-    lines = said(pyinfra(inventory, path, "-y"), path).splitlines()
+    lines = stderr_after_header(pyinfra(inventory, path, "-y"), path).splitlines()
     assert lines[:-1] == [warning, "Warn [@fake/kafka2]", "Start [all 6 hosts]", warning]
     inventory.data("kafka2")["fake_responses"] = {"start it": {"success": False}}
-    *_, again, last = said(pyinfra(inventory, path, "-y"), path).splitlines()
+    *_, again, last = stderr_after_header(pyinfra(inventory, path, "-y"), path).splitlines()
     assert again == warning
     assert last.startswith("stopped: @fake/kafka2 failed")
 
@@ -335,7 +337,7 @@ def test_interrupted_run_reports_earlier_failures_and_exits_with_130(inventory, 
     path = write(WAITS)
     result = pyinfra(inventory, path, "-y")
     assert result.returncode == 130
-    assert said(result, path).splitlines() == [
+    assert stderr_after_header(result, path).splitlines() == [
         "@fake/kafka2 failed: Start",
         "    no space left",
         "interrupted: run the same command again to finish",
@@ -372,7 +374,7 @@ def test_failed_fact_stops_the_run_without_a_prompt(inventory, pyinfra, write):
     )
     result = pyinfra(inventory, path, answer="\n")
     assert result.returncode == 1
-    assert said(result, path).splitlines() == [
+    assert stderr_after_header(result, path).splitlines() == [
         "@fake/zk1: E: gone",
         "@fake/zk1: Error: could not load fact: server.Command",
         "stopped: @fake/zk1 failed (E: gone), so nothing was changed. Once that is fixed, run the "

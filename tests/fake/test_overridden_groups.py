@@ -30,7 +30,7 @@ def run(tmp_path, ready):
 
 
 @pytest.mark.parametrize(
-    ("additions", "said"),
+    ("additions", "message"),
     [
         (
             {"shop": SMALL, "brokers": LARGE},
@@ -68,10 +68,10 @@ def run(tmp_path, ready):
         ),
     ],
 )
-def test_lost_declaration_gives_one_warning(run, additions, said):
+def test_lost_declaration_gives_one_warning(run, additions, message):
     result = run(additions)
     (warning,) = result.stderr.splitlines()
-    assert result.returncode == 0 and warning.startswith("warning: ") and said in warning
+    assert result.returncode == 0 and warning.startswith("warning: ") and message in warning
 
 
 def test_narrower_group_and_file_of_another_cluster_give_no_warning(run):

@@ -105,7 +105,7 @@ def test_checkpoint_stays_until_the_printed_reset_which_reports_show(verify, rea
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "message"),
     [
         (RESET[:2], "needs hosts and a reason"),
         (RESET[2:], "needs hosts and a reason"),
@@ -116,10 +116,10 @@ def test_checkpoint_stays_until_the_printed_reset_which_reports_show(verify, rea
         ((), "would apply to every verification"),
     ],
 )
-def test_unusable_reset_is_refused(verify, inventory, pyinfra, options, said):
+def test_unusable_reset_is_refused(verify, inventory, pyinfra, options, message):
     if not options:
         inventory.everywhere(audit_reset=HOST, audit_reset_reason="rebuilt")
-    assert ended(pyinfra(inventory, VERIFY, *options), 1).count(said) == 1
+    assert ended(pyinfra(inventory, VERIFY, *options), 1).count(message) == 1
     assert not verify.place.exists()
 
 

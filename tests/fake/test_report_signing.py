@@ -91,7 +91,7 @@ def test_unsigned_reports_from_before_signing_began_are_still_accepted(reports, 
 
 
 @pytest.mark.parametrize(
-    ("change", "index", "said"),
+    ("change", "index", "message"),
     [
         (edit, 0, "was modified after"),
         (edit, 2, "does not match its signature"),
@@ -104,11 +104,11 @@ def test_unsigned_reports_from_before_signing_began_are_still_accepted(reports, 
         (shutil.rmtree, 2, "it is missing"),
     ],
 )
-def test_a_changed_or_missing_report_is_named(change, index, said, reports, signing):
+def test_a_changed_or_missing_report_is_named(change, index, message, reports, signing):
     change(reports[index])
     found, invalid = load_stored_reports(reports[0].parent, signing)
     assert [*invalid] == [reports[index].name]
-    assert said in invalid[reports[index].name]
+    assert message in invalid[reports[index].name]
     assert len(found) == 3
 
 
@@ -165,14 +165,14 @@ def test_retired_key_is_valid_only_for_reports_signed_before_its_retirement(
 
 def test_a_report_that_cannot_be_signed_is_not_stored(signing, tmp_path):
     stranger = make_signing(tmp_path / "stranger")
-    for key, said in ((stranger.key, "does not accept"), (signing.signers, "could not sign")):
-        with pytest.raises(SigningError, match=said):
+    for key, message in ((stranger.key, "does not accept"), (signing.signers, "could not sign")):
+        with pytest.raises(SigningError, match=message):
             store(tmp_path / "evidence", 0, replace(signing, key=key))
         assert not any((tmp_path / "evidence/payments").iterdir())
 
 
 @pytest.mark.parametrize(
-    ("option", "encoding", "said"),
+    ("option", "encoding", "message"),
     [
         ('namespaces="git"', "utf-8", 'line 2 is for other namespaces.*"strongbox-report"'),
         ('valid-before="20200101"', "utf-8", "line 2 has a valid-before date"),
@@ -181,12 +181,16 @@ def test_a_report_that_cannot_be_signed_is_not_stored(signing, tmp_path):
         ("", "utf-16", "save it as UTF-8"),
     ],
 )
-def test_listed_key_is_refused_with_its_reason(reports, signing, tmp_path, option, encoding, said):
+def test_listed_key_is_refused_with_its_reason(
+    reports, signing, tmp_path, option, encoding, message
+):
     listed = tmp_path / "report_signers"
     listed.write_text(listed.read_text().replace(" ssh-", f" {option} ssh-"), encoding)
-    with pytest.raises(SigningError, match=said):
+    with pytest.raises(SigningError, match=message):
         store(tmp_path / "evidence", 5, signing)
-    assert re.search(said, load_stored_reports(reports[0].parent, signing).unread[reports[3].name])
+    assert re.search(
+        message, load_stored_reports(reports[0].parent, signing).unread[reports[3].name]
+    )
 
 
 def test_reports_verify_in_a_clone_that_converts_line_endings(signing, tmp_path):
@@ -223,9 +227,9 @@ def test_verify_writes_chained_signed_reports_that_the_evidence_command_checks(
     assert "has no report with a valid signature" in summarise()
     printed = json.loads(pyinfra(inventory, "deploys/verify.py", "--json").stdout)
     assert printed["previous"]["folder"] == first.name
-    said = summarise()
-    assert "signed since" in said
-    assert "signature" not in said
+    output = summarise()
+    assert "signed since" in output
+    assert "signature" not in output
     listed = tmp_path / "report_signers"
     listed.write_text(re.sub("#.*\n", "", listed.read_text()))
     assert "may have lost their signatures" in summarise()

@@ -149,7 +149,7 @@ def test_revocation_check_is_unknown_if_no_broker_lists_acls(inventory, pyinfra,
 
 
 @pytest.mark.parametrize(
-    ("reply", "said"),
+    ("reply", "message"),
     [
         (answer(UnconfirmedBrokers([KAFKA3])), f"finding: {KAFKA3} enforces other ACLs"),
         (answer(UnconfirmedBrokers([], [KAFKA3])), f"could not tell: {KAFKA3} did not list its"),
@@ -157,11 +157,11 @@ def test_revocation_check_is_unknown_if_no_broker_lists_acls(inventory, pyinfra,
     ],
     ids=["lags", "down", "call fails"],
 )
-def test_revocation_check_asks_every_broker(inventory, folder, verified, reply, said):
+def test_revocation_check_asks_every_broker(inventory, folder, verified, reply, message):
     revocation_list.update(folder, add=["billing"])
     kafka_has(inventory, DENIED)
     confirms(inventory, reply)
-    assert said in verified()
+    assert message in verified()
 
 
 @pytest.mark.parametrize("names", ["a", "ab"])
@@ -211,8 +211,8 @@ def test_revoke_takes_skipped_hosts_from_the_inventory_and_refuses_wrong_ones(
     kafka_has(inventory, DENIED[1:], change=answer(None))
     set_replies(inventory, ".confirm_access", kafka3=OUTDATED)
     inventory.everywhere(skip_hosts=["@fake/kafka3"])
-    for names, said in ("kafka9", "no host kafka9"), ("@fake/kafka1,@fake/kafka2", "no broker"):
-        ended(pyinfra(inventory, "billing", "--skip-hosts", names, before=REVOKE), 1, said)
+    for names, message in ("kafka9", "no host kafka9"), ("@fake/kafka1,@fake/kafka2", "no broker"):
+        ended(pyinfra(inventory, "billing", "--skip-hosts", names, before=REVOKE), 1, message)
     assert not listed(folder)
     result = pyinfra(inventory, "billing", before=REVOKE)
     ended(result, 0, "not confirmed: @fake/kafka3", "may accept the revoked credentials")
@@ -257,7 +257,7 @@ def test_repeated_lift_fails_while_a_broker_still_denies_the_principal(inventory
 
 
 @pytest.mark.parametrize(
-    ("reported", "code", "said"),
+    ("reported", "code", "message"),
     [
         (SuperUsers(exempts_all=True), 1, "switched ACLs on: finish the takeover"),
         (SuperUsers(outdated=True), 1, "switched ACLs on: apply the pending restart"),
@@ -267,7 +267,7 @@ def test_repeated_lift_fails_while_a_broker_still_denies_the_principal(inventory
     ids=["open", "restart pending", "no answer", "closed"],
 )
 def test_revoke_during_a_takeover_fails_unless_every_server_enforces_acls(
-    inventory, pyinfra, reported, code, said
+    inventory, pyinfra, reported, code, message
 ):
     del inventory.groups["zookeepers"]
     inventory.everywhere(kafka_joins=JOINS)
@@ -275,7 +275,7 @@ def test_revoke_during_a_takeover_fails_unless_every_server_enforces_acls(
     closed = {"listener.security.protocol.map": "INTERNAL:SSL", "zookeeper.connect": "old1:2181"}
     for data in (data for _, data in inventory.groups["brokers"]):
         data["fake_responses"]["text_file_probes.probe_properties_file"] = answer(closed)
-    output = ended(pyinfra(inventory, "billing", before=REVOKE), code, said)
+    output = ended(pyinfra(inventory, "billing", before=REVOKE), code, message)
     assert ("billing may keep its access through @fake/kafka3," in output) == (code == 1)
 
 
@@ -338,7 +338,7 @@ def test_revocation_is_removed_only_by_the_lift_option(inventory, pyinfra, folde
 
 
 @pytest.mark.parametrize(
-    ("reported", "code", "said"),
+    ("reported", "code", "message"),
     [
         (SuperUsers(["User:anna@operators"]), 1, "is still a super user on @fake/kafka3"),
         (SuperUsers(outdated=True), 1, "may still be a super user on @fake/kafka3"),
@@ -347,18 +347,18 @@ def test_revocation_is_removed_only_by_the_lift_option(inventory, pyinfra, folde
     ],
 )
 def test_revoke_checks_super_users_against_the_running_brokers(
-    inventory, pyinfra, tmp_path, reported, code, said
+    inventory, pyinfra, tmp_path, reported, code, message
 ):
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("anna", admin=True)
     kafka_has(inventory, [], change=answer(None), kafka3=reported)
-    output = ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, said)
+    output = ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, message)
     assert ("is denied" in output) == (code == 0)
     assert listed(recorded.authorities.folder) == {"anna@operators"}
 
 
 @pytest.mark.parametrize(
-    ("response", "code", "said"),
+    ("response", "code", "message"),
     [
         (answer(True), 0, "it is denied at the Connect REST API of @fake/connect1"),
         (answer(False), 1, "installed by an earlier release, which accepts every operator"),
@@ -366,20 +366,20 @@ def test_revoke_checks_super_users_against_the_running_brokers(
     ],
 )
 def test_revoked_operator_is_denied_at_the_connect_rest_api(
-    inventory, pyinfra, tmp_path, response, code, said
+    inventory, pyinfra, tmp_path, response, code, message
 ):
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.give("anna", admin=True)
     add_workers(inventory, response)
     if code:
         kafka_has(inventory, [])  # the worker is asked even if Kafka refuses the ACLs
-        ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, FAILS["stderr"], said)
+        ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, FAILS["stderr"], message)
     kafka_has(inventory, [], change=answer(None))
     if code:  # and it is named even if the revocation list cannot be written
         (unwritable := recorded.authorities.folder / FILE).mkdir()
-        ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, "has its DENY ACLs", said)
+        ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, "has its DENY ACLs", message)
         unwritable.rmdir()
-    ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, said)
+    ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, message)
     assert listed(recorded.authorities.folder) == {"anna@operators"}
     fails = isinstance(response, dict)
     lifted = pyinfra(inventory, "anna@operators", "--lift", before=REVOKE)

@@ -111,7 +111,7 @@ def test_newest_certificate_must_be_recorded_genuine_and_delivered(recorded, rev
     older = recorded.keyring.issue_certificate(client(CLUSTER, "orders"), issuer, YEAR, NOW - DAY)
     for reason, change in {
         "has not issued to it": {"certificate": next(iter(recorded.leaves.values())).certificate},
-        "was not delivered": {"told": replace(record.told, delivery="pending")},
+        "was not delivered": {"options": replace(record.options, delivery="pending")},
         "no current certificate": {"certificate": record.trusts[0]},
         "superseded by an older one": {"certificate": older.certificate},
     }.items():

@@ -69,19 +69,20 @@ class _Cluster(Recorded):
         }  # fmt: skip
         for host in self.hosts:
             name = host.removeprefix("@fake/")
-            said = usual | by_host.get("all", {}) | by_host.get(name, {})
+            by_probe = usual | by_host.get("all", {}) | by_host.get(name, {})
             replies = self.inventory.data(name)["fake_responses"]
-            state = said["probe_worker" if name.startswith("w") else "probe_broker"]
+            state = by_probe["probe_worker" if name.startswith("w") else "probe_broker"]
             stores = replies["keystore_probe.probe_stores"]
-            lists = [answer(it)[0] for it in (HostRevocations(), said["uses"])]
+            lists = [answer(it)[0] for it in (HostRevocations(), by_probe["uses"])]
             self.inventory.data(name)["fake_responses"] = {
-                ".is_locked": [answer(said["is_locked"])[0], stores[0], *answer(state)],
-                ".read_host_revocations": lists + answer(said["clock"]),
-                ".extend_host_revocations": answer(HostRevocations(said.get("after", ()))),
+                ".is_locked": [answer(by_probe["is_locked"])[0], stores[0], *answer(state)],
+                ".read_host_revocations": lists + answer(by_probe["clock"]),
+                ".extend_host_revocations": answer(HostRevocations(by_probe.get("after", ()))),
                 ".probe_properties_file": answer({}),
                 ".probe_paths": answer({_UNIT: PathState(PathKind.FILE)}),
-                ".probe_quorum": answer(said["probe_quorum"]),
-                ".read_broker_members": said.get("failure") or answer(said["read_broker_members"]),
+                ".probe_quorum": answer(by_probe["probe_quorum"]),
+                ".read_broker_members": by_probe.get("failure")
+                or answer(by_probe["read_broker_members"]),
             } | replies
 
     def list_entries(self):
@@ -264,8 +265,8 @@ def test_host_cannot_have_a_missing_or_foreign_certificate_kept(cluster, revoke)
 
 def test_shared_certificates_stay_if_a_worker_is_skipped_or_an_application_has_one(cluster, revoke):
     cluster.inventory.everywhere(connectors={"shop": _CONNECTOR | {"same_as_certificate": True}})
-    said = ended(revoke(f"--host {_GONE} --dry"), 0, "an application shares it", "of CN=connect,")
-    assert "of CN=shop" not in said
+    output = ended(revoke(f"--host {_GONE} --dry"), 0, "an application shares it", "of CN=connect,")
+    assert "of CN=shop" not in output
     ended(revoke("--connector shop --superseded"), 1, "--rotate-ca clients")
     result = revoke(f"--host {_GONE} --dry --skip-hosts w2", down=["w2"])
     assert "of CN=connect," not in ended(result, 0, f"of CN={_GONE}", "when w2 is back")
@@ -295,10 +296,10 @@ def test_run_delivers_the_entries_and_replaces_a_revoked_keystore(inventory, tmp
     recorded.record()
     anchor = locate_anchor(recorded.authorities.folder, None)
     revoke_before(NOW.timestamp() - 60)
-    said = plan()
-    assert said.count("lacks 1 certificate revocation") == 3
-    assert re.findall(r"(?m)^issue +(\S+) +(\S+)", said) == [("@fake/kafka1", "internal")]
-    assert "it is revoked" in said and "expired" not in said
+    output = plan()
+    assert output.count("lacks 1 certificate revocation") == 3
+    assert re.findall(r"(?m)^issue +(\S+) +(\S+)", output) == [("@fake/kafka1", "internal")]
+    assert "it is revoked" in output and "expired" not in output
     revoke_before(time.time() + 3000)
     assert "would count as older than its subject's revocation" in plan()
 

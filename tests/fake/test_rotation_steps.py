@@ -68,7 +68,7 @@ def test_service_that_cannot_reload_certificates_is_refused_before_any_change(
 
     def outlook(former):
         with Run({}) as run, run.on(KAFKA):
-            deploy.plan_cert_rotation(replace(replaced.fleet, former=lambda _: former))
+            deploy.plan_cert_rotation(replace(replaced.rotation, former=lambda _: former))
 
     outlook(False)
     with pytest.raises(
@@ -115,13 +115,13 @@ def test_expiry_recovery_is_refused_while_the_cluster_is_available(
     monkeypatch.setattr(expiry_recovery, "get_keystores_at_run_start", replaced.look)
     monkeypatch.setattr(expiry_recovery, "fetch_port_handshakes", replaced.served)
     monkeypatch.setattr("strongbox.roles.tls.deploy.get_run_options", lambda: RunOptions(dry=True))
-    fleet = replace(replaced.fleet, settings=RotateSettings.load({"rotate": "recover"}))
+    rotation = replace(replaced.rotation, settings=RotateSettings.load({"rotate": "recover"}))
 
     def outlook():
         # A run caches what it reads in pyinfra's state, which is global to the process.
         monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
         with Run({}) as run, run.on(KAFKA):
-            expiry_recovery.plan_expiry_recovery(fleet, lambda: serves)
+            expiry_recovery.plan_expiry_recovery(rotation, lambda: serves)
 
     with pytest.raises(CertificateError, match="there is nothing to recover"):
         outlook()
@@ -181,8 +181,8 @@ def test_run_rotates_a_ca_if_requested_or_if_a_rotation_is_under_way(
 ):
     if is_under_way:
         replaced.succeed(RotationStage.OFFERED)
-    fleet = replace(replaced.fleet, settings=RotateSettings.load({"rotate": rotate}))
-    assert deploy._is_rotating_any_ca(fleet) is replaces
+    rotation = replace(replaced.rotation, settings=RotateSettings.load({"rotate": rotate}))
+    assert deploy._is_rotating_any_ca(rotation) is replaces
 
 
 def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
@@ -191,9 +191,9 @@ def test_the_plan_prints_commands_that_can_be_pasted(replaced, capsys):
     with click.Context(click.Command("pyinfra")) as context:
         context.params["inventory"] = "my inventories/prod.py"
         plan_table.print_rotation_plan({}, replaced.authorities, (), {CaName.CLUSTER: forecast}, "")
-    said = capsys.readouterr().err
-    assert f"\n  {command.replace('INVENTORY', repr('my inventories/prod.py'))}\n" in said
-    assert "until the SIEM (audit_siem) trusts the new cluster CA" in said
+    output = capsys.readouterr().err
+    assert f"\n  {command.replace('INVENTORY', repr('my inventories/prod.py'))}\n" in output
+    assert "until the SIEM (audit_siem) trusts the new cluster CA" in output
 
 
 def test_renew_command_names_the_inventory_in_a_hosts_greenlet():

@@ -81,17 +81,17 @@ def test_new_adds_only_the_rules_for_secrets_to_an_existing_cluster(folder):
     assert BILLING not in folder.add_all() and "evidence/report" in folder.add_all()
 
 
-@pytest.mark.parametrize("said", ["is a link", "save it as UTF-8", "Git tracks"])
-def test_new_creates_nothing_if_a_rule_would_not_help(folder, said):
-    if "link" in said:
+@pytest.mark.parametrize("message", ["is a link", "save it as UTF-8", "Git tracks"])
+def test_new_creates_nothing_if_a_rule_would_not_help(folder, message):
+    if "link" in message:
         (folder.path / ".gitignore").rename(folder.path / "rules")
         (folder.path / ".gitignore").symlink_to("rules")
-    elif "UTF" in said:
+    elif "UTF" in message:
         folder.write(".gitignore", "/secrets/\n".encode("utf-16"))
     else:
         folder.write(BILLING)
         folder.add_all()
-    ended(folder.new(), 1, said)
+    ended(folder.new(), 1, message)
     assert not (folder.path / "config.py").exists()
 
 
@@ -127,8 +127,8 @@ def test_secrets_are_protected_without_an_answer_from_git(folder, trouble):
         (repository / "config").write_text("[")
     elif trouble == "no repository":
         shutil.rmtree(repository)
-    said = ended(folder.read(**{"PATH": ""} if trouble == "no Git" else {}), 0)
-    assert ("could not check" in said) is (trouble != "no repository")
+    output = ended(folder.read(**{"PATH": ""} if trouble == "no Git" else {}), 0)
+    assert ("could not check" in output) is (trouble != "no repository")
     folder.git("init", "-q", str(folder.path))
     folder.write(BILLING)
     assert BILLING not in folder.add_all()
@@ -196,8 +196,8 @@ def test_ignored_state_is_reported_until_the_printed_command_has_run(folder, rul
         folder.write(file)
     folder.write("ca/payments/root.pem", b"-----BEGIN PRIVATE KEY-----")
     folder.write("ca/payments/local/.gitignore", b"*")
-    said = ended(folder.read(), 0, f"Git ignores {name}, which", "info/exclude:1")
-    subprocess.run(re.search("`(git add .*?)`", said)[1], shell=True, cwd=folder.path, check=True)
+    output = ended(folder.read(), 0, f"Git ignores {name}, which", "info/exclude:1")
+    subprocess.run(re.search("`(git add .*?)`", output)[1], shell=True, cwd=folder.path, check=True)
     assert name in folder.add_all() and private.isdisjoint(folder.add_all())
     assert "Git ignores" not in ended(folder.read(), 0)
 

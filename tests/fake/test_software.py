@@ -14,9 +14,9 @@ ARCHIVE = Archive("https://mirror.example/kafka.tgz", "0" * 128)
 def test_outdated_zookeeper_jar_is_reported_with_the_fix(inventory, pyinfra, tmp_path, installed):
     libs = PathState(PathKind.DIRECTORY if installed else PathKind.ABSENT)
     for name, jar in (("zk1", PathKind.FILE), ("zk2", PathKind.ABSENT)):
-        said = answer({ARCHIVE.libs_directory: libs, ARCHIVE.old_zookeeper_jar: PathState(jar)})
+        reply = answer({ARCHIVE.libs_directory: libs, ARCHIVE.old_zookeeper_jar: PathState(jar)})
         inventory.data(name).update(
-            zookeeper_archive=ARCHIVE.source, fake_responses={"path_probes.probe_paths": said}
+            zookeeper_archive=ARCHIVE.source, fake_responses={"path_probes.probe_paths": reply}
         )
     deploy = tmp_path / "install.py"
     deploy.write_text(INSTALL)

@@ -23,14 +23,14 @@ for key in {[*CONFIRMATIONS]}:
 def test_stored_confirmations_are_ignored_with_one_warning_each(inventory, pyinfra, tmp_path):
     (tmp_path / "own.py").write_text(PRINT)
     inventory.everywhere(**CONFIRMATIONS)
-    said = ended(pyinfra(inventory, str(tmp_path / "own.py"), "--dry"), 0)
+    output = ended(pyinfra(inventory, str(tmp_path / "own.py"), "--dry"), 0)
     for key in CONFIRMATIONS:
-        assert said.count(f"{key} is ''") == 6 and said.count(f"{key} is ignored") == 1
+        assert output.count(f"{key} is ''") == 6 and output.count(f"{key} is ignored") == 1
 
 
 def test_confirmations_on_the_command_line_count(inventory, pyinfra, tmp_path):
     (tmp_path / "own.py").write_text(PRINT)
     options = [f"--data={key}={value}" for key, value in CONFIRMATIONS.items()]
-    said = ended(pyinfra(inventory, str(tmp_path / "own.py"), "--dry", *options), 0)
-    assert all(f"{key} is {value!r}" in said for key, value in CONFIRMATIONS.items())
-    assert "is ignored" not in said
+    output = ended(pyinfra(inventory, str(tmp_path / "own.py"), "--dry", *options), 0)
+    assert all(f"{key} is {value!r}" in output for key, value in CONFIRMATIONS.items())
+    assert "is ignored" not in output

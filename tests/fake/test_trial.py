@@ -27,9 +27,9 @@ def run(inventory, pyinfra, tmp_path, **responses):
     there, absent = PathState(PathKind.FILE), PathState(PathKind.ABSENT)
     states = {"kafka1": (absent, absent), "kafka2": (absent, there), "kafka3": (there, absent)}
     for name, (root, unit) in states.items():
-        said = {"path_probes.probe_paths": answer({ROOT: root, UNIT: unit})}
-        said |= {"java_switch_probe.inspect_java": answer(JavaState(True)), "dpkg-query": [END]}
-        inventory.data(name).update(fake_responses=said | responses)
+        replies = {"path_probes.probe_paths": answer({ROOT: root, UNIT: unit})}
+        replies |= {"java_switch_probe.inspect_java": answer(JavaState(True)), "dpkg-query": [END]}
+        inventory.data(name).update(fake_responses=replies | responses)
     (tmp_path / "try.py").write_text(TRY)
     hosts = [word for name in states for word in ("--limit", f"@fake/{name}")]
     return pyinfra(inventory, str(tmp_path / "try.py"), "-y", *hosts)

@@ -41,14 +41,14 @@ def test_verify_reports_the_reachable_hosts_when_one_is_down(inventory, pyinfra)
     members[0] = ("kafka1", data | {"ssh_hostname": "127.0.0.1", "ssh_port": 1})
     result = pyinfra(inventory, VERIFY, "--json")
     assert result.returncode == 1, result.stderr
-    said = {
+    findings = {
         (item["host"], line)
         for claim in json.loads(result.stdout)["claims"]
         for item in claim["answers"]
         for line in item["evidence"]
     }
-    assert ("kafka1", "it cannot be reached over SSH") in said
-    assert {"@fake/kafka2", "@fake/zk1"} <= {host for host, _ in said}
+    assert ("kafka1", "it cannot be reached over SSH") in findings
+    assert {"@fake/kafka2", "@fake/zk1"} <= {host for host, _ in findings}
 
 
 def test_prove_is_refused_without_evidence_allow_crashes_and_confirmation(inventory, pyinfra):

@@ -32,11 +32,11 @@ def revoked(days_ago, unit="brokers"):
 
 
 def test_only_a_hosts_revocation_under_the_replaced_ca_counts(inventory, tmp_path):
-    fleet = Recorded(inventory, tmp_path / "ca").fleet  # its CAs are 100 days old
-    assert replaces_compromised_zookeeper_ca(fleet, [CaName.ZOOKEEPER], revoked(1))
-    assert not replaces_compromised_zookeeper_ca(fleet, [CaName.CLUSTER], revoked(1))
+    rotation = Recorded(inventory, tmp_path / "ca").rotation  # its CAs are 100 days old
+    assert replaces_compromised_zookeeper_ca(rotation, [CaName.ZOOKEEPER], revoked(1))
+    assert not replaces_compromised_zookeeper_ca(rotation, [CaName.CLUSTER], revoked(1))
     for entries in ([], revoked(200), revoked(1, "connectors")):
-        assert not replaces_compromised_zookeeper_ca(fleet, [CaName.ZOOKEEPER], entries)
+        assert not replaces_compromised_zookeeper_ca(rotation, [CaName.ZOOKEEPER], entries)
 
 
 def test_servers_restart_in_turn_and_a_killed_run_is_finished(cluster):

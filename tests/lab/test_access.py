@@ -26,7 +26,7 @@ from tests.support.clients.added_listeners import (
 from tests.support.clients.lab_clients import exchange, forget
 from tests.support.cluster.fencing import fenced
 from tests.support.cluster.lab_cluster import SITE, Cluster
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.execution.thorough import takes_long
 from tests.support.pki import signing_ca
 from tests.support.pki.signing_ca import DAY, Signer
@@ -187,12 +187,12 @@ def scram_changes_fail_until_a_cut_off_broker_has_them(
     outdated = "kafka1 has not confirmed the SCRAM passwords"
     with fenced(cluster, 1):
         declared.password("new")
-        output = said(cluster.python(*site))
+        output = failure_output(cluster.python(*site))
         assert "set the password of billing" in output and outdated in output
         skipping = run(cluster, declared.inventory, "--data", "skip_hosts=kafka1")
         assert "nothing changed" in skipping, "the others have the password"
         declared.write(kafka_users={}, kafka_users_complete=True)
-        output = said(cluster.python(*site))
+        output = failure_output(cluster.python(*site))
         assert "remove the password of billing" in output and outdated in output
     assert "nothing changed" in run(cluster, declared.inventory)
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from tests.support.cluster import takeover
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 
@@ -35,7 +35,7 @@ def test_takeover_resumes_after_killed_runs_and_a_lost_old_broker(taken):
         assert 1 not in taken.replicas()
         taken.killed(*SLOWLY, when=taken.is_reassigning)
         old.end("broker2")
-        refused = said(taken.run("-y"))
+        refused = failure_output(taken.run("-y"))
         assert "10.77.0.1:9193: Kafka is not running: start it" in refused
         declared = taken.inventory.with_name("declared.py")
         without = declared.read_text().replace(", 2: '10.77.0.1:9193'", "")

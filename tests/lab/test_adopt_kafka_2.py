@@ -2,7 +2,7 @@
 directories, and brokers that differ in their properties."""
 
 from tests.support.cluster import takeover
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.execution.thorough import takes_long
 
 pytestmark = takes_long
@@ -21,7 +21,7 @@ def assert_new_brokers_have_the_largest_values(taken):
 
 
 def declare_the_topics_values_as_advised(taken):
-    refused = said(taken.run("-y"))
+    refused = failure_output(taken.run("-y"))
     assert "orders: its brokers have different defaults for retention.ms" in refused
     values = {"partitions": 3, "retention.ms": 48 * 3_600_000, "max.message.bytes": 2_000_000}
     with taken.inventory.with_name("declared.py").open("a") as declared:

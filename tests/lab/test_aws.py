@@ -23,7 +23,7 @@ from tests.support.aws.simulated import printed_policy
 from tests.support.aws.simulated.ec2 import tags_of
 from tests.support.aws.simulated.iam import MANUAL
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
@@ -202,7 +202,7 @@ def test_replaced_instance_gets_its_ebs_volumes_reattached(operator, role):
     instances.ssh(new, "useradd --system first && useradd --system second")
 
     changes = aws.changes
-    refusal = said(operator.run("pyinfra", INVENTORY, "deploys/ebs.py", "-y"))
+    refusal = failure_output(operator.run("pyinfra", INVENTORY, "deploys/ebs.py", "-y"))
     assert aws.changes == changes
     key, value = re.search(
         rf"aws ec2 create-tags .*--resources {new} --tags Key=([\w:]+),Value=([\w.-]*\w)", refusal

@@ -17,7 +17,7 @@ from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.access import revocation_list
 from tests.support.cluster.bank import APPLICATIONS, DEAD_LETTERS, OIDC_PORT, Bank, declared
 from tests.support.cluster.lab_cluster import SITE, Cluster
-from tests.support.cluster.run_results import changed, said
+from tests.support.cluster.run_results import changed, failure_output
 from tests.support.cluster.topologies import lab_beside
 from tests.support.databases.database_connectors import TOPIC
 from tests.support.execution.speed import until
@@ -132,11 +132,11 @@ def test_internal_cas_are_rotated_under_load_without_restart(bank: Bank) -> None
     pids = bank.cluster.everywhere(_PIDS)
     with bank.orders_come():
         with bank.under_load():
-            stopped = said(bank.cluster.python(*rotate, "--data", "rotate=ca", *AT_ONCE))
+            stopped = failure_output(bank.cluster.python(*rotate, "--data", "rotate=ca", *AT_ONCE))
         assert re.search(r"strongbox clients renew -i \S+ demo\b", stopped)
         bank.issue_bundles("--renew")
         with bank.under_load():
-            waiting = said(bank.cluster.python(*rotate))
+            waiting = failure_output(bank.cluster.python(*rotate))
             assert "cluster-g2.offered.crt" in waiting
             assert "rotate_siem_trusts=cluster-g2" in waiting
             bank.siem.trust(bank.ca_dir / "cluster-g1.crt", bank.ca_dir / "cluster-g2.offered.crt")

@@ -9,7 +9,7 @@ import pytest
 
 from lab import network
 from tests.support.cluster.lab_cluster import lab_with
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services import softhsm, vault
@@ -67,7 +67,7 @@ def test_ca_keys_move_to_hsm_and_vault_without_restart_or_message_loss(
     def move(step):
         rotate = ("pyinfra", str(inventory), ROTATE, "-y")
         with small.under_load("ca-keys", tmp_path / f"{step}-trust", 50) as report:
-            waiting = said(small.python("-m", *rotate, "--data", "rotate=ca", *AT_ONCE))
+            waiting = failure_output(small.python("-m", *rotate, "--data", "rotate=ca", *AT_ONCE))
             assert re.search(r"strongbox clients renew -i \S+ demo\b", waiting)
         nothing_lost(report)
         for client in (("admin", "--operator"), ("demo",)):

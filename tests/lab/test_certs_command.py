@@ -25,10 +25,11 @@ from confluent_kafka import Producer
 from tests.support.execution.speed import HANGS_S
 producer = Producer(json.loads(sys.argv[1]))
 def send():
-    said = []
-    producer.produce("leaky", b"x", on_delivery=lambda error, _: said.append(error))
+    errors = []
+    producer.produce("leaky", b"x", on_delivery=lambda error, _: errors.append(error))
     producer.flush(HANGS_S)
-    print(said[0].name() if said and said[0] else "sent" if said else "no answer", flush=True)
+    outcome = errors[0].name() if errors and errors[0] else "sent" if errors else "no answer"
+    print(outcome, flush=True)
 send()
 sys.stdin.readline()
 send()
@@ -88,8 +89,8 @@ def test_a_revoked_client_is_refused_on_its_open_connection(
         revoked = cluster.python("-m", "strongbox", "revoke", *identity)
         assert revoked.returncode == 0, revoked.stderr
         assert "--operation Write --topic leaky" in revoked.stdout
-        said, _ = sender.communicate("again\n")
-    assert said == "TOPIC_AUTHORIZATION_FAILED\n"
+        output, _ = sender.communicate("again\n")
+    assert output == "TOPIC_AUTHORIZATION_FAILED\n"
     again = cluster.python("-m", "strongbox", "revoke", *identity)
     assert again.returncode == 0, again.stderr
     assert "was denied already" in again.stdout

@@ -61,12 +61,12 @@ def test_verify_reports_a_clock_synchronized_with_an_undeclared_time_server(
     )
     host.ssh(HOST, install, stdin=base64.b64encode(packages(package)).decode())
 
-    def told(server: str, outcome: str) -> list[str]:
+    def verify_with_time_server(server: str, outcome: str) -> list[str]:
         host.ssh(HOST, f"echo '{line.format(server)}' >{file}; systemctl restart {package}")
         until(lambda: host.ssh(HOST, f"{in_step.format(server)} && echo yes || :"), "the time")
         declared = f'hardening_time_servers=["{GATEWAY}"]'
         report, _ = verify(host, "--data", declared)
         return answers(report, outcome)[CLAIM, HOST]
 
-    assert GATEWAY in told(GATEWAY, "holds")[0]
-    assert told(OTHER, "finding") == [f"{keeper} is synchronized with {OTHER}"]
+    assert GATEWAY in verify_with_time_server(GATEWAY, "holds")[0]
+    assert verify_with_time_server(OTHER, "finding") == [f"{keeper} is synchronized with {OTHER}"]

@@ -18,7 +18,7 @@ from lab import network
 from lab.dist.__main__ import KAFKA_3
 from lab.state import GATEWAY
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, lab_with
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.cluster.topologies import lab_beside
 from tests.support.databases import postgres
 from tests.support.databases.database_connectors import (
@@ -136,7 +136,7 @@ def _rotate_cas_without_restart(copies: Copies) -> None:
     running = cluster.everywhere(pid, WORKERS)
     both_cas = ("--data", "rotate=ca", "--data", "rotate_ca=clients,cluster", *AT_ONCE)
     waiting = cluster.python("-m", "pyinfra", str(copies.inventory), ROTATE, "-y", *both_cas)
-    assert "strongbox clients renew" in said(waiting)
+    assert "strongbox clients renew" in failure_output(waiting)
     renew_identities(cluster)
     copies.run("rotate_certs")
     assert cluster.everywhere(pid, WORKERS) == running

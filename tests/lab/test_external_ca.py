@@ -21,7 +21,7 @@ from strongbox.roles.tls.pki import (
 from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.clients.refused_connections import attempt, probe
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
-from tests.support.cluster.run_results import changed, nothing_lost, said
+from tests.support.cluster.run_results import changed, failure_output, nothing_lost
 from tests.support.cluster.topologies import ONE_BROKER, on
 from tests.support.execution.thorough import takes_long
 from tests.support.pki import signing_ca
@@ -85,7 +85,7 @@ def test_client_listener_switches_to_an_external_intermediate_ca_and_back(
     signed = {path: ISSUING.sign(path.read_bytes(), NOW - DAY) for path in requests}
     for path, certificate in signed.items():
         path.with_suffix(".crt").write_bytes(pem(certificate))
-    refused = said(cluster.pyinfra("-y", *EXTERNAL))
+    refused = failure_output(cluster.pyinfra("-y", *EXTERNAL))
     assert "the certificate of CN=Bank issuing,O=Bank AG,C=DE is neither in" in refused
 
     # The certificates are not installed until the applications trust the new root.

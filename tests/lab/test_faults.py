@@ -16,7 +16,7 @@ from lab.state import PROJECT
 from strongbox.roles.tls.pki import ca_lifecycle
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster, Running
-from tests.support.cluster.run_results import changed, said, serves
+from tests.support.cluster.run_results import changed, failure_output, serves
 from tests.support.cluster.topologies import ZOOKEEPER, on
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -30,7 +30,7 @@ REISSUE = f"rm -f {STORE}"
 def test_an_archive_with_a_wrong_digest_installs_nothing(cluster: Cluster) -> None:
     before = cluster.ssh("kafka1", "ls /opt/strongbox/dist")
     wrong = "a" * 128
-    output = said(cluster.pyinfra("-y", "--data", f"kafka_archive_sha512={wrong}"))
+    output = failure_output(cluster.pyinfra("-y", "--data", f"kafka_archive_sha512={wrong}"))
     assert "has SHA-512" in output
     assert "nothing was installed" in output
     assert cluster.ssh("kafka1", "ls -A /opt/strongbox/dist") == before
@@ -54,8 +54,8 @@ def test_missing_ca_directory_is_refused_even_if_a_stale_folder_is_confirmed(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     options = ("-y", "--data", f"tls_authority_dir={tmp_path}")
-    assert "this folder is out of date" in said(cluster.pyinfra(*options))
-    assert "strongbox ca init" in said(cluster.pyinfra(*options, *CONFIRM_STALE))
+    assert "this folder is out of date" in failure_output(cluster.pyinfra(*options))
+    assert "strongbox ca init" in failure_output(cluster.pyinfra(*options, *CONFIRM_STALE))
 
 
 @takes_long
@@ -67,7 +67,7 @@ def test_wrong_ca_passphrase_is_refused_before_any_change(cluster: Cluster, tmp_
     cluster.ssh("controller1", REISSUE)
     modes = cluster.ssh("kafka1", "chmod 600 /etc/strongbox/kafka/server.properties; "
                         "stat -c %a /etc/strongbox/kafka/server.properties")  # fmt: skip
-    output = said(cluster.pyinfra("-y", "--data", f"tls_passphrase_file={file}"))
+    output = failure_output(cluster.pyinfra("-y", "--data", f"tls_passphrase_file={file}"))
     assert "passphrase" in output
     assert canary not in output
     now = cluster.ssh("kafka1", "stat -c %a /etc/strongbox/kafka/server.properties")
@@ -82,7 +82,7 @@ def test_symlink_in_place_of_a_truststore_is_refused(cluster: Cluster) -> None:
     cluster.ssh("kafka1", f"mv {trust} /root/ && install -m 755 /dev/null /root/target && "
                           f"ln -s /root/target {trust}")  # fmt: skip
     try:
-        output = said(cluster.pyinfra("-y"))
+        output = failure_output(cluster.pyinfra("-y"))
         assert f"kafka1: {trust} is a symbolic link" in output
         assert cluster.ssh("kafka1", "stat -c '%a %U %s' /root/target") == "755 root 0\n"
     finally:
@@ -141,7 +141,7 @@ def test_losing_the_deploy_lock_stops_the_run(cluster: Cluster) -> None:
     finally:
         run.process.send_signal(signal.SIGCONT)
     output = run.finish()
-    assert "another run holds the lock on this host" in said(limited)
+    assert "another run holds the lock on this host" in failure_output(limited)
     assert run.process.returncode == 1, output[-3000:]
     assert "this run's lock on kafka2 is gone" in output
     assert cluster.pyinfra("-y").returncode == 0
@@ -153,7 +153,9 @@ def test_expired_cas_are_refused(cluster: Cluster, tmp_path: Path) -> None:
     ca_lifecycle.create_initial_cas(
         tmp_path, "lab", Passphrase("CANARY-of-an-old-authority"), long_ago, days=30
     )
-    output = said(cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}", *CONFIRM_STALE))
+    output = failure_output(
+        cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}", *CONFIRM_STALE)
+    )
     assert re.search(r"CA (cluster|clients) g1 expired on \d{4}-", output), output
     serves(cluster)
 
@@ -170,7 +172,7 @@ def test_a_changed_or_revoked_host_key_is_refused(cluster: Cluster) -> None:
             (f"{right}@revoked * {kind} {key}\n", "revokes the key"),
         ):
             known.write_text(text)
-            output = said(cluster.pyinfra("-y"))
+            output = failure_output(cluster.pyinfra("-y"))
             assert cluster.hosts[0] in output
             assert why in output.lower()
     finally:
@@ -195,10 +197,12 @@ def test_sudo_with_a_password_works_and_a_wrong_one_is_tried_once(
     as_root(f"usermod -p '{hashed}' deploy; sed -i 's/NOPASSWD: //' /etc/sudoers.d/deploy")
     try:
         without_terminal = ("setsid", sys.executable, "-m", "pyinfra", INVENTORY, SITE, "-y")
-        output = said(cluster.run(*without_terminal))
+        output = failure_output(cluster.run(*without_terminal))
         assert "sudo does not work for deploy without a password, and there is no term" in output
         file.write_text("wrong\n")
-        assert "did not accept the password of deploy" in said(cluster.pyinfra("-y", *source))
+        assert "did not accept the password of deploy" in failure_output(
+            cluster.pyinfra("-y", *source)
+        )
         failures = "journalctl --sync; journalctl -t sudo | grep 'pam_unix.sudo:auth' || :"
         assert len(as_root(failures).splitlines()) == 1
         file.write_text(f"{password}\n")
@@ -238,11 +242,13 @@ def test_unlock_can_skip_an_unreachable_host_and_start_the_others(cluster: Clust
     for host in ("kafka1", "controller1"):
         cluster.ssh(host, f"systemctl stop {cluster.service(host)}")
     try:
-        drift = said(cluster.drift())
+        drift = failure_output(cluster.drift())
         assert "could not check for drift" in drift and "kafka3" in drift
-        assert "--data skip_hosts=kafka3" in said(cluster.pyinfra("-y", deploy=UNLOCK))
+        assert "--data skip_hosts=kafka3" in failure_output(cluster.pyinfra("-y", deploy=UNLOCK))
         assert cluster.active("kafka1") == "active"
-        refused = said(cluster.pyinfra("-y", *without, deploy="deploys/move_partitions.py"))
+        refused = failure_output(
+            cluster.pyinfra("-y", *without, deploy="deploys/move_partitions.py")
+        )
         assert "volumes_without: deploys/move_partitions.py needs all hosts" in refused
         opened = cluster.pyinfra("-y", *without, deploy=UNLOCK)
         assert opened.returncode == 0, (opened.stdout + opened.stderr)[-3000:]
@@ -269,7 +275,7 @@ def test_full_disk_during_a_truststore_write_keeps_the_old_truststore(cluster: C
     try:
         before = cluster.ssh("kafka1", f"sha256sum {tls}/*.pem; df --output=avail {tls}")
         result = cluster.pyinfra("-y")
-        output = said(result)
+        output = failure_output(result)
         assert "No space left" in output
         assert "kafka1" in output
         assert cluster.ssh("kafka1", f"sha256sum {tls}/*.pem; df --output=avail {tls}") == before
@@ -303,7 +309,7 @@ def test_broker_without_disk_space_to_catch_up_is_not_started(cluster: Cluster) 
         cluster.ssh("kafka1", f"systemctl stop kafka; rm -r {root}/data/bills-0")
         last_start = "systemctl show -P ExecMainStartTimestampMonotonic kafka"
         before = cluster.ssh("kafka1", last_start)
-        output = said(cluster.pyinfra("-y", deploy=UNLOCK))
+        output = failure_output(cluster.pyinfra("-y", deploy=UNLOCK))
         assert "kafka1: the broker cannot catch up, as it has too little disk space" in output
         assert "mostly of bills" in output
         # It counts as failed if it was in the middle of a crash when it was stopped.

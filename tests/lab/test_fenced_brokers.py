@@ -13,7 +13,7 @@ from tests.support.cluster.fencing import (
 )
 from tests.support.cluster.kraft_quorum import isolated
 from tests.support.cluster.lab_cluster import Cluster, lab_with
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.execution.thorough import takes_long
 
 pytestmark = takes_long
@@ -32,7 +32,7 @@ def test_revoke_fails_while_the_last_broker_is_isolated_unless_it_is_skipped(
 ) -> None:
     revoke = issue_bundle_to_revoke(cluster, tmp_path)
     with fenced(cluster, 3), isolated(cluster, "kafka3"):
-        assert f"kafka3 {OUTDATED}" in said(cluster.python(*revoke))
+        assert f"kafka3 {OUTDATED}" in failure_output(cluster.python(*revoke))
         assert "was denied already" in ended(cluster.python(*revoke, "--skip-hosts", "kafka3"), 0)
     assert "was denied already" in ended(cluster.python(*revoke), 0)
     cluster.python(*revoke, "--lift").check_returncode()
@@ -46,7 +46,7 @@ def test_quota_change_fails_until_the_isolated_first_broker_is_stopped(
     access = ("-m", "pyinfra", str(inventory), ACCESS, "-y")
     outdated = "kafka1 has not confirmed the topics, ACLs and quotas"
     with fenced(cluster, 1), isolated(cluster, "kafka1"):
-        output = said(cluster.python(*access))
+        output = failure_output(cluster.python(*access))
         assert outdated in output
         drift = cluster.python("-m", "strongbox", "drift", str(inventory), ACCESS)
         assert drift.returncode == 2, drift.stdout + drift.stderr

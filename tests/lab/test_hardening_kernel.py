@@ -58,13 +58,13 @@ def refused(result: subprocess.CompletedProcess[str]) -> str:
 def leaks(lab: Lab) -> tuple[str, bool]:
     """Return whether a user can ptrace their own process, and whether an abort without limits
     leaves a core dump in the working directory."""
-    said = root(lab, f"""
+    output = root(lab, f"""
         setpriv --reuid=nobody --regid=nogroup --clear-groups sh -c '
             sleep 60 & python3 -c "$1" $!; kill $!' - '{ATTACH}'
         rm -rf /var/tmp/core; mkdir -m 777 /var/tmp/core; cd /var/tmp/core; ulimit -c unlimited
         sh -c 'kill -ABRT $$' 2>/dev/null || :
         ls""")  # fmt: skip
-    attached, *core = said.split()
+    attached, *core = output.split()
     return attached, bool(core)
 
 

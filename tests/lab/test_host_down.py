@@ -12,7 +12,7 @@ import pytest
 
 from lab.state import NSPAWN
 from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
-from tests.support.cluster.run_results import nothing_lost, said, serves
+from tests.support.cluster.run_results import failure_output, nothing_lost, serves
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -159,7 +159,7 @@ def test_zookeeper_cluster_gets_acls_passwords_and_keys_without_a_broker_but_no_
         folder.run(ACCESS, *SKIP)
         assert "User:billing" in small.kafka("acls", "--list", "--topic", "outage", host=ALIVE)
         folder.declare(access_topics={"new": {"partitions": 1, "replicas": 2}})
-        assert "until it is back" in said(folder.attempt(ACCESS, *SKIP))
+        assert "until it is back" in failure_output(folder.attempt(ACCESS, *SKIP))
         folder.declare(access_topics={})
         folder.password.write_text(new_password)
         folder.run(SITE, *SKIP)
@@ -182,7 +182,7 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folde
 
         acls = {"billing": {"consumes": ["outage"]}}
         folder.declare(access_acls=acls, access_quotas={"billing": {"consumer_byte_rate": 100_000}})
-        assert " ".join(SKIP) in said(folder.attempt(ACCESS))
+        assert " ".join(SKIP) in failure_output(folder.attempt(ACCESS))
         assert f"when {DEAD} is back: pyinfra" in folder.run(ACCESS, *SKIP).splitlines()[-1]
         assert "User:billing" in small.kafka("acls", "--list", "--topic", "outage", host=ALIVE)
 
@@ -192,9 +192,11 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folde
         folder.password.write_text(new_password)
         folder.run(SITE, *SKIP)
         assert folder.accepts(ALIVE, new_password) and not folder.accepts(ALIVE, old_password)
-        refusal = said(folder.attempt(SITE, *SKIP, "--data", "kafka_heap=400m"))
+        refusal = failure_output(folder.attempt(SITE, *SKIP, "--data", "kafka_heap=400m"))
         assert f"without it and the skipped {DEAD}" in refusal and "Nothing was changed" in refusal
-        assert "needs all hosts" in said(folder.attempt(ROTATE, *SKIP, "--data", "rotate=ca"))
+        assert "needs all hosts" in failure_output(
+            folder.attempt(ROTATE, *SKIP, "--data", "rotate=ca")
+        )
         folder.run(ROTATE, *SKIP, *RENEW_ALL)
         assert "nothing changed" in folder.run(SITE, *SKIP)
         assert small.pids(survivors) == pids
@@ -204,7 +206,7 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folde
         if DRIVER != NSPAWN:
             assert re.match("locked: volume main: run .*unlock.py$", folder.only_finding())
             assert "strongbox run unlock" in folder.strongbox("certs", 1)
-            assert " ".join(SKIP) in said(folder.attempt(SITE))
+            assert " ".join(SKIP) in failure_output(folder.attempt(SITE))
             folder.run(ACCESS)  # through another broker, and the locked one is seen to be stopped
             assert "nothing changed" in folder.run(SITE, *SKIP)
         folder.catch_up()

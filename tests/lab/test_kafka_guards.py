@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from tests.support.cluster.lab_cluster import WAYS, Cluster
-from tests.support.cluster.run_results import changed, said, serves
+from tests.support.cluster.run_results import changed, failure_output, serves
 from tests.support.cluster.server_restarts import restarted
 from tests.support.execution.thorough import takes_long
 
@@ -44,7 +44,7 @@ def test_frozen_broker_is_drift_and_the_wait_for_it_times_out(cluster: Cluster) 
         found = cluster.drift()
         assert found.returncode == 2, found.stdout + found.stderr
         assert "Kafka: start stopped nodes" in found.stdout
-        output = said(cluster.pyinfra("-y", "--data", "kafka_start_timeout_s=10"))
+        output = failure_output(cluster.pyinfra("-y", "--data", "kafka_start_timeout_s=10"))
         assert "wait for Kafka: it is running, but not ready" in output
         assert (
             "kafka did not come back within" in output and "kafka_start_timeout_s is 10" in output
@@ -61,7 +61,9 @@ def test_a_broker_is_not_restarted_while_another_is_out_of_sync(cluster: Cluster
     before = cluster.pids(["kafka1"])
     cluster.ssh("kafka3", "systemctl stop kafka")
     try:
-        output = said(cluster.pyinfra("-y", "--limit", "kafka1", "--data", "kafka_heap=410m"))
+        output = failure_output(
+            cluster.pyinfra("-y", "--limit", "kafka1", "--data", "kafka_heap=410m")
+        )
         assert "kafka1: not restarted" in output
         assert "has no in-sync replica to spare: 2 of 3 replicas in sync" in output
         assert cluster.pids(["kafka1"]) == before
@@ -99,7 +101,7 @@ def test_broker_that_fails_to_start_stops_the_rolling_restart(cluster: Cluster) 
     serves(cluster)  # creates its topic while all brokers are up
     before = cluster.pids()
     taken = ("--data", "kafka_client_port=22", "--data", "kafka_start_timeout_s=60")
-    assert "did not come back" in said(cluster.pyinfra("-y", *taken))
+    assert "did not come back" in failure_output(cluster.pyinfra("-y", *taken))
     after = cluster.pids()
     (crashing,) = [host for host in cluster.hosts if before[host] != after[host]]
     serves(cluster)
@@ -113,7 +115,7 @@ def test_empty_broker_that_was_the_only_in_sync_replica_is_not_started(cluster: 
     cluster.kafka("topics", "--create", "--topic", "alone", "--replica-assignment", "1")
     cluster.ssh("kafka1", f"systemctl stop kafka; mv {DATA} {DATA}.away")
     try:
-        output = said(cluster.pyinfra("-y"))
+        output = failure_output(cluster.pyinfra("-y"))
         assert "it may have been the only in-sync replica of alone-0" in output
         assert cluster.ssh("kafka1", "systemctl is-active kafka", check=False).strip() != "active"
     finally:
@@ -130,7 +132,7 @@ def test_config_that_kafka_rejects_is_refused_before_any_change(cluster: Cluster
 
     before = state()
     setting = 'kafka_config={"replica.fetch.wait.max.ms": 99999999}'
-    output = said(cluster.pyinfra("-y", "--data", setting))
+    output = failure_output(cluster.pyinfra("-y", "--data", setting))
     assert "Kafka would not start with the declared" in output
     assert "should always be at least" in output
     assert "Nothing was changed" in output
@@ -142,12 +144,12 @@ def test_changed_internal_port_or_broker_id_is_refused_before_any_change(cluster
     before = cluster.ssh("kafka1", "sha256sum /etc/strongbox/kafka/* /usr/local/bin/kafka-cli")
     meta = f"{DATA}/meta.properties"
     for how in WAYS:
-        moved = said(cluster.pyinfra(how, "--data", "kafka_internal_port=9193"))
+        moved = failure_output(cluster.pyinfra(how, "--data", "kafka_internal_port=9193"))
         assert "kafka_internal_port cannot change from 9093 to 9193" in moved
     cluster.ssh("kafka1", f"sed -i.kept 's/^node.id=.*/node.id=7/' {meta}")
     try:
         for how in WAYS:
-            assert "its data folder belongs to broker 7" in said(cluster.pyinfra(how))
+            assert "its data folder belongs to broker 7" in failure_output(cluster.pyinfra(how))
     finally:
         cluster.ssh("kafka1", f"mv {meta}.kept {meta}")
     after = cluster.ssh("kafka1", "sha256sum /etc/strongbox/kafka/* /usr/local/bin/kafka-cli")

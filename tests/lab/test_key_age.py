@@ -14,7 +14,7 @@ from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks.secret_search import assert_none, secrets
@@ -117,7 +117,7 @@ def test_a_ca_and_a_host_certificate_are_rotated_by_the_printed_commands(aged):
     assert of_ca.startswith("CA clients g1 was created on ")
     assert of_host.startswith("certificate client was created on ")
     succeeds(aged, command_in(of_host))
-    waiting = said(run(aged, command_in(of_ca)))
+    waiting = failure_output(run(aged, command_in(of_ca)))
     (of_ca,) = old_keys(aged)  # the old CA is trusted until its clients are renewed
     for command in {*re.findall(r"strongbox clients renew -i \S+ (?:--operator )?\w+", waiting)}:
         succeeds(aged, command)

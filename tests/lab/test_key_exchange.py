@@ -10,7 +10,7 @@ import pytest
 
 from lab import java25
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import changed, nothing_lost, said, serves
+from tests.support.cluster.run_results import changed, failure_output, nothing_lost, serves
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.pki.certificate_rotation import AT_ONCE, rotate
@@ -56,14 +56,14 @@ def hosts(ready) -> Iterator[Cluster]:
 def test_switch_to_hybrid_only_in_a_single_run_is_refused(hosts: Cluster) -> None:
     assert set(hosts.everywhere(". /etc/os-release; echo $VERSION_ID").values()) == {"13\n"}
     before = hosts.pids()
-    message = said(hosts.pyinfra("-y", *data(HYBRID)))
+    message = failure_output(hosts.pyinfra("-y", *data(HYBRID)))
     assert "kafka1, kafka2: the running service offers no hybrid key exchange" in message
     assert "Nothing was changed" in message
     assert hosts.pids() == before
 
 
 def test_missing_java_executable_is_refused_before_any_change(hosts: Cluster) -> None:
-    message = said(hosts.pyinfra("-y", *data({"common_java": java25.JAVA})))
+    message = failure_output(hosts.pyinfra("-y", *data({"common_java": java25.JAVA})))
     assert f"controller1: {java25.JAVA} (common_java) does not exist" in message
     assert "Nothing was changed" in message
 
@@ -141,7 +141,7 @@ def test_a_second_run_changes_nothing(hosts: Cluster) -> None:
 def test_downgrade_of_java_is_refused_while_running_servers_require_hybrid_key_exchange(
     hosts: Cluster, tmp_path: Path
 ) -> None:
-    message = said(hosts.pyinfra("-y", *data(java25.SETTINGS | {"common_java": JAVA_21})))
+    message = failure_output(hosts.pyinfra("-y", *data(java25.SETTINGS | {"common_java": JAVA_21})))
     assert "running servers still require it" in message
     with hosts.under_load("back", tmp_path / "done", rate=50) as report:
         hosts.site(*data(java25.SETTINGS))

@@ -12,7 +12,7 @@ from strongbox.services.restart_order import ONE_AT_A_TIME
 from tests.support.clients.oversized_records import assert_rejects_oversized_record
 from tests.support.cluster.kraft_quorum import DATA, EMPTY, cut_off_from_quorum, followers
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster
-from tests.support.cluster.run_results import changed, nothing_lost, said, serves
+from tests.support.cluster.run_results import changed, failure_output, nothing_lost, serves
 from tests.support.cluster.server_restarts import restarted
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.speed import until
@@ -75,7 +75,7 @@ def test_controllers_are_not_started_when_a_majority_has_lost_its_data(kraft: Cl
     lost = sorted({"controller1", "controller2", "controller3"} - {active(kraft)})
     kraft.everywhere(kept, lost)
     try:
-        message = said(kraft.pyinfra("-y"))
+        message = failure_output(kraft.pyinfra("-y"))
         assert "not started, as a majority of the controllers has lost its data" in message
         assert set(kraft.everywhere(f"ls -A {DATA}", lost).values()) == {""}
     finally:
@@ -96,7 +96,7 @@ def test_controller_with_a_lost_disk_rejoins_the_quorum_in_one_run(kraft: Cluste
 def test_cas_are_rotated_under_load_without_restart(kraft: Cluster, tmp_path: Path) -> None:
     before = kraft.pids()
     with kraft.under_load("replaced", tmp_path / "first", rate=20) as report:
-        said(kraft.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
+        failure_output(kraft.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
     nothing_lost(report)
     renew_identities(kraft)
     with kraft.under_load("replaced", tmp_path / "second", rate=20) as report:
@@ -125,7 +125,7 @@ def test_two_controllers_leave_the_quorum_with_the_printed_commands(
     configured = "cat /etc/strongbox/kafka*/*.properties"
     before = kraft.everywhere(configured)
     for number in (1004, 1005):
-        message = said(kraft.python("-m", "pyinfra", str(three), SITE, "-y"))
+        message = failure_output(kraft.python("-m", "pyinfra", str(three), SITE, "-y"))
         stop, remove = re.findall(r"sudo ((?:systemctl|kafka-cli) [\w -]*)", message)
         assert str(number) in remove and "Nothing was changed" in message
         kraft.ssh(f"controller{number - 1000}", stop)

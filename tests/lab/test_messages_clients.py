@@ -59,17 +59,17 @@ class Applications:
     running: ExitStack
 
     def start(self, *command: str | Path, stdin: str = "") -> Running:
-        said = self.running.enter_context(TemporaryFile())  # noqa: SIM115
+        output_file = self.running.enter_context(TemporaryFile())  # noqa: SIM115
         process = subprocess.Popen(
             [*self.words, *command], cwd=PROJECT,
-            stdin=subprocess.PIPE, stdout=said, stderr=subprocess.STDOUT,
+            stdin=subprocess.PIPE, stdout=output_file, stderr=subprocess.STDOUT,
         )  # fmt: skip
         self.running.callback(process.wait)
         self.running.callback(process.kill)
         assert process.stdin
         process.stdin.write(stdin.encode())
         process.stdin.close()
-        return Running(process, said)
+        return Running(process, output_file)
 
     def python(self, name: str, *does: str) -> Running:
         program = (sys.executable, "-m", "tests.support.clients.encrypting_application")
@@ -78,8 +78,8 @@ class Applications:
     def done(self, *does: str) -> None:
         """Run the Python application as payments, and wait for it to succeed."""
         run = self.python("payments", *does)
-        said = run.finish()
-        assert run.process.returncode == 0, said
+        output = run.finish()
+        assert run.process.returncode == 0, output
 
     def named(self, *topics: str) -> list[str]:
         return [self.topics + topic for topic in topics]
@@ -248,11 +248,11 @@ def hears(client: Running, *texts: str, sink: Path | None = None) -> None:
     """Wait until a program has printed all these texts, or written them to *sink*."""
 
     def all_there() -> bool:
-        said = sink.read_text() if sink else client.said()
-        return all(text in said for text in texts)
+        output = sink.read_text() if sink else client.output()
+        return all(text in output for text in texts)
 
     until(lambda: all_there() or client.ended(), "all that a client reads")
-    assert all_there(), client.said()[-4000:]
+    assert all_there(), client.output()[-4000:]
 
 
 @pytest.mark.parametrize("applications", ["encrypted"], indirect=True)
@@ -294,9 +294,9 @@ def test_all_client_types_decrypt_each_others_records_and_refuse_forged_ones(
     for reader in readers:
         hears(reader, *expected)
     for client in (worker, streams, *readers):
-        assert client.said().count("refused (signature)") >= 2, client.said()
-        assert client.said().count("refused (content)") >= 1
-        assert "FORGED" not in client.said() + sink.read_text()
+        assert client.output().count("refused (signature)") >= 2, client.output()
+        assert client.output().count("refused (content)") >= 1
+        assert "FORGED" not in client.output() + sink.read_text()
 
     streams.end(signal.SIGKILL)
     shutil.rmtree(applications.bundles / "state")
@@ -334,10 +334,10 @@ def test_key_service_outage_loses_no_record(
         hears(client, "poll timeout has expired")
     hears(python, "maximum poll interval")
     expected = [f"{order}{more}\n" for order in sent for more in ("", " c1 Ann")]
-    assert not any(text in java.said() + python.said() + sink.read_text() for text in expected)
+    assert not any(text in java.output() + python.output() + sink.read_text() for text in expected)
     vault[0].sealed = False
     hears(worker, *expected, sink=sink)
     for client in (java, python):
         hears(client, *expected)
     for client in (worker, streams, java, python):
-        assert "refused (signature)" in client.said()
+        assert "refused (signature)" in client.output()

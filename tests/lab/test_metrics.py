@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.clients.lab_clients import bundles, forget
 from tests.support.cluster.lab_cluster import SITE, Cluster, lab_with
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.monitoring.prometheus import RULES, TEMPLATES, Prometheus, watching
@@ -184,7 +184,7 @@ def test_metrics_port_in_use_is_refused_before_any_change(cluster: Cluster) -> N
     folder = "/srv/strongbox/kafka/tmp"  # an earlier step of the run would restore its mode
     cluster.ssh("kafka2", f"systemd-run --quiet --unit taken nc -lk 9101; chmod 711 {folder}")
     try:
-        message = said(cluster.pyinfra("-y", "--data", "metrics_port=9101"))
+        message = failure_output(cluster.pyinfra("-y", "--data", "metrics_port=9101"))
         assert "kafka2: metrics_port: another process listens on 9101" in message
         assert cluster.ssh("kafka2", f"stat -c %a {folder}") == "711\n"
     finally:

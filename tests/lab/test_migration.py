@@ -18,7 +18,7 @@ from tests.support.cluster.life_cycle_steps import (
     move_phase_with_killed_run,
     read_service_states,
 )
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.pki.certificate_rotation import AT_ONCE, ROTATE, renew_identities, rotate
@@ -70,7 +70,9 @@ def test_cas_are_rotated_in_the_hybrid_phase_without_restart(shared, tmp_path):
     before = shared.pids()
     with shared.under_load("rotated", tmp_path / "first", RATE) as report:
         # The first run ends by asking for new client certificates.
-        waiting = said(shared.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
+        waiting = failure_output(
+            shared.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE)
+        )
     assert "strongbox clients renew" in waiting
     nothing_lost(report)
     renew_identities(shared)

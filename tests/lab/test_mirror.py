@@ -126,8 +126,8 @@ class Mirror:
             str(self.west.inventory), "--out", str(self.folder), "--location", "/tmp/mirror", *more,
         )  # fmt: skip
         assert result.returncode == status, result.stderr
-        print(said := result.stdout + result.stderr)
-        return said
+        print(output := result.stdout + result.stderr)
+        return output
 
     def left(self, topic: str = "orders") -> int:
         found = re.search(
@@ -161,9 +161,9 @@ class Mirror:
 
 
 @contextmanager
-def _ordering(site: Site, told: Path) -> Iterator[None]:
+def _ordering(site: Site, output_file: Path) -> Iterator[None]:
     """Produce orders and record the acknowledged ones, until their cluster is lost."""
-    with told.open("wb") as file:
+    with output_file.open("wb") as file:
         process = subprocess.Popen(site.client(SEND, "east", 10**6), stdout=file)
         try:
             yield
@@ -200,8 +200,8 @@ def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     lost = len(acknowledged) - len(copied)
     print(f"{lost} of {len(acknowledged)} messages were lost with their site")
     assert copied == acknowledged[: len(copied)] and lost >= left > 0
-    told = mirror.run("--left", status=1)
-    assert "east does not answer" in told and "last message in west was written 20" in told
+    output = mirror.run("--left", status=1)
+    assert "east does not answer" in output and "last message in west was written 20" in output
     went_on = west.read("shop")
     assert went_on and [*dict.fromkeys(read + went_on)] == copied
     west.send("west", 300)
@@ -222,8 +222,8 @@ def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     mirror.stop()
     west.declare(_WEST)
     east.declare(_EAST)
-    told = mirror.run("--resume")
-    assert "orders: west will receive 0 remaining messages, and all new ones" in told
+    output = mirror.run("--resume")
+    assert "orders: west will receive 0 remaining messages, and all new ones" in output
     mirror.run("--renew")
     mirror.start()
     east.send("again", 100)
@@ -257,10 +257,10 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
     def go_on(site: Site) -> str:
         """Fail over with the command that strongbox prints."""
         site.provide()
-        told = mirror.run("--resume")
-        (command,) = re.findall(r"from these offsets, run: (.*)", told)
+        output = mirror.run("--resume")
+        (command,) = re.findall(r"from these offsets, run: (.*)", output)
         site.succeed("-m", *shlex.split(command), "-y")
-        return told
+        return output
 
     copies(west, _WEST, "east")
     _at_once(west.provide, east.provide)
@@ -304,6 +304,8 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
 
 def _group(hosts: Cluster) -> int:
     """Return the shop's committed offset in west; -1 until one has been mirrored."""
-    told = hosts.ssh("kafka1", "kafka-cli consumer-groups --describe --group shop 2>/dev/null || :")
-    found = re.search(r"\sorders\s+0\s+(\d+)", told)
+    output = hosts.ssh(
+        "kafka1", "kafka-cli consumer-groups --describe --group shop 2>/dev/null || :"
+    )
+    found = re.search(r"\sorders\s+0\s+(\d+)", output)
     return int(found[1]) if found else -1

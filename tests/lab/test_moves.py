@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -38,11 +38,11 @@ def growing(ready: object) -> Iterator[Cluster]:
 
 def replicas(cluster: Cluster, topic: str = "") -> list[set[int]]:
     """Return each partition's replicas, and assert that all are in sync."""
-    told = cluster.kafka("topics", "--describe", *(("--topic", topic) if topic else ()))
-    found = re.findall(r"Replicas: ([\d,]+)\s+Isr: ([\d,]+)", told)
+    output = cluster.kafka("topics", "--describe", *(("--topic", topic) if topic else ()))
+    found = re.findall(r"Replicas: ([\d,]+)\s+Isr: ([\d,]+)", output)
     assert found
     for there, in_sync in found:
-        assert {*there.split(",")} == {*in_sync.split(",")}, told
+        assert {*there.split(",")} == {*in_sync.split(",")}, output
     return [{*map(int, there.split(","))} for there, _ in found]
 
 
@@ -110,7 +110,7 @@ def test_replicas_of_a_lost_broker_are_reassigned_to_the_others(
     assert [there for there in replicas(growing) if 4 in there]
     with growing.under_load("lost", tmp_path / "done", 50, "--partitions", "6") as report:
         growing.tool("cut", "kafka4")
-        assert "kafka4" in said(growing.pyinfra("-y", deploy=MOVE))
+        assert "kafka4" in failure_output(growing.pyinfra("-y", deploy=MOVE))
         result = growing.pyinfra("-y", "--data", "move_off=kafka4", deploy=MOVE)
         assert result.returncode == 0, result.stderr
     nothing_lost(report)

@@ -6,15 +6,15 @@ import json
 import re
 
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.execution.thorough import takes_long
 
 MOVE = "deploys/move_partitions.py"
 
 
 def leaders(cluster: Cluster, topic: str) -> list[str]:
-    told = cluster.kafka("topics", "--describe", "--topic", topic)
-    return re.findall(r"Leader: (\d+)", told)
+    output = cluster.kafka("topics", "--describe", "--topic", topic)
+    return re.findall(r"Leader: (\d+)", output)
 
 
 @takes_long
@@ -34,7 +34,7 @@ def test_partitions_on_a_single_broker_are_rebalanced_without_restart(cluster: C
         assert "retention.ms=604800000" in settings and "throttled" not in settings
         dry = cluster.pyinfra("--dry", "--json", deploy=MOVE)
         assert not [item for item in json.loads(dry.stdout)["plan"] if item["hosts_with_change"]]
-        refused = said(cluster.pyinfra("-y", "--data", "move_off=kafka2", deploy=MOVE))
+        refused = failure_output(cluster.pyinfra("-y", "--data", "move_off=kafka2", deploy=MOVE))
         assert "2 brokers would be left for 3 replicas" in refused
         assert cluster.pids() == before
     finally:

@@ -84,8 +84,8 @@ def test_ubuntu_like_host_keeps_core_dumps_off_and_needrestart_defers_kafka(host
     assert hosts.ssh(UBUNTU, "cat /proc/sys/kernel/core_pattern") == "|/bin/false\n"
     before = hosts.pids()
     update = "apt-get install -y --reinstall /srv/debs/zlib1g_*.deb"
-    said = hosts.ssh(UBUNTU, f"DEBIAN_FRONTEND=noninteractive {update}")
-    assert "kafka.service" in said.partition("deferred")[2], said
+    output = hosts.ssh(UBUNTU, f"DEBIAN_FRONTEND=noninteractive {update}")
+    assert "kafka.service" in output.partition("deferred")[2], output
     assert hosts.pids() == before
 
 

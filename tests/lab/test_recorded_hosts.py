@@ -10,7 +10,7 @@ import pytest
 
 from tests.machine import workers
 from tests.support.cluster.lab_cluster import lab_with
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.leaks import root_disk_search
@@ -88,7 +88,7 @@ def test_installation_unlock_and_rotations_leave_no_secret_in_sudo_recordings(
 
     deploy("rotate_certs", "--data", "rotate=leaf", *AT_ONCE)
     renewed = collect_new_keys()
-    waiting = said(run("deploys/rotate_certs.py", "--data", "rotate=ca", *AT_ONCE))
+    waiting = failure_output(run("deploys/rotate_certs.py", "--data", "rotate=ca", *AT_ONCE))
     assert "strongbox clients renew" in waiting
     collect_new_keys()
     renew_identities(cluster)

@@ -193,12 +193,12 @@ def test_broker_with_broken_log_redaction_fails_to_start(cluster: Cluster, impat
 
     exchange = "/authorizer.layout=/s/strongbox.Redacting/org.apache.log4j.Pattern/"
     cluster.ssh(impatient, f"sed -i.old {exchange} {LOG4J}")
-    said = cluster.ssh(impatient, restart)
-    assert "\nfailed\n" in said
-    assert refused in said
+    output = cluster.ssh(impatient, restart)
+    assert "\nfailed\n" in output
+    assert refused in output
 
     cluster.ssh(impatient, f"mv {LOG4J}.old {LOG4J}; mv {REDACTOR}/Rules.class /root")
-    said = cluster.ssh(impatient, restart)
+    output = cluster.ssh(impatient, restart)
     cluster.ssh(impatient, f"mv /root/Rules.class {REDACTOR}")
-    assert "\nfailed\n" in said
-    assert refused in said
+    assert "\nfailed\n" in output
+    assert refused in output

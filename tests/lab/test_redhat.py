@@ -20,7 +20,7 @@ import pytest
 
 from bench.hosts import packages
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import changed, said
+from tests.support.cluster.run_results import changed, failure_output
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -158,7 +158,7 @@ def test_forbidden_user_namespaces_are_refused_with_a_fix_that_works(
     cluster, common = redhat
     stig = "echo user.max_user_namespaces=0 >/etc/sysctl.d/99-stig.conf; sysctl -q --system || :"
     cluster.ssh(HOST, stig)
-    output = said(cluster.pyinfra(*common, "--dry"))
+    output = failure_output(cluster.pyinfra(*common, "--dry"))
     (line,) = [line for line in output.splitlines() if "max_user_namespaces is 0" in line]
     assert "kafka1: " in line
     cluster.ssh(HOST, line.partition(": run ")[2].partition(", or see")[0], check=False)
@@ -172,7 +172,7 @@ def test_all_failed_prerequisite_checks_are_listed_before_any_disk_is_formatted(
     broken = "/usr/sbin/cryptsetup /usr/bin/journalctl $(readlink -f /usr/bin/java)"
     cluster.ssh(HOST, f"for file in {broken}; do mount --bind /usr/bin/false $file; done")
     try:
-        output = said(cluster.pyinfra(*common, "-y"))
+        output = failure_output(cluster.pyinfra(*common, "-y"))
     finally:
         cluster.ssh(HOST, f"umount {broken}")
     failed = [line for line in output.splitlines() if "To fix it" in line]

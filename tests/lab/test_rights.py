@@ -25,10 +25,10 @@ def test_declared_topics_and_acls_are_applied_for_an_application(
     inventory = lab_with(tmp_path, **DECLARED)
     run = ("-m", "pyinfra", str(inventory), ACCESS, "-y")
     made = cluster.python(*run)
-    said = made.stdout + made.stderr
-    assert made.returncode == 0, said[-3000:]
-    assert "+ topic declared: partitions=2" in said
-    assert "+ demo: Read group declared" in said
+    output = made.stdout + made.stderr
+    assert made.returncode == 0, output[-3000:]
+    assert "+ topic declared: partitions=2" in output
+    assert "+ demo: Read group declared" in output
     sent = ("--topic", "declared", "--partitions", "2", "--messages", "3")
     nothing_lost(json.loads(cluster.run(*cluster.load(*sent, admin=False)).stdout))
     check = str(cluster.lab.clients / "demo/check.py")
@@ -51,11 +51,11 @@ def test_declared_topics_and_acls_are_applied_for_an_application(
 
     def done() -> set[tuple[str, str]]:
         """Return the principal and operation of each audit event."""
-        said = cluster.python(
+        result = cluster.python(
             "-m", "strongbox", "audit", "-i", str(inventory), "--what", "declared", "--json"
         )
-        assert said.returncode == 0, said.stderr
-        records = map(json.loads, said.stdout.splitlines())
+        assert result.returncode == 0, result.stderr
+        records = map(json.loads, result.stdout.splitlines())
         return {(item["actor"]["user"]["name"], item["api"]["operation"]) for item in records}
 
     by_hand = {("broker@cluster", "CreateTopics"), ("broker@cluster", "DeleteTopics")}

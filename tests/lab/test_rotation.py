@@ -10,7 +10,7 @@ from tests.support.clients import handshakes
 from tests.support.clients.refused_connections import attempt, probe
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.outage import fully_replicated
-from tests.support.cluster.run_results import nothing_lost, said, serves
+from tests.support.cluster.run_results import failure_output, nothing_lost, serves
 from tests.support.cluster.topologies import ZOOKEEPER, on
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -34,7 +34,9 @@ def test_all_cas_are_rotated_under_load_while_client_certificates_are_renewed(
     pids, old = cluster.pids(), generations(cluster)
     with handshakes.going_on(cluster) as hands:
         with cluster.under_load("authorities", tmp_path / "first", RATE) as report:
-            output = said(cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
+            output = failure_output(
+                cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE)
+            )
         nothing_lost(report)
         assert f"strongbox clients renew -i {INVENTORY} demo\n" in output
         assert f"strongbox clients renew -i {INVENTORY} --operator admin\n" in output
@@ -77,7 +79,9 @@ def test_broker_that_missed_a_ca_rotation_rejoins_the_cluster(cluster: Cluster) 
     without = ("--data", f"rotate_without={down}")
     cluster.tool("stop", down)
     try:
-        said(cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, *without, deploy=ROTATE))
+        failure_output(
+            cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, *without, deploy=ROTATE)
+        )
         renew_identities(cluster)
         rotate(cluster, *without)
     finally:
@@ -104,11 +108,11 @@ def test_ca_rotation_does_not_advance_while_a_frozen_broker_has_not_loaded_the_n
     only = ("--data", "rotate=ca", "--data", "rotate_authority=clients")
     patience = ("--data", "kafka_start_timeout_s=30")
     cluster.ssh(frozen, "systemctl kill --signal STOP kafka")
-    output = said(cluster.pyinfra("-y", *only, *AT_ONCE, *patience, deploy=ROTATE))
+    output = failure_output(cluster.pyinfra("-y", *only, *AT_ONCE, *patience, deploy=ROTATE))
     assert "kafka does not use the certificates on disk: it gives no reason" in output, output
     assert not offered.exists()
     cluster.ssh(frozen, "systemctl kill --signal CONT kafka")
-    said(cluster.pyinfra("-y", deploy=ROTATE))
+    failure_output(cluster.pyinfra("-y", deploy=ROTATE))
     assert offered.exists()
     renew_identities(cluster)
     attempts = [

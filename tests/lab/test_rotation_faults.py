@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.cluster.topologies import ONE_BROKER, on
 from tests.support.execution.thorough import takes_long
 from tests.support.pki.certificate_rotation import (
@@ -36,7 +36,7 @@ def test_dynamic_config_that_points_to_another_keystore_is_reported(cluster: Clu
     cluster.kafka(*alter, "--add-config", f"{name}={other}")
     try:
         for options in (("--data", "rotate=leaf", *AT_ONCE), ()):
-            output = said(cluster.pyinfra("-y", *options, deploy=ROTATE))
+            output = failure_output(cluster.pyinfra("-y", *options, deploy=ROTATE))
             assert "a dynamic broker configuration points to other files" in output
     finally:
         cluster.kafka(*alter, "--delete-config", name)

@@ -210,6 +210,6 @@ def test_ca_passphrase_is_removed_from_the_process_environment(cluster: Cluster)
         return run.ended()
 
     until(over, "the end of the run", every_s=0.05)
-    assert run.process.returncode == 0, run.said()[-4000:]
+    assert run.process.returncode == 0, run.output()[-4000:]
     assert b"STRONGBOX_LAB=" in seen[-1]
     assert passphrase.encode() not in seen[-1]

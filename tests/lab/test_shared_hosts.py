@@ -17,7 +17,7 @@ from tests.support.cluster.life_cycle_steps import (
     assert_second_run_changes_nothing,
     read_service_states,
 )
-from tests.support.cluster.run_results import changed, nothing_lost, said, serves
+from tests.support.cluster.run_results import changed, failure_output, nothing_lost, serves
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.disks.volume_declarations import unlock
 from tests.support.execution.speed import until
@@ -185,7 +185,7 @@ def test_moved_controller_is_not_stopped_while_another_controller_is_down(shared
     shared.resize("--brokers", "3", "--shared-controllers", "3", "--controllers", "1")
     shared.ssh("kafka3", "systemctl stop kafka-controller")
     before = shared.pids(["kafka1"])
-    assert "kafka1: not stopped" in said(shared.pyinfra("-y"))
+    assert "kafka1: not stopped" in failure_output(shared.pyinfra("-y"))
     assert shared.pids(["kafka1"]) == before
     shared.ssh("kafka3", "systemctl start kafka-controller")
 

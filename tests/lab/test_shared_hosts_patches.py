@@ -8,7 +8,7 @@ from strongbox.engine.run_session import TURN_LOCK
 from tests.support.cluster import outage
 from tests.support.cluster.lab_cluster import SITE
 from tests.support.cluster.life_cycle_steps import read_service_states
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.disks.volume_declarations import unlock
 from tests.support.execution.speed import until
@@ -52,17 +52,19 @@ def test_one_broker_is_unlocked_while_site_waits_for_another_to_catch_up(shared)
 
     def admits_urgent_runs():
         test = f"flock --nonblock --shared {TURN_LOCK} echo free"
-        return "kafka to become ready" in site.said() and shared.ssh("kafka1", test, check=False)
+        return "kafka to become ready" in site.output() and shared.ssh("kafka1", test, check=False)
 
     site = shared.start(SITE)
     try:
         until(lambda: site.ended() or admits_urgent_runs(), "site to share its locks", 3)
-        assert "can be interrupted and resumed" in said(shared.pyinfra("-y")), site.said()
+        assert "can be interrupted and resumed" in failure_output(shared.pyinfra("-y")), (
+            site.output()
+        )
         shared.tool("reboot", "kafka2")
         assert shared.active("kafka2") != "active"
         unlock(shared)
         assert shared.active("kafka2") == "active"
-        assert not site.ended(), site.said()
+        assert not site.ended(), site.output()
         shared.kafka(*throttle, "--delete-config", rate)
         output = site.finish()
     finally:

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.support.cluster.lab_cluster import SITE, Cluster
-from tests.support.cluster.run_results import changed, nothing_lost, said
+from tests.support.cluster.run_results import changed, failure_output, nothing_lost
 from tests.support.cluster.server_restarts import active_controller, restarted, restarted_since
 from tests.support.cluster.topologies import KRAFT, ZOOKEEPER, on
 from tests.support.execution.speed import until
@@ -55,7 +55,7 @@ def test_rolling_restart_follows_the_dry_run_plan_and_loses_no_message(
         line for host in now for line in {*now[host].split("\n")} ^ {*files[host].split("\n")}
     ] == []
     assert cluster.pids() == before
-    told = {
+    changed_hosts = {
         item["name"]: sorted(item["hosts_with_change"])
         for item in json.loads(dry.stdout)["plan"]
         if item["hosts_with_change"]
@@ -67,11 +67,11 @@ def test_rolling_restart_follows_the_dry_run_plan_and_loses_no_message(
     ):
         running = pool.submit(cluster.site, *settings)
         until(lambda: restarted_since(cluster, before) or running.done(), "a restart", every_s=2)
-        assert "another run holds the lock on this host" in said(cluster.pyinfra("-y"))
+        assert "another run holds the lock on this host" in failure_output(cluster.pyinfra("-y"))
         done = changed(running.result())
     nothing_lost(report)
     assert restarted_since(cluster, before) == set(cluster.hosts)
-    assert told == done
+    assert changed_hosts == done
     assert done["TLS: keys, certificates and truststores"] == [broken]
     order = restarted(done)
     assert sorted(order) == sorted(cluster.hosts)
@@ -91,8 +91,8 @@ def test_change_is_finished_although_each_run_but_the_last_is_interrupted(
 
     def interrupt(operation: str, number: signal.Signals) -> None:
         run = cluster.start(SITE, "-v", *settings)  # -v prints each operation's start
-        until(lambda: f"Starting operation: {operation}" in run.said() or run.ended(), operation)
-        assert not run.ended(), run.said()[-4000:]
+        until(lambda: f"Starting operation: {operation}" in run.output() or run.ended(), operation)
+        assert not run.ended(), run.output()[-4000:]
         run.end(number)
 
     def count_restarts() -> int:
@@ -104,7 +104,7 @@ def test_change_is_finished_although_each_run_but_the_last_is_interrupted(
         interrupt("Kafka: restart 1", signal.SIGINT)
         run = cluster.start(SITE, *settings)
         until(lambda: count_restarts() >= 2 or run.ended(), "the second broker's restart", 1)
-        assert not run.ended(), run.said()[-4000:]
+        assert not run.ended(), run.output()[-4000:]
         run.end(signal.SIGKILL)
         left = set(cluster.hosts) - restarted_since(cluster, before)
         assert left

@@ -13,7 +13,7 @@ import pytest
 from lab.dist.__main__ import KAFKA_3
 from lab.software import make_redactors
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, Result
-from tests.support.cluster.run_results import said, serves
+from tests.support.cluster.run_results import failure_output, serves
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -53,7 +53,7 @@ def overridden(cluster: Cluster, *directives: str, unit: str = "zookeeper"):
 
 def failure(cluster: Cluster, *options: str) -> tuple[str, str]:
     """Return the output of a run that fails, and its last line."""
-    output = said(cluster.pyinfra("-y", *options))
+    output = failure_output(cluster.pyinfra("-y", *options))
     print(output[-6000:])
     return output, output.splitlines()[-1]
 
@@ -164,7 +164,7 @@ def test_the_lab_saves_its_hosts_logs_after_a_failure(small: Cluster) -> None:
     shutil.rmtree(saved, ignore_errors=True)
     small.ssh(HOST, f"echo 'token={SECRET}' >/run/secret")
     with overridden(small, "ExecStartPre=/bin/cat /run/secret /missing"):
-        output = said(small.python("-m", "lab", "run", *HOSTS))
+        output = failure_output(small.python("-m", "lab", "run", *HOSTS))
     (folder,) = saved.iterdir()
     log = (folder / f"{HOST}.log").read_text()
     shutil.rmtree(saved)

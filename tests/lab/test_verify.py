@@ -84,7 +84,7 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
         assert sum("inspect_host" in command for command in commands) == 1
 
 
-def said_long_ago(cluster: Cluster, host: str, claim: str, words: str) -> None:
+def store_report_with_baseline(cluster: Cluster, host: str, claim: str, words: str) -> None:
     """Store a new report in which a check has that baseline."""
     if not cluster.lab.list_reports():
         verifying(cluster)
@@ -117,8 +117,12 @@ def on_disk(with_zookeeper: bool) -> pytest.MarkDecorator:
 
 
 def check_on_disk(cluster: Cluster, deviations: Sequence[Deviation]) -> None:
-    said_long_ago(cluster, "kafka1", "host.updates", "missing since 2020-01-01: sample")
-    said_long_ago(cluster, "kafka2", "logs.kept", "")  # forgets the loss of an earlier deviation
+    store_report_with_baseline(
+        cluster, "kafka1", "host.updates", "missing since 2020-01-01: sample"
+    )
+    store_report_with_baseline(
+        cluster, "kafka2", "logs.kept", ""
+    )  # forgets the loss of an earlier deviation
     begin, end = WITHOUT_MIRRORS
     cluster.everywhere(begin)
     try:

@@ -13,7 +13,7 @@ import pytest
 
 from strongbox.roles.volumes.boot import files
 from tests.support.cluster.lab_cluster import SITE
-from tests.support.cluster.run_results import changed, said
+from tests.support.cluster.run_results import changed, failure_output
 from tests.support.disks import substitution
 from tests.support.disks.boot_unlock import (
     ACTIVE,
@@ -81,9 +81,9 @@ def test_upgrade_refuses_a_substituted_disk_that_the_earlier_release_opened(
     booting.until(ACTIVE, "active")
     assert "stop the services that use it now" in booting.status().stdout
     restore = (substitution.RESTORE, BOOT | {"volumes_restore": f"{HOST}.lab.test/main"})
-    assert "open with another volume key" in said(booting.deploy(*restore))
+    assert "open with another volume key" in failure_output(booting.deploy(*restore))
     replace(booting, release=release).works(*restore)
-    assert substitution.OTHER_KEY in said(booting.deploy(SITE, BOOT))
+    assert substitution.OTHER_KEY in failure_output(booting.deploy(SITE, BOOT))
     assert substitution.OTHER_KEY in booting.status().stdout
     _boot_with_disk(booting, saved)
     # The host has never seen the original's first block, and learns it from the next unlock.

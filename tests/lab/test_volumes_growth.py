@@ -20,7 +20,7 @@ import pytest
 from lab.dist.__main__ import KAFKA_4
 from lab.kernel import apt_of
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, Cluster, lab_with
-from tests.support.cluster.run_results import changed, nothing_lost, said, serves
+from tests.support.cluster.run_results import changed, failure_output, nothing_lost, serves
 from tests.support.cluster.topologies import lab_beside
 from tests.support.disks.volume_declarations import DISK, LVM
 from tests.support.execution.speed import until
@@ -115,7 +115,7 @@ class Site:
         run = self.cluster.start(deploy, *options, inventory=self.inventory)
         try:
             until(lambda: run.ended() or self.ssh("ls /run/reached", check=False), program)
-            assert not run.ended(), run.said()
+            assert not run.ended(), run.output()
         finally:
             run.process.send_signal(signal.SIGKILL)
             run.finish()
@@ -180,7 +180,9 @@ def test_raising_min_gib_without_enlarging_the_disk_is_refused(site):
     site.declare(data2=400)
     result = site.cluster.python("-m", "pyinfra", site.inventory, SITE, "-y")
     site.declare(data2=200)
-    assert "less than min_gib" in said(result) and "Nothing was changed" in said(result)
+    assert "less than min_gib" in failure_output(
+        result
+    ) and "Nothing was changed" in failure_output(result)
 
 
 def test_volumes_grow_under_load(site):
@@ -267,13 +269,13 @@ def test_volume_growth_waits_until_an_unfinished_reencryption_is_complete(site):
     deploy, name = "deploys/reencrypt_volumes.py", site.cluster.lab.host("kafka1").fqdn
     confirm = ("-y", "--data", f"volumes_reencrypt_confirm={name}/data1")
     refused = site.cluster.python("-m", "pyinfra", site.inventory, deploy, *confirm)
-    assert "no multiple of 4096 bytes" in said(refused)
+    assert "no multiple of 4096 bytes" in failure_output(refused)
 
     confirm = ("--data", f"volumes_reencrypt_confirm={name}/data2")
     site.kill_before("cryptsetup", deploy, *confirm, argument="--resume-only")
     site.ssh("lvextend --size 600M kafka/data2")
     site.declare(data2=600)
-    assert "re-encryption is unfinished" in said(
+    assert "re-encryption is unfinished" in failure_output(
         site.cluster.python("-m", "pyinfra", site.inventory, SITE, "-y")
     )
     (finding,) = other_findings(site)

@@ -19,7 +19,7 @@ from tests.support.clients.lab_clients import exchange
 from tests.support.clients.oversized_records import assert_rejects_oversized_record
 from tests.support.cluster.fencing import assert_revocations_wait_for_first_broker
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import changed, nothing_lost, said
+from tests.support.cluster.run_results import changed, failure_output, nothing_lost
 from tests.support.cluster.server_restarts import active_controller, restarted
 from tests.support.cluster.topologies import ZOOKEEPER_BROKERS, on
 from tests.support.execution.thorough import takes_long
@@ -46,7 +46,7 @@ def test_changed_broker_id_is_refused(cluster: Cluster) -> None:
     meta = f"{DATA}/meta.properties"
     cluster.ssh("kafka1", f"sed -i.kept 's/^broker.id=.*/broker.id=7/' {meta}")
     try:
-        assert "its data folder belongs to broker 7" in said(cluster.pyinfra("-y"))
+        assert "its data folder belongs to broker 7" in failure_output(cluster.pyinfra("-y"))
     finally:
         cluster.ssh("kafka1", f"mv {meta}.kept {meta}")
 
@@ -61,7 +61,7 @@ def test_empty_broker_that_was_the_only_in_sync_replica_is_not_started(cluster: 
     cluster.kafka("topics", "--create", "--topic", "alone", "--replica-assignment", "1")
     cluster.ssh("kafka1", f"systemctl stop kafka; mv {DATA} {DATA}.away")
     try:
-        assert "it was the only in-sync replica of alone-0" in said(cluster.pyinfra("-y"))
+        assert "it was the only in-sync replica of alone-0" in failure_output(cluster.pyinfra("-y"))
         assert cluster.active("kafka1") != "active"
     finally:
         cluster.ssh("kafka1", f"rm -rf {DATA}; mv {DATA}.away {DATA}")

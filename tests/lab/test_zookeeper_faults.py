@@ -7,7 +7,7 @@ from pathlib import Path
 from lab.state import PROJECT
 from tests.support.cluster.fencing import issue_bundle_to_revoke
 from tests.support.cluster.lab_cluster import INVENTORY, SITE, WAYS, Cluster
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.cluster.topologies import ZOOKEEPER, on
 from tests.support.execution.thorough import takes_long
 from tests.support.monitoring.prometheus import programs as programs
@@ -37,7 +37,7 @@ def test_port_change_on_a_running_ensemble_is_refused(cluster: Cluster) -> None:
     ports = {"client_port": 7000, "quorum_port": 7001, "election_port": 7002}
     data = [word for name, port in ports.items() for word in ("--data", f"zookeeper_{name}={port}")]
     for how in WAYS:
-        output = said(cluster.pyinfra(how, *data))
+        output = failure_output(cluster.pyinfra(how, *data))
         for name, port in ports.items():
             assert f"zk1, zk2, zk3: zookeeper_{name} is {port}, but zoo.cfg has" in output
         assert "Nothing was changed." in output
@@ -56,7 +56,7 @@ def test_id_change_of_a_server_with_data_is_refused(cluster: Cluster, tmp_path: 
     inventory = tmp_path / Path(INVENTORY).name
     inventory.write_text(changed)
     for how in WAYS:
-        output = said(cluster.python("-m", "pyinfra", str(inventory), SITE, how))
+        output = failure_output(cluster.python("-m", "pyinfra", str(inventory), SITE, how))
         assert "zk1: zookeeper_id is 4, but the host has the data of server 1" in output
     assert states(cluster) == before
 
@@ -86,7 +86,7 @@ def test_frozen_server_is_drift_and_is_waited_for(cluster: Cluster) -> None:
         drift = cluster.drift()
         assert drift.returncode == 2, drift.stderr[-3000:]
         assert "zk2" in drift.stdout
-        output = said(cluster.pyinfra("-y", "--data", "zookeeper_start_timeout_s=10"))
+        output = failure_output(cluster.pyinfra("-y", "--data", "zookeeper_start_timeout_s=10"))
         assert "wait for ZooKeeper: it is running, but not ready" in output
         assert "zk2: zookeeper did not come back within" in output
         assert "zookeeper_start_timeout_s is 10" in output

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.cluster.lab_cluster import WAYS, Cluster
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside, provisioned
 from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import serve
@@ -31,7 +31,9 @@ def assert_refused_without_change(cluster: Cluster) -> None:
     configuration = "cat /etc/strongbox/zookeeper/zoo.cfg 2>&1 || :"
     before = cluster.pids(), cluster.everywhere(configuration)
     for how in WAYS:
-        assert "not started, as they could elect a second leader" in said(cluster.pyinfra(how))
+        assert "not started, as they could elect a second leader" in failure_output(
+            cluster.pyinfra(how)
+        )
     assert (cluster.pids(), cluster.everywhere(configuration)) == before
 
 

@@ -9,7 +9,7 @@ import pytest
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from tests.support.clients import handshakes
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import nothing_lost, said, serves
+from tests.support.cluster.run_results import failure_output, nothing_lost, serves
 from tests.support.cluster.topologies import ZOOKEEPER, on
 from tests.support.execution.thorough import takes_long
 from tests.support.pki.certificate_rotation import (
@@ -50,7 +50,7 @@ def test_all_cas_are_rotated_under_load_without_a_restart(cluster: Cluster, tmp_
     pids, old = cluster.pids(), generations(cluster)
     with handshakes.going_on(cluster) as hands:
         with cluster.under_load("authorities", tmp_path / "first", RATE) as first:
-            said(cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
+            failure_output(cluster.pyinfra("-y", "--data", "rotate=ca", *AT_ONCE, deploy=ROTATE))
         issuers = serials(cluster)
         assert f"zookeeper CA g{old[CaName.ZOOKEEPER] + 1}" in issuers["zk1:2182"]
         # Still the old CA, as the client demo does not trust the new one yet.
@@ -71,7 +71,7 @@ def test_frozen_broker_is_named_when_the_rotation_times_out(cluster: Cluster) ->
     cluster.ssh(frozen, "systemctl kill --signal STOP kafka")
     try:
         patience = ("--data", "kafka_start_timeout_s=30")
-        output = said(cluster.pyinfra("-y", *only, *patience, deploy=ROTATE))
+        output = failure_output(cluster.pyinfra("-y", *only, *patience, deploy=ROTATE))
         last = output.splitlines()[-1]
         assert f"{frozen} failed (kafka did not come back within" in last
         assert "as it is frozen" in last

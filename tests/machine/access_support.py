@@ -125,12 +125,12 @@ def run_check(*words: str | Path) -> subprocess.CompletedProcess[str]:
     That waits only 15 s for a broker, so it gets up to three attempts on a stalled machine.
     """
     for _ in range(3):
-        said = subprocess.run(
+        result = subprocess.run(
             [sys.executable, *words], capture_output=True, text=True, check=False, timeout=HANGS_S
         )
-        if "accepts connections, but does not answer" not in said.stdout:
+        if "accepts connections, but does not answer" not in result.stdout:
             break
-    return said
+    return result
 
 
 class Java:
@@ -176,8 +176,8 @@ class Java:
         self.start(*self.main, str(config))
 
         def serves() -> bool:
-            said = self.console.read_text()[-3000:] + self.log.read_text()[-3000:]
-            assert all(one.poll() is None for one in self.processes), said
+            output = self.console.read_text()[-3000:] + self.log.read_text()[-3000:]
+            assert all(one.poll() is None for one in self.processes), output
             return len(started.findall(self.log.read_text())) > before
 
         until(serves, f"the start of {config}")

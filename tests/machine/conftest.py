@@ -127,12 +127,14 @@ transaction.state.log.num.partitions = 1
     java = [*JAVA, "-Xmx512m", "-cp", f"{libs}/*"]
     name = ["-t", "AAAAAAAAAAAAAAAAAAAAAQ", "-c", str(settings)]
     subprocess.run([*java, "kafka.tools.StorageTool", "format", *name], check=True)
-    with (folder / "said").open("wb") as said:
-        server = subprocess.Popen([*java, "kafka.Kafka", str(settings)], stdout=said, stderr=said)
+    with (folder / "output").open("wb") as output_file:
+        server = subprocess.Popen(
+            [*java, "kafka.Kafka", str(settings)], stdout=output_file, stderr=output_file
+        )
     try:
         client = AdminClient({"bootstrap.servers": address, "log_level": 0})
         while True:
-            assert server.poll() is None, (folder / "said").read_text()
+            assert server.poll() is None, (folder / "output").read_text()
             with suppress(KafkaException):
                 client.list_topics(timeout=1)
                 break

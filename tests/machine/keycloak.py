@@ -101,9 +101,9 @@ class Keycloak:
             "JAVA_OPTS_KC_HEAP": "-Xmx512m -XX:TieredStopAtLevel=1",
         }
         log = self.folder / "log"
-        with log.open("w") as said:
+        with log.open("w") as output_file:
             self._process = subprocess.Popen(
-                [*map(str, command)], env=os.environ | own, stdout=said, stderr=said
+                [*map(str, command)], env=os.environ | own, stdout=output_file, stderr=output_file
             )
         process = self._process
 

@@ -41,10 +41,10 @@ def serve(plain, context, kind, file):
         with context.wrap_socket(plain, server_side=True, suppress_ragged_eofs=False) as connection:
             shown = connection.getpeercert()
             name = dict(pair[0] for pair in shown["subject"])["commonName"]
-            told = f"{name} {shown['serialNumber']} ".encode()
+            prefix = f"{name} {shown['serialNumber']} ".encode()
             if kind == "syslog":
                 for _, data in frames(connection, _SYSLOG, 0):
-                    file.write(told + data + b"\n")
+                    file.write(prefix + data + b"\n")
                 print("close_notify", flush=True)
                 return
             for (number, command, _), data in frames(connection, _RELP, 1):
@@ -54,7 +54,7 @@ def serve(plain, context, kind, file):
                 elif command == b"close":
                     print("RELP close", flush=True)
                 else:
-                    file.write(told + data + b"\n")
+                    file.write(prefix + data + b"\n")
                 connection.sendall(b"%b rsp %d %b\n" % (number, len(answer), answer))
             print("close_notify", flush=True)
     except (OSError, ValueError) as error:

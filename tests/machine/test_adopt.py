@@ -17,9 +17,9 @@ def test_adopt_command_prints_declarations_that_match_the_existing_topics(broker
     broker.create_topics(NewTopic("adopted", 3, 1, config=own), NewTopic("adopted-plain", 1, 1))
     result = CliRunner().invoke(main, ["adopt", "--topics", f"PLAINTEXT://{broker.address}"])
     assert result.exit_code == 0, result.output
-    said: dict[str, dict[str, object]] = {}
-    exec(result.stdout, said)
-    found = AccessSettings(topics=said["access_topics"]).topics  # type: ignore[arg-type]
+    namespace: dict[str, dict[str, object]] = {}
+    exec(result.stdout, namespace)
+    found = AccessSettings(topics=namespace["access_topics"]).topics  # type: ignore[arg-type]
     assert found["adopted"].partitions == 3
     assert found["adopted"].settings == own
     assert found["adopted-plain"].settings == {}

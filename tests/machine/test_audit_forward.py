@@ -87,8 +87,8 @@ class Trial:
                 file.write(json.dumps({"uid": self.written, "time": 0, "pad": "x" * 400}) + "\n")
 
     def arrived(self):
-        told = self.out.read_text() if self.out.exists() else ""
-        return Counter(re.findall(r'"uid": (\d+)', told))
+        output = self.out.read_text() if self.out.exists() else ""
+        return Counter(re.findall(r'"uid": (\d+)', output))
 
     def all_arrive(self):
         until(lambda: len(self.arrived()) == self.written, f"{self.written} records arrive")
@@ -184,11 +184,11 @@ def test_connection_is_closed_cleanly_on_certificate_renewal_and_shutdown(trial,
     until(lambda: trial.write(1) or number in trial.out.read_text(), "the new one is shown")
     forwarder.terminate()
     assert forwarder.wait() == 0
-    said = []
+    lines = []
 
     def count(words):
-        said.append(capfd.readouterr().out)
-        return "".join(said).count(words)
+        lines.append(capfd.readouterr().out)
+        return "".join(lines).count(words)
 
     until(lambda: count("close_notify") == 2, "both are closed")
     assert count("RELP close") == (2 if trial.kind == "relp" else 0)

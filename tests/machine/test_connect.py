@@ -59,8 +59,8 @@ def test_rest_port_refuses_the_handshake_of_a_client_without_a_trusted_certifica
 
 
 def test_rest_api_accepts_only_operators_and_workers(worker: Worker) -> None:
-    status, said = worker.ask("/connectors", who="prometheus")
-    assert (status, said["message"]) == (403, "only operators and workers may ask")
+    status, body = worker.ask("/connectors", who="prometheus")
+    assert (status, body["message"]) == (403, "only operators and workers may ask")
     assert worker.ask("/nothing", who="prometheus")[0] == 403
     assert worker.ask("/connectors") == (200, [])
 
@@ -92,9 +92,9 @@ def test_worker_exits_if_a_plugin_is_missing_or_crashes_at_start(
     )
     with pytest.raises(AssertionError), working(jars(release), tmp_path, broker.address, overrides):
         pass
-    said = (tmp_path / "log").read_text()
-    assert "Stopping due to error" in said or "Failed to start Connect" in said
-    assert cause in said
+    log_text = (tmp_path / "log").read_text()
+    assert "Stopping due to error" in log_text or "Failed to start Connect" in log_text
+    assert cause in log_text
 
 
 def _accepts_operator(worker: Worker) -> bool:
@@ -137,8 +137,8 @@ def test_validate_endpoint_does_not_return_resolved_secrets(worker: Worker, end:
     secret.write_text("canary-of-the-answer")
     asked = {"connector.class": NUMBERS, "name": "a", "topic": "a",
              "password": f"${{dir:{secret.parent}:password}}"}  # fmt: skip
-    _, said = worker.ask(f"/connector-plugins/{NUMBERS}/config/{end}", "PUT", asked)
-    assert "canary-of-the-answer" not in str(said)
+    _, body = worker.ask(f"/connector-plugins/{NUMBERS}/config/{end}", "PUT", asked)
+    assert "canary-of-the-answer" not in str(body)
 
 
 def refusal(worker: Worker, settings: dict[str, object], own_stores: bool = True) -> str:
@@ -283,12 +283,12 @@ def test_values_that_only_resemble_indirect_keystore_paths_are_accepted(worker: 
 
 
 def test_operators_get_only_their_declared_level_of_rest_access(worker: Worker) -> None:
-    status, said = worker.ask("/connectors", who="unlisted")
-    assert (status, "add it to connect_operators" in said["message"]) == (403, True)
+    status, body = worker.ask("/connectors", who="unlisted")
+    assert (status, "add it to connect_operators" in body["message"]) == (403, True)
     assert worker.ask("/connectors", who="viewer")[0] == 200
     for method, path in (("POST", ""), ("PUT", "/a/pause"), ("DELETE", "/a")):
-        status, said = worker.ask(f"/connectors{path}", method, who="viewer")
-        assert (status, "may only read" in said["message"]) == (403, True)
+        status, body = worker.ask(f"/connectors{path}", method, who="viewer")
+        assert (status, "may only read" in body["message"]) == (403, True)
     worker.allow(RestAccessList(["ann@operators", "bob@operators"]))
     assert worker.ask("/connectors/a", "DELETE", who="unlisted")[0] == 404
     (worker.folder / "config/operators").unlink()
@@ -356,8 +356,8 @@ def running(worker: Worker) -> Iterator[str]:
 
 def test_viewer_cannot_read_secrets_in_task_configs(worker: Worker, running: str) -> None:
     for end in ("tasks", "tasks/", "tasks;a=b", "%74asks", "tasks-config", "config", ""):
-        said = worker.ask(f"/connectors/{running}/{end}", who="viewer")
-        assert "canary-of-the-task" not in str(said), end
+        response = worker.ask(f"/connectors/{running}/{end}", who="viewer")
+        assert "canary-of-the-task" not in str(response), end
     status = f"/connectors/{running}/tasks/0/status"
     until(lambda: worker.ask(status, who="viewer")[0] == 200, "the task's status")
 
@@ -466,8 +466,8 @@ def test_converter_compiled_on_a_worker_encrypts_record_values(
         **{f"value.converter.strongbox.{name}": value for name, value in converter.items()},
         **worker.own_stores("sealed"),
     }
-    status, said = worker.ask("/connectors/sealed/config", "PUT", config)
-    assert status == 201, said
+    status, body = worker.ask("/connectors/sealed/config", "PUT", config)
+    assert status == 201, body
     consumer = Consumer({"bootstrap.servers": broker.address, "group.id": "nobody"})
     consumer.assign([TopicPartition(topic, 0, 0)])
     values: list[bytes] = []

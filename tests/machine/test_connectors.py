@@ -242,8 +242,8 @@ def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
         asked = [ConsumerGroupTopicPartitions("billing", [TopicPartition("orders", 0)])]
 
         def position() -> int:
-            told = admin.list_consumer_group_offsets(asked)["billing"].result(HANGS_S)
-            return int(told.topic_partitions[0].offset)
+            committed = admin.list_consumer_group_offsets(asked)["billing"].result(HANGS_S)
+            return int(committed.topic_partitions[0].offset)
 
         until(lambda: position() > 0, "where the group is")
         declared.change(complete=True)

@@ -68,7 +68,7 @@ def test_write_to_a_full_or_read_only_disk_fails_with_host_cause_and_fix(
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 1, done.stderr
-    said = done.stderr.splitlines()[-1]
-    assert said.startswith("stopped: @local failed (")
-    assert why in said
-    assert f"Once {remedy}" in said
+    last_line = done.stderr.splitlines()[-1]
+    assert last_line.startswith("stopped: @local failed (")
+    assert why in last_line
+    assert f"Once {remedy}" in last_line

@@ -82,10 +82,10 @@ def test_lag_of_a_share_group_is_measured(tmp_path):
     redactor = Redactor(load_redaction_rules(), supported_releases.KAFKA_4.log4j)
     classes = redactor.directory.replace("/opt", compiled(redactor, libs))
     with running(libs, tmp_path) as broker:
-        said = subprocess.run(
+        result = subprocess.run(
             [*JAVA, "-cp", f"{classes}:{libs}/*", PROGRAM, broker.address],
             capture_output=True, text=True, check=False,
         )  # fmt: skip
-    assert said.stdout == "Query[lag={sharing=2}, positions={}, withMembers=[sharing]] []\n", (
-        said.stderr
+    assert result.stdout == "Query[lag={sharing=2}, positions={}, withMembers=[sharing]] []\n", (
+        result.stderr
     )

@@ -58,9 +58,9 @@ def volume(disk, tmp_path):
 
 
 def run(volume, *rotate):
-    life = volume.life()
-    goal = plan.compute_target_key_epochs(life.fetch_header_and_keys()[1], frozenset(rotate))
-    list(life.run_key_steps_until_done(goal))
+    executor = volume.life()
+    goal = plan.compute_target_key_epochs(executor.fetch_header_and_keys()[1], frozenset(rotate))
+    list(executor.run_key_steps_until_done(goal))
 
 
 def confirmed(volume):
@@ -119,10 +119,10 @@ def test_keys_keep_their_dates_on_a_new_root_disk(volume, is_rotated):
         header = volume.life().fetch_header_and_keys()[0]
         return {it.id: it.created for it in list_luks_key_inventory_entries(volume.keys, header)}
 
-    life = volume.life()
-    header = life.fetch_header_and_keys()[0]
-    pin = life.get_stored_header_pin(header)
-    life.write_header_pin_to_host(header, replace(pin, created={pin.volume_key: "2020-02-02"}))
+    executor = volume.life()
+    header = executor.fetch_header_and_keys()[0]
+    pin = executor.get_stored_header_pin(header)
+    executor.write_header_pin_to_host(header, replace(pin, created={pin.volume_key: "2020-02-02"}))
     run(volume, *Purpose)
     snapshot = read_start(volume.device, LUKS_DATA_OFFSET)
     if is_rotated:
@@ -160,16 +160,16 @@ def test_keys_of_a_confirmed_backup_are_retired(volume, tmp_path, monkeypatch, i
     forge_backup(volume, tmp_path)
     shutil.rmtree(etc_of(volume.device))
     listed(volume).path.unlink()
-    life, warnings = confirmed(volume).life(), []
+    executor, warnings = confirmed(volume).life(), []
     if is_killed:
         with monkeypatch.context() as patch, pytest.raises(SystemExit):
-            patch.setattr(type(life), "write_header_pin_to_host", lambda *_: sys.exit())
-            update_header_of_snapshot(life)
+            patch.setattr(type(executor), "write_header_pin_to_host", lambda *_: sys.exit())
+            update_header_of_snapshot(executor)
         with pytest.raises(OperatorError, match="cannot be authenticated"):
             run(volume)
-    update_header_of_snapshot(replace(life, warn=warnings.append))
+    update_header_of_snapshot(replace(executor, warn=warnings.append))
     assert is_killed or "volumes_reencrypt_confirm" in warnings[0]
-    life.fetch_and_pin_header()
+    executor.fetch_and_pin_header()
     assert opens(volume.device, PLANTED) and listed(volume).read() == {}
     run(volume)
     assert not opens(volume.device, PLANTED)

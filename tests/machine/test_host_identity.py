@@ -188,8 +188,8 @@ class Operator:
         assert self.one.take_secret() and self.two.take_secret()
         return output
 
-    def refuses(self, *said, options=(), **code):
-        output = ended(self.deploy(*options, **code), 1, *said)
+    def refuses(self, *messages, options=(), **code):
+        output = ended(self.deploy(*options, **code), 1, *messages)
         assert not self.one.take_secret()
         return output
 
@@ -262,8 +262,8 @@ def test_pin_is_replaced_only_by_a_confirmation_that_names_it(operator):
     first = ("--data", f"{CONFIRM}=kafka1,kafka2")
     option = printed_option(operator.refuses(f"kafka1: {REFUSED}", options=first))
     assert operator.read_identities() == before
-    for said in ("in place of", "kafka1: its TPM is enrolled already"):
-        ended(operator.deploy(*option), 0, said)
+    for message in ("in place of", "kafka1: its TPM is enrolled already"):
+        ended(operator.deploy(*option), 0, message)
     assert operator.one.take_secret()
     operator.one.boot(new_tpm=True)
     operator.refuses(f"kafka1: {REFUSED}", options=option)
@@ -353,11 +353,11 @@ def test_tpm_fault_stops_an_enrollment(operator, fault):
 
 def test_copied_tpm_is_not_enrolled(operator):
     operator.two.copy_tpm_of(operator.one)
-    said = "kafka1, kafka2 have copies of one TPM"
-    operator.refuses(said, options=("--data", f"{CONFIRM}=kafka1,kafka2"))
+    message = "kafka1, kafka2 have copies of one TPM"
+    operator.refuses(message, options=("--data", f"{CONFIRM}=kafka1,kafka2"))
     assert not operator.read_identities()
     operator.enroll("kafka1")
-    operator.refuses(said, options=("--data", f"{CONFIRM}=kafka2"))
+    operator.refuses(message, options=("--data", f"{CONFIRM}=kafka2"))
     operator.two.boot(new_tpm=True)
     operator.enroll("kafka2")
 
@@ -421,8 +421,8 @@ def test_impostor_is_critical_in_the_status(operator):
     (operator.folder / "passphrase").write_text("correct horse battery staple")
     operator.inventory.all["tls_passphrase_file"] = "passphrase"
     ended(operator.run("strongbox", "ca", "init", "-i", "cluster.py"), 0)
-    said = f"critical: kafka1: {REFUSED}\n    fix: Check on the real machine's console"
-    ended(operator.run("strongbox", "status", "cluster.py"), 2, said)
+    message = f"critical: kafka1: {REFUSED}\n    fix: Check on the real machine's console"
+    ended(operator.run("strongbox", "status", "cluster.py"), 2, message)
 
 
 @pytest.mark.parametrize("pose", ["own identity", "no identity", "no Python", "anonymous"])

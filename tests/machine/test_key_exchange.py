@@ -67,15 +67,15 @@ def configure(ours, folder, factory):
 
 
 def test_default_listener_keeps_tls_1_2_and_1_3_and_records_no_hybrid_group(ours, tmp_path):
-    code, said, recorded = configure(ours, tmp_path, "RenewedTls$OfPeers")
-    assert (code, recorded) == (0, []), said
-    assert "TLSv1.2" in said and "TLSv1.3" in said
+    code, output, recorded = configure(ours, tmp_path, "RenewedTls$OfPeers")
+    assert (code, recorded) == (0, []), output
+    assert "TLSv1.2" in output and "TLSv1.3" in output
 
 
 def test_hybrid_only_listener_fails_to_start_on_a_java_without_ml_kem(ours, tmp_path):
-    code, said, recorded = configure(ours, tmp_path, "HybridTls$OfPeers")
-    assert (code, recorded) == (1, []), said
-    assert "has no hybrid key exchange (X25519MLKEM768), which a listener requires" in said
+    code, output, recorded = configure(ours, tmp_path, "HybridTls$OfPeers")
+    assert (code, recorded) == (1, []), output
+    assert "has no hybrid key exchange (X25519MLKEM768), which a listener requires" in output
 
 
 @pytest.fixture(scope="module")
@@ -151,8 +151,8 @@ def test_worker_and_its_connector_write_through_a_hybrid_only_listener(hybrid, t
     java = hybrid_java()
     with start_worker(hybrid, tmp_path, java) as worker, closing(Consumer(config)) as consumer:
         settings = {"connector.class": NUMBERS, "topic": "numbers", **worker.own_stores("numbers")}
-        status, said = worker.ask("/connectors/numbers/config", "PUT", settings)
-        assert status == 201, said
+        status, body = worker.ask("/connectors/numbers/config", "PUT", settings)
+        assert status == 201, body
         consumer.assign([TopicPartition("numbers", 0, 0)])
         received = []
 

@@ -79,15 +79,15 @@ def disable(site: Applications, broker: Broker) -> Disable:
     def run(
         key: str, version: int = 0, erase: bool = False, dry: bool = False, client: str = CLIENT
     ) -> str:
-        settings, said = site.cluster("cluster.py").message_encryption_settings, []
+        settings, lines = site.cluster("cluster.py").message_encryption_settings, []
         try:
             for line in messages_disable_key.disable_message_key(
                 settings, client, key, version, "token", erase, dry
             ):
-                said.append(line)
+                lines.append(line)
         except CliError as error:
-            said.append(f"refused: {error.message}")
-        return "\n".join(said)
+            lines.append(f"refused: {error.message}")
+        return "\n".join(lines)
 
     return run
 
@@ -132,17 +132,17 @@ def test_vault_key_version_is_disabled_only_when_nothing_needs_it(
     assert "refused: writers of orders still use vault:transit/versions: list" in disable(name, 2)
     assert "refused: transit/versions has no version 3: the latest is 2" in disable(name, 3)
     assert "transit/keys/none: there is no such key" in disable("vault:transit/none")
-    said = disable(name, 1)
-    assert said.startswith("versions:\n  vault:transit/versions 1: 3 records, ")
-    assert "as 3 records need the key: run again when retention has deleted them" in said
-    assert said.endswith(f"to make them unreadable, add --erase {name}")
-    assert "versions 2" not in said
-    said = disable(name, 1, erase=True, dry=True)
-    assert said.endswith(f"{name} would be disabled: 3 records can no longer be read")
+    output = disable(name, 1)
+    assert output.startswith("versions:\n  vault:transit/versions 1: 3 records, ")
+    assert "as 3 records need the key: run again when retention has deleted them" in output
+    assert output.endswith(f"to make them unreadable, add --erase {name}")
+    assert "versions 2" not in output
+    output = disable(name, 1, erase=True, dry=True)
+    assert output.endswith(f"{name} would be disabled: 3 records can no longer be read")
     assert key.versions == (2, 1)
-    said = disable(name, 1, erase=True)
-    assert f"{name} is disabled: 3 records can no longer be read\n" in said
-    assert "vault write transit/keys/versions/config min_decryption_version=1" in said
+    output = disable(name, 1, erase=True)
+    assert f"{name} is disabled: 3 records can no longer be read\n" in output
+    assert "vault write transit/keys/versions/config min_decryption_version=1" in output
     assert key.versions == (2, 2)
 
 
@@ -201,12 +201,12 @@ def test_aws_kms_key_is_disabled_only_when_nothing_needs_it(
         send(site, broker, "aws", 3, old, new)
         assert "refused: writers of orders still use" in disable(old)
         send(site, broker, "aws", 2, new, old)
-        said = disable(old)
-        assert "nothing was disabled, as 3 records need the key" in said and new not in said
+        output = disable(old)
+        assert "nothing was disabled, as 3 records need the key" in output and new not in output
         assert state() == "Enabled"
-        said = disable(old, erase=True)
-        assert f"{old} is disabled: 3 records can no longer be read" in said
-        assert f"in another region can still decrypt the records: {replica['Arn']}" in said
+        output = disable(old, erase=True)
+        assert f"{old} is disabled: 3 records can no longer be read" in output
+        assert f"in another region can still decrypt the records: {replica['Arn']}" in output
         assert state() == "Disabled"
         assert "omit VERSION" in disable(old, 1)
         kms.schedule_key_deletion(KeyId=name)
@@ -264,11 +264,11 @@ def test_key_is_not_disabled_while_topics_are_hidden_or_unreadable(
         raise SettingsError(f"topic {topic}: brokers sent nothing for 30 s")
 
     monkeypatch.setattr(topic_scan, "scan", fail)
-    said = disable(name, erase=True)
-    assert "topic unreadable: brokers sent nothing for 30 s\n" in said
-    assert "topic deleted" not in said
-    assert "nothing was disabled, as these topics could not be read and may need the key" in said
-    assert ": start their brokers" in said
+    output = disable(name, erase=True)
+    assert "topic unreadable: brokers sent nothing for 30 s\n" in output
+    assert "topic deleted" not in output
+    assert "nothing was disabled, as these topics could not be read and may need the key" in output
+    assert ": start their brokers" in output
     assert key.versions == (1, 1)
 
 

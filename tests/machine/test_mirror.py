@@ -55,12 +55,12 @@ def say(sites, tmp_path):
             files.append((name, str(tmp_path / name)))
             (tmp_path / name).write_text(f"bootstrap.servers = {address}\n")
         asked = {"sides": files, "topics": {"east": topics, "west": []}, "resume": resume}
-        said = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-m", "strongbox.cli.mirror_progress"],
             input=json.dumps(asked | more), capture_output=True, text=True, check=False,
         )  # fmt: skip
-        assert said.returncode == bool(said.stderr), said.stderr
-        return said.stdout + said.stderr
+        assert result.returncode == bool(result.stderr), result.stderr
+        return result.stdout + result.stderr
 
     return say
 

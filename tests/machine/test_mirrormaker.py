@@ -44,23 +44,23 @@ def test_mirrormaker_selects_and_names_topics_as_the_generated_config_intends(mi
         "topic", "orders", "topic", "device-heartbeats", "topic", ".hidden",
         "group", "billing", "group", "connect-sink", "group", "console-consumer-1",
     ]  # fmt: skip
-    said = subprocess.run(
+    result = subprocess.run(
         [*JAVA, "-cp", f"{libs}/*", DATA / "Mirror.java", "mirror/mirror.properties", "payments",
          "standby", *asked], capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert said.returncode == 0, said.stderr
-    told = dict(line.split("=", 1) for line in said.stdout.splitlines() if "=" in line)
-    assert [told[name] for name in asked[1::2]] == [
+    assert result.returncode == 0, result.stderr
+    properties = dict(line.split("=", 1) for line in result.stdout.splitlines() if "=" in line)
+    assert [properties[name] for name in asked[1::2]] == [
         "orders", "payments.device-heartbeats", "", "true", "true", "false"
     ]  # fmt: skip
     # The producer must be able to send any record that a broker accepts.
-    assert int(told["producer.max.request.size"]) > 60_000_000
-    assert int(told["producer.buffer.memory"]) >= int(told["producer.max.request.size"])
-    assert told["producer.enable.idempotence"] == "true"
-    assert told["producer.compression.type"] == "gzip"
-    assert told["copies.tasks.max"] == "4"
+    assert int(properties["producer.max.request.size"]) > 60_000_000
+    assert int(properties["producer.buffer.memory"]) >= int(properties["producer.max.request.size"])
+    assert properties["producer.enable.idempotence"] == "true"
+    assert properties["producer.compression.type"] == "gzip"
+    assert properties["copies.tasks.max"] == "4"
     for name in ("copies.", "copies.offset-syncs.topic.", "worker.offset.storage."):
-        assert told[f"{name}replication.factor"] == "-1"
+        assert properties[f"{name}replication.factor"] == "-1"
 
 
 def test_group_offsets_are_not_translated_with_offset_syncs_of_a_lost_cluster(libs):
@@ -68,12 +68,12 @@ def test_group_offsets_are_not_translated_with_offset_syncs_of_a_lost_cluster(li
 
     def positions(notes, *read):
         """Return the target offsets to which MirrorMaker translates the source offsets *read*."""
-        said = subprocess.run(
+        result = subprocess.run(
             [*JAVA, "-cp", f"{libs}/*", DATA / "MirroredGroups.java", "orders", *map(str, read)],
             input="".join(f"{key.hex()} {value.hex()}\n" for key, value in notes),
             capture_output=True, text=True, check=True,
         )  # fmt: skip
-        return [int(word) for word in said.stdout.split()]
+        return [int(word) for word in result.stdout.split()]
 
     key, _ = _encode_offset_sync("orders", PartitionRange(0, 0, 0), 0)
     former = [(key, struct.pack(">qq", *known)) for known in ((10, 9000), (20, 9010))]

@@ -143,13 +143,13 @@ def test_config_values_are_accepted_and_rejected_as_kafka_does(software: Softwar
     }
     # "3d" is left out: Java parses it as the double 3.0.
     tried = [(name, value) for name in known for value in VALUES if value != "3d"]
-    said = software.settings(of, stdin="".join(f"{name}={value}\n" for name, value in tried))
+    output = software.settings(of, stdin="".join(f"{name}={value}\n" for name, value in tried))
     judged = [
         (*item, find_config_problem(of, *item, release=software.release.name)) for item in tried
     ]
     wrong = [
         (verdict, item)
-        for item, verdict in zip(judged, said, strict=True)
+        for item, verdict in zip(judged, output, strict=True)
         if bool(item[-1]) != (verdict == "refused")
     ]
     assert wrong == []

@@ -182,10 +182,10 @@ def test_recipe_registers_a_schema_and_leaves_only_ciphertext_on_the_broker(
         for name, own in {"shop": shop, "billing": billing}.items():
             bundle = (etc / name / "client-messages.properties").read_text()
             (tmp_path / name).write_text(bundle + common + own)
-        said = run_for_output(
+        output = run_for_output(
             *JAVA, "-cp", class_path, "RegistryClient", "shop", "billing", cwd=tmp_path
         )
-        assert 'result: {"buyerName": "NAME"} []' in said
+        assert 'result: {"buyerName": "NAME"} []' in output
         artifacts = "registry/v3/groups/default/artifacts"
         status, schema = ask(f"{artifacts}/orders-value/versions/1/content", "billing")
         assert (status, json.loads(schema)["name"]) == (200, "Order")

@@ -34,7 +34,7 @@ def trial(tmp_path):
             declare_cluster(tmp_path, release.version, groups, settings), f"{group}1"
         )
         node = here.service_role_input
-        check = build_start_trial(node, here.service.life.render_files(node))
+        check = build_start_trial(node, here.service.lifecycle.render_files(node))
         (folder := tmp_path / "tmp").mkdir()
         if with_classes:
             opt = compiled(here.redactor, jars(release))

@@ -199,8 +199,8 @@ def test_outdated_git_clone_does_not_wrap_volume_keys_for_a_removed_operator(tea
         first.command("strongbox", "custody", "rewrap", "-i", "inventories/prod.py"),
         first.deploy("rotate_volume_keys"),
     ):
-        said = ended(result, 0, f"{joiner} gains access")
-        assert f"{own} gains" not in said
+        output = ended(result, 0, f"{joiner} gains access")
+        assert f"{own} gains" not in output
     first.push()
     # The recovery key is unchanged, so only the header backup shows that this clone is stale.
     ended(second.deploy("try_keys"), 1, PULL, "zk1/main has header backup")
@@ -249,8 +249,10 @@ def test_outdated_git_clone_does_not_wrap_volume_keys_for_a_removed_operator(tea
         }
         options = [word for item in data.get(name, ()) for word in ("--data", item)]
         result = second.deploy(name.replace("-", "_"), *options, inventory=inventory)
-        said = ended(result, 1, PULL, "has the recovery key of epoch 2")
-        assert ("This run goes on" in said) == (name == "rotate-certs")  # the hosts lack keystores
+        output = ended(result, 1, PULL, "has the recovery key of epoch 2")
+        assert ("This run goes on" in output) == (
+            name == "rotate-certs"
+        )  # the hosts lack keystores
     ended(second.rotate_as_own_project(volume), 1, PULL)
     assert fetch_luks_header(local, volume.keys) == header
     assert not git(second.folder, "status", "--porcelain")

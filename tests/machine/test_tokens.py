@@ -65,8 +65,8 @@ def test_broker_starts_while_the_identity_provider_is_unreachable(alone: Running
     internal = AdminClient({"bootstrap.servers": f"127.0.0.1:{alone.ports['internal']}"})
     internal.list_topics(timeout=HANGS_S)
     assert not alone.is_let_in(alone.provider.token("9c1e"))
-    said = "No token is accepted until the provider's keys have come"
-    until(lambda: said in alone.log.read_text(), "the reason in its log")
+    message = "No token is accepted until the provider's keys have come"
+    until(lambda: message in alone.log.read_text(), "the reason in its log")
 
 
 def test_listed_applications_and_users_are_mapped_to_their_principals(broker: Running) -> None:
@@ -189,14 +189,14 @@ def test_broker_picks_up_a_rotated_signing_key_of_the_provider(broker: Running) 
 
 
 @contextmanager
-def _connected(broker: Running, client: str, life_s: int) -> Iterator[Transport]:
-    """Yield a connection that has served a request, with a token that expires after *life_s*.
+def _connected(broker: Running, client: str, lifetime_s: int) -> Iterator[Transport]:
+    """Yield a connection that has served a request, with a token that expires after *lifetime_s*.
 
     If the token expires before that request, the next one lives twice as long.
     """
     while True:
         with open_transport(NAME, broker.port, make_tls_client_context(), HANGS_S) as send:
-            expires = int(time.time()) + life_s
+            expires = int(time.time()) + lifetime_s
             try:
                 authenticate_with_token(send, broker.provider.token(client, exp=expires))
                 send(kafka_api.metadata_request([]))
@@ -206,7 +206,7 @@ def _connected(broker: Running, client: str, life_s: int) -> Iterator[Transport]
             else:
                 yield send
                 return
-        life_s *= 2
+        lifetime_s *= 2
 
 
 def test_connection_is_closed_when_its_token_expires(broker: Running) -> None:
@@ -217,8 +217,8 @@ def test_connection_is_closed_when_its_token_expires(broker: Running) -> None:
 def test_application_removed_from_the_list_is_refused_and_disconnected(broker: Running) -> None:
     """Kafka 3 closes the connection at once, Kafka 4 when the token expires."""
     listed, token = broker.list.read_text(), broker.provider.token
-    life_s = 10 if broker.release.name.startswith("4") else 2 * int(HANGS_S)
-    with _connected(broker, "77aa", life_s) as send:
+    lifetime_s = 10 if broker.release.name.startswith("4") else 2 * int(HANGS_S)
+    with _connected(broker, "77aa", lifetime_s) as send:
         broker.list.write_text(listed.replace("STAFF reports 77aa\n", ""))
         try:
             assert not broker.is_let_in(token("77aa"))
@@ -262,9 +262,9 @@ def test_broker_exits_if_a_plugin_is_missing_or_crashes_at_start(
         started(tmp_path, ours, Provider(tmp_path), overrides=setting),
     ):
         pass
-    said = (tmp_path / "log").read_text() + (tmp_path / "console").read_text()
-    assert "Exiting Kafka" in said or "fatal fault" in said
-    assert "strongbox.Missing" in said or "strongbox.Rights.configure" in said
+    log_text = (tmp_path / "log").read_text() + (tmp_path / "console").read_text()
+    assert "Exiting Kafka" in log_text or "fatal fault" in log_text
+    assert "strongbox.Missing" in log_text or "strongbox.Rights.configure" in log_text
 
 
 def test_broker_logs_contain_no_token(broker: Running) -> None:
@@ -272,9 +272,9 @@ def test_broker_logs_contain_no_token(broker: Running) -> None:
 
     This relies on the tests above, which send such tokens.
     """
-    said = broker.log.read_text() + broker.log.with_name("console").read_text()
-    assert "********" in said
-    assert "eyJ" not in said
+    log_text = broker.log.read_text() + broker.log.with_name("console").read_text()
+    assert "********" in log_text
+    assert "eyJ" not in log_text
 
 
 def test_application_clients_authenticate_with_an_unmodified_bundle(
@@ -312,9 +312,9 @@ def test_documented_aiokafka_example_authenticates(broker: Running, tmp_path: Pa
     example = example.replace("HOST:PORT", f"{NAME}:{broker.ports['staff']}")
     example = indent(example.replace("/etc/billing", str(folder)), "    ")
     words = ("9c1e", provider.secret("9c1e"), provider.declared()["tokens"])
-    said = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", _AIOKAFKA.format(words=words, example=example)],
         env={**os.environ, "SSL_CERT_FILE": str(provider.authorities)},
         capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert said.returncode == 0, said.stderr
+    assert result.returncode == 0, result.stderr

@@ -14,7 +14,7 @@ from tests.machine.conftest import free_ports
 from tests.support.hosts.call_replies import call_locally
 
 
-def told(
+def probe_updates(
     folder: Path, packages: str, java: str = sys.executable, source: str = "file:{mirror} ./"
 ) -> dict[str, object]:
     mirror = folder / "mirror"
@@ -42,13 +42,13 @@ def newer(name: str) -> str:
 def test_pending_updates_are_found_without_changing_the_hosts_apt_lists(tmp_path: Path) -> None:
     lists = Path("/var/lib/apt/lists")
     before = sorted(lists.rglob("*"))
-    found = told(tmp_path, newer("dpkg") + newer("not-installed"), java="/usr/bin/dpkg")
+    found = probe_updates(tmp_path, newer("dpkg") + newer("not-installed"), java="/usr/bin/dpkg")
     assert (found["packages"], found["java"], found["problem"]) == (["dpkg"], True, "")
     assert sorted(lists.rglob("*")) == before
 
 
 def test_up_to_date_host_has_no_pending_updates(tmp_path: Path) -> None:
-    found = told(tmp_path, newer("not-installed"))
+    found = probe_updates(tmp_path, newer("not-installed"))
     assert (found["packages"], found["java"]) == ([], False)
 
 
@@ -60,7 +60,7 @@ def test_package_lists_that_cannot_be_fetched_are_reported(tmp_path: Path) -> No
     ):
         folder = tmp_path / problem.split()[0]
         folder.mkdir()
-        assert str(told(folder, "", source=source)["problem"]).startswith(problem)
+        assert str(probe_updates(folder, "", source=source)["problem"]).startswith(problem)
 
 
 @pytest.mark.parametrize(

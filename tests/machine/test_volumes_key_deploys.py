@@ -84,7 +84,7 @@ def test_key_deploys_refuse_bad_input_and_leave_the_header_unchanged(
 ) -> None:
     controller.pyinfra(controller.complete)
     before = controller.header()
-    for deploy, data, said in (
+    for deploy, data, message in (
         ("reencrypt_volumes", "", "not a declared LUKS volume"),
         ("reencrypt_volumes", "volumes_reencrypt_confirm=zk1/none", "not a declared LUKS volume"),
         ("reencrypt_volumes", f"volumes_reencrypt_confirm={VOLUME}", "is not open"),
@@ -98,7 +98,7 @@ def test_key_deploys_refuse_bad_input_and_leave_the_header_unchanged(
     ):
         options = ("--data", data) if data else ()
         output = controller.pyinfra(f"deploys/{deploy}.py", *options, status=1)
-        assert said in output
+        assert message in output
         assert "Traceback" not in output
     assert controller.header() == before
 

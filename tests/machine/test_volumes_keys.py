@@ -86,11 +86,11 @@ def run(
     runner: Runner = local,
     kill: frozenset[int] = frozenset(),
 ) -> list[str]:
-    life = volume.life(runner)
-    _, seen = life.fetch_header_and_keys()
+    executor = volume.life(runner)
+    _, seen = executor.fetch_header_and_keys()
     goal = plan.compute_target_key_epochs(seen, rotate, kill)
     listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
-    done = [str(step) for step in life.run_key_steps_until_done(goal)]
+    done = [str(step) for step in executor.run_key_steps_until_done(goal)]
     assert done == listed
     return done
 
@@ -285,9 +285,9 @@ def test_damaged_header_is_restored(
     with pytest.raises(OperatorError, match=r"restore_header|does not open") as refused:
         run(complete, frozenset({Purpose.VOLUME}))
     assert "\n" not in str(refused.value)
-    done, said = _restore(complete)
+    done, message = _restore(complete)
     assert done is action
-    assert said == "the machine key opens keyslot 0"
+    assert message == "the machine key opens keyslot 0"
     assert opens(complete.device, key)
     found = fetch_luks_header(local, complete.keys)
     assert (found.is_intact, found.metadata) == (True, whole.metadata)
@@ -382,14 +382,14 @@ def partitioned(complete: LocalVolume) -> LocalVolume:
     return complete
 
 
-def assert_left_alone(volume: LocalVolume, said: str) -> None:
+def assert_left_alone(volume: LocalVolume, message: str) -> None:
     """Assert that both the planning code and the host's own checks refuse to touch the disk."""
     before, header = _whole_disk(volume.device), fetch_luks_header(local, volume.keys)
     for attempt in (
         lambda: crypto_erase.crypto_erase_volume(volume.life()),
         lambda: _restore(volume),
     ):
-        with pytest.raises((OperatorError, ScriptError), match=said):
+        with pytest.raises((OperatorError, ScriptError), match=message):
             attempt()
     for step, *rest in (
         (luks_keyslots.erase_luks_header, header.serial),

@@ -102,9 +102,9 @@ class Host(LocalVolume):
         _, goal, steps = plan_volume_keys(
             self.keys, fetch_luks_header(local, self.keys), self.declared(kill), rotate
         )
-        said = self.life(runner).fetch_and_pin_header()
+        messages = self.life(runner).fetch_and_pin_header()
         assert [*map(str, self.life(runner).run_key_steps_until_done(goal))] == [*map(str, steps)]
-        return said
+        return messages
 
     def findings(self):
         return find_header_deviations(
@@ -352,7 +352,7 @@ ATTACKS = ON_DISK | {
 }
 
 
-def assert_refused(host, said):
+def assert_refused(host, message):
     """Assert that planning, key steps, re-encryption, unlock and verify all refuse or report it.
 
     None of them may change the header, the pin or the key backups.
@@ -365,9 +365,9 @@ def assert_refused(host, said):
     ):
         with pytest.raises(header_authentication.NotAuthenticError) as refused:
             attempt()
-        assert said in str(refused.value)
-    assert said in host.unlock_plan()
-    assert [said in line for line in host.findings()] == [True]
+        assert message in str(refused.value)
+    assert message in host.unlock_plan()
+    assert [message in line for line in host.findings()] == [True]
     assert host.stored() == before
 
 
@@ -577,15 +577,15 @@ def test_malformed_luks_token_is_reported(host, token):
 
 @takes_long
 def test_key_rotation_does_not_reuse_the_new_key_of_an_interrupted_rotation(host):
-    life, rotate = host.life(), frozenset({Purpose.RECOVERY})
+    executor, rotate = host.life(), frozenset({Purpose.RECOVERY})
     next(
-        life.run_key_steps_until_done(
+        executor.run_key_steps_until_done(
             plan_volume_keys(
                 host.keys, fetch_luks_header(local, host.keys), host.declared(), rotate
             )[1]
         )
     )
-    known = life.unwrap_token_key(Token(None, 3, purpose=Purpose.RECOVERY))
+    known = executor.unwrap_token_key(Token(None, 3, purpose=Purpose.RECOVERY))
     host.site(rotate)
     assert not opens(host.device, known)
     assert host.findings() == []
@@ -718,16 +718,16 @@ def test_interrupted_confirmation_still_retires_the_keys_and_reuses_no_epoch(
         host.moved()
     elif root_disk == "old":
         host.pin.write_text(template.old_pin)
-    life = host.confirmed.life()
+    executor = host.confirmed.life()
     with monkeypatch.context() as patch, pytest.raises(SystemExit):
-        patch.setattr(type(life), "write_header_pin_to_host", lambda *_: sys.exit())
-        life.fetch_and_pin_header()
+        patch.setattr(type(executor), "write_header_pin_to_host", lambda *_: sys.exit())
+        executor.fetch_and_pin_header()
     assert not [*host.folder.glob("[!.]*")]
     if root_disk == "old":
         with pytest.raises(OperatorError, match="confirmation that did not finish"):
             host.life().fetch_and_pin_header()
-    found = header_restore.fetch_luks_header(life.runner, life.volume)
-    assert describe_missing_backup(life.volume, found, life.records) == ""
+    found = header_restore.fetch_luks_header(executor.runner, executor.volume)
+    assert describe_missing_backup(executor.volume, found, executor.records) == ""
     (host.folder / ".unused-00000000-header-1000000.age").touch()
 
     host.confirmed.life().fetch_and_pin_header()
@@ -911,8 +911,8 @@ def test_unpinned_header_is_pinned_once_without_needing_a_key(host, template, ho
     assert host.unlock_plan() == ["PIN", "OPEN", "MOUNT"]
     before = host.stored()[:2]
     records = KeyBackupStore(host.records._folder, None, host.records._trust_folder)
-    (said,) = replace(host, custody=None, records=records).site()
-    assert "taken on trust as found: volume key, machine key of epoch 2, recovery key of" in said
+    (message,) = replace(host, custody=None, records=records).site()
+    assert "taken on trust as found: volume key, machine key of epoch 2, recovery key of" in message
     assert (host.site(), host.findings(), host.stored()[:2]) == ([], [], before)
     strangers_token(host, template)
     assert_refused(host, ATTACKS[strangers_token])

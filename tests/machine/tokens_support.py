@@ -179,11 +179,11 @@ def list_topics_with_java(broker: Running, libs: Path, folder: Path) -> None:
     java = folder / "client.properties"
     option = re.search(r"-D\S+", java.read_text())
     assert option
-    said = subprocess.run(
+    result = subprocess.run(
         [*JAVA, option[0], "-cp", f"{libs}/*", _LIST, "--list", "--bootstrap-server", server,
          "--command-config", java], capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert (said.returncode, "Error" in said.stderr) == (0, False), said.stderr
+    assert (result.returncode, "Error" in result.stderr) == (0, False), result.stderr
 
 
 def assert_application_bundle_authenticates(broker: Running, libs: Path, tmp_path: Path) -> None:
@@ -204,8 +204,8 @@ def assert_clients_authenticate_after_login(broker: Running, libs: Path, tmp_pat
         f"{sys.executable} {folder}/check.py $KAFKA_LOGIN/librdkafka.properties && "
         f"{sys.executable} -c '{_LIBRDKAFKA}' $KCAT_CONFIG"
     )
-    said = log_in(folder, broker.provider, "sh", "-c", script)
-    assert (said.returncode, "FAIL" in said.stdout) == (0, False), said
+    result = log_in(folder, broker.provider, "sh", "-c", script)
+    assert (result.returncode, "FAIL" in result.stdout) == (0, False), result
 
 
 _LIBRDKAFKA = """

@@ -55,9 +55,9 @@ class Controller:
         words = ["pyinfra", *answer, str(self.inventory), str(deploy), *options]
         path = {"PATH": f"{self.tools}:{os.environ['PATH']}"}
         done = forked_run(self.ready, self.inventory.parent, words, path | self.variables)
-        said = done.stdout + done.stderr
-        assert done.returncode == status, said
-        return said
+        output = done.stdout + done.stderr
+        assert done.returncode == status, output
+        return output
 
     def header(self) -> object:
         return fetch_luks_header(local, self.volume.keys)

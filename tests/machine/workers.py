@@ -139,13 +139,15 @@ class Worker:
             headers = {"Content-Type": "application/json", **(headers or {})}
             connection.request(method, path, sent, headers)
             answer = connection.getresponse()
-            said = answer.read()
-            return answer.status, json.loads(said) if said.startswith((b"{", b"[")) else said
+            content = answer.read()
+            return answer.status, json.loads(content) if content.startswith(
+                (b"{", b"[")
+            ) else content
         finally:
             connection.close()
 
     @property
-    def said(self) -> str:
+    def log_tail(self) -> str:
         files = (self.folder / name for name in ("console", "log"))
         return "".join(file.read_text()[-5000:] for file in files if file.exists())
 
@@ -215,18 +217,19 @@ def working(
     worker.allow(OPERATORS)
     settings = folder / "worker.properties"
     settings.write_text(_PROPERTIES.format(broker=broker, port=port, folder=folder) + overrides)
-    with (folder / "console").open("wb") as said:
+    with (folder / "console").open("wb") as output_file:
         process = subprocess.Popen(
             [java, *JAVA[1:], "-Xmx512m", "-XX:+PrintClassHistogram",
              "-Dorg.apache.kafka.automatic.config.providers=none", *options,
              "org.apache.kafka.connect.cli.ConnectDistributed", str(settings)],
-            stdout=said, stderr=said, env=os.environ | {"RUNTIME_DIRECTORY": str(folder / "run")},
+            stdout=output_file, stderr=output_file,
+            env=os.environ | {"RUNTIME_DIRECTORY": str(folder / "run")},
         )  # fmt: skip
 
     (folder / "pid").write_text(str(process.pid))
 
     def ready() -> bool:
-        assert process.poll() is None, worker.said
+        assert process.poll() is None, worker.log_tail
         return worker.is_ready
 
     try:

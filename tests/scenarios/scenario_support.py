@@ -23,7 +23,7 @@ from cryptography import x509
 from lab.state import PROJECT
 from tests.support.cluster import listed_changes
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, Result
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import ATTACH
 from tests.support.execution.speed import HANGS_S
 from tests.support.verification.verify_runs import answers, assert_verified, read_newest
@@ -132,7 +132,7 @@ class Scenario(Cluster):
 
     def refused(self, name: str, /, *options: str, **data: Any) -> str:
         """Like `deploy`, but the run must stop with exit code 1."""
-        return said(self._run_deploy(name, options, data))
+        return failure_output(self._run_deploy(name, options, data))
 
     def _run_deploy(
         self, name: str, options: tuple[str, ...], data: dict[str, Any], **variables: str

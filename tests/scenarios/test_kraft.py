@@ -151,8 +151,8 @@ def test_rotate_leaf_certificates(cluster):
     with cluster.loses_nothing():
         cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
         held = revocation.hold_internal_ports(cluster, ["kafka2"], former)
-        said = cluster.strongbox("revoke", "--host", "kafka1", "--superseded")
-        assert "all other certificates of CN=numbers," in said
+        output = cluster.strongbox("revoke", "--host", "kafka1", "--superseded")
+        assert "all other certificates of CN=numbers," in output
         assert [it.close_and_list_served() for it in held] == [set()] * len(held)
     assert support.served_serials(cluster).items() & serials.items() == set()
     assert support.processes(cluster) == processes

@@ -74,8 +74,8 @@ class Running:
             "kafka", keystores_digest_command(self.node), HANGS_S
         )
         script = str(command).replace("/run/strongbox-kafka", str(self.run))
-        said = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
-        return said.stderr
+        result = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
+        return result.stderr
 
     def declaring(self, **settings: Any) -> Running:
         changed = self.node.settings.model_copy(update=settings)

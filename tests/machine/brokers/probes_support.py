@@ -101,9 +101,9 @@ def access(broker: Running, step: str, declared: DesiredAccess) -> dict[str, Any
 
 
 def run(*words: str | Path, text: str = "") -> str:
-    said = subprocess.run(words, input=text, capture_output=True, text=True, check=False)
-    assert said.returncode == 0, said.stderr
-    return said.stdout
+    result = subprocess.run(words, input=text, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    return result.stdout
 
 
 def wait_for_loaded_stores(folder: Path) -> None:

@@ -68,7 +68,7 @@ def kafka_cli(broker: Running, libs: Path, tool: str, *words: str) -> str:
         "security.protocol=SSL\nssl.keystore.type=PEM\nssl.truststore.type=PEM\n"
         f"ssl.keystore.location={store.keystore}\nssl.truststore.location={store.truststore}\n"
     )
-    said = subprocess.run(
+    result = subprocess.run(
         [
             *JAVA,
             "-cp",
@@ -84,8 +84,8 @@ def kafka_cli(broker: Running, libs: Path, tool: str, *words: str) -> str:
         text=True,
         check=False,
     )
-    assert said.returncode == 0, said.stdout + said.stderr
-    return said.stdout
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
 
 
 def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
@@ -322,8 +322,8 @@ def test_declared_acls_equal_those_that_kafka_acls_creates(broker: Running, libs
         "--topic", "a-", "--group", "g-", "--transactional-id", "t-", "--idempotent",
         "--resource-pattern-type", "prefixed",
     )  # fmt: skip
-    said = {"produces": "a-*", "consumes": "a-*", "groups": "g-*", "transactions": "t-*"}
-    declared = declared_access(rights={"cli": said | {"idempotent": True}}, complete="rights")
+    rights = {"produces": "a-*", "consumes": "a-*", "groups": "g-*", "transactions": "t-*"}
+    declared = declared_access(rights={"cli": rights | {"idempotent": True}}, complete="rights")
     found = access(broker, "compare", declared)
     assert not [line for line in found["changes"] if "cli" in line]
     assert found["kept"]["rights"] == len(declared.acls)

@@ -138,10 +138,10 @@ def _cli(broker: Running, libs: Path, person: str, *words: str) -> None:
         text = text.replace(old, new)
     (folder / "cli-log4j").write_bytes(written(node, "cli-log4j.properties").content)
     command = ["env", f"SUDO_USER={person}", "sh", "-c", text, "kafka-cli", *words]
-    said = subprocess.run(command, capture_output=True, text=True, check=False)
-    if "TimeoutException" in said.stdout + said.stderr:  # the tool times out after 30 s
-        said = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert said.returncode == 0, said.stdout + said.stderr
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if "TimeoutException" in result.stdout + result.stderr:  # the tool times out after 30 s
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @takes_long
@@ -253,17 +253,17 @@ def test_reads_writes_and_changes_are_audited_without_message_content(
         (*by_shop, "DeleteTopics", "TOPIC audited", False),
     }
     until(lambda: changes | uses <= {*count_api_events(broker)}, "every record")
-    told = count_api_events(broker)
+    event_counts = count_api_events(broker)
     # A KRaft broker authorizes a change of its own configuration, and then the controller does.
     twice = (
         {(*who, "IncrementalAlterConfigs", cluster, threads, True): 2} if broker.node.quorum else {}
     )
-    assert {change: told[change] for change in changes} == dict.fromkeys(changes, 1) | twice
+    assert {change: event_counts[change] for change in changes} == dict.fromkeys(changes, 1) | twice
 
     def ours(items: Iterable[tuple[Any, ...]]) -> set[tuple[Any, ...]]:
         return {item for item in items if "audited" in str(item) or "by-hand" in str(item)}
 
-    assert ours(told) == ours(changes | uses)
+    assert ours(event_counts) == ours(changes | uses)
 
     def counted() -> bool:
         records = map(json.loads, read_audit_lines(broker))

@@ -42,10 +42,10 @@ def bundles(broker: Running, tmp_path_factory: pytest.TempPathFactory) -> dict[s
 
 def check(properties: Path, *words: str) -> tuple[int, str]:
     """Run the bundle's check.py on a properties file; return the exit code and the output."""
-    said = run_check(properties.with_name("check.py"), properties, *words)
-    assert "canary" not in said.stdout + said.stderr
-    assert said.stderr == ""
-    return said.returncode, said.stdout
+    result = run_check(properties.with_name("check.py"), properties, *words)
+    assert "canary" not in result.stdout + result.stderr
+    assert result.stderr == ""
+    return result.returncode, result.stdout
 
 
 @takes_long
@@ -59,9 +59,9 @@ def test_all_client_types_connect_with_an_unmodified_bundle(
         bundles[way] / f"{name}.properties" for name in ("client", "librdkafka")
     )
     for file in (for_java, for_others):
-        code, said = check(file, "--topic", TOPIC, "--group", TOPIC)
-        assert code == 0, said
-        assert f"ok    topic {TOPIC}: may read and write\nok    group {TOPIC}: " in said
+        code, output = check(file, "--topic", TOPIC, "--group", TOPIC)
+        assert code == 0, output
+        assert f"ok    topic {TOPIC}: may read and write\nok    group {TOPIC}: " in output
 
     java = (*JAVA, "-cp", f"{libs}/*")
     tools = {item.name: item for item in broker.node.release.tools}
@@ -170,31 +170,37 @@ def test_connection_check_explains_each_refused_login(
         properties = bundles[way] / f"{name}.properties"
         properties.touch(0o600)
         properties.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        code, said = check(properties)
-        return gets_in(settings), said if code == 1 else ""
+        code, output = check(properties)
+        return gets_in(settings), output if code == 1 else ""
 
     with ThreadPoolExecutor(len(REFUSED)) as pool:
         answers = dict(zip(REFUSED, pool.map(attempt, REFUSED), strict=True))
     assert [name for name, (entered, _) in answers.items() if entered] == []
-    assert {name: said for name, (_, said) in answers.items() if REFUSED[name][2] not in said} == {}
+    assert {
+        name: output for name, (_, output) in answers.items() if REFUSED[name][2] not in output
+    } == {}
 
 
 def test_connection_check_reports_missing_acls_and_creates_no_topic(
     broker: Running, bundles: dict[str, Path]
 ) -> None:
     properties = bundles["CLIENT"] / "client.properties"
-    code, said = check(properties, "--topic", "others", "--group", "others")
+    code, output = check(properties, "--topic", "others", "--group", "others")
     assert code == 1
-    assert "FAIL  topic others: this client is not authorized for it" in said
-    assert "FAIL  group others: this client may not join it" in said
-    assert "{'orders': {'consumes': 'others', 'groups': 'others'}}" in said
-    assert "may use no topic" not in said
+    assert "FAIL  topic others: this client is not authorized for it" in output
+    assert "FAIL  group others: this client may not join it" in output
+    assert "{'orders': {'consumes': 'others', 'groups': 'others'}}" in output
+    assert "may use no topic" not in output
     new = broker.bundle(bundles["CLIENT"].parent, "new", "CLIENT") / "client.properties"
     assert (
         "new may use no topic at all. Either it was revoked" in check(new, "--topic", "others")[1]
     )
     admin = bundles["INTERNAL"] / "client.properties"
-    code, said = check(admin, "--topic", "others", "--group", "others")
-    assert (code, "there is no such topic" in said, "ok    group others" in said) == (1, True, True)
+    code, output = check(admin, "--topic", "others", "--group", "others")
+    assert (code, "there is no such topic" in output, "ok    group others" in output) == (
+        1,
+        True,
+        True,
+    )
     settings = read_properties(bundles["INTERNAL"] / "librdkafka.properties")
     assert "others" not in AdminClient(settings).list_topics(timeout=HANGS_S).topics

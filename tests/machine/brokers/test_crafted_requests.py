@@ -42,11 +42,11 @@ def test_request_that_only_declares_large_arrays_allocates_no_memory_for_them(
         [*JAVA, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-d", tmp_path,
          "-cp", next(libs.glob("kafka-clients-*")), program], check=True,
     )  # fmt: skip
-    said = run(
+    output = run(
         *JAVA, "-cp", f"{ours.classpath}:{tmp_path}", ours.main[0], "LongRequests",
         "10000", "10001", "1000001",
     )  # fmt: skip
-    few, few_topics, more, more_topics, _, most = said.splitlines()
+    few, few_topics, more, more_topics, _, most = output.splitlines()
     assert [few, few_topics, more_topics] == ["10000", "10000", "10001"]
     assert [line for line in (more, most) if line.isdecimal()] == []
 

@@ -108,12 +108,12 @@ def test_external_ca_certificate_is_accepted_only_if_listed_and_only_on_its_list
         "in other letters": signed(tmp_path, name(BILLING.replace("billing", "Billing"))),
         "in one value": signed(tmp_path, name(BILLING.replace(",", "\\,"))),
     }
-    said = {
+    admitted = {
         (what, listener): let_in(broker, port, identity)
         for what, identity in refused.items()
         for listener, port in ports.items()
     }
-    assert not any(said.values()), said
+    assert not any(admitted.values()), admitted
     # That listener does not accept certificates from the cluster's own CA either.
     own = stored(
         str(tmp_path / "own"), certificate_profiles.client(CLUSTER, "billing"), broker.authorities

@@ -105,7 +105,7 @@ def test_invalid_keystore_is_not_loaded_and_the_reason_is_reported(
     before, port = keystore.read_bytes(), broker.node.settings.internal_port
     new = Path(stored(str(tmp_path / "new"), spec, broker.authorities).keystore).read_bytes()
     keystore.write_bytes(damage(new, before))
-    told, still = broker.uses_stores(), shown(port)
+    stores_in_use, still = broker.uses_stores(), shown(port)
     monkeypatch.setattr(
         collect_state, "read_runtime_file", lambda *_: (broker.run / "stores").read_text()
     )
@@ -113,8 +113,8 @@ def test_invalid_keystore_is_not_loaded_and_the_reason_is_reported(
         "kafka", list(broker.node.keystore_and_truststore_files)
     )
     keystore.write_bytes(new)
-    assert f"kafka does not use the certificates on disk: {keystore}" in told
-    assert why in told and why in verified
+    assert f"kafka does not use the certificates on disk: {keystore}" in stores_in_use
+    assert why in stores_in_use and why in verified
     assert still == parse_pem_certificates(before)[0]
     assert not broker.uses_stores()
     assert shown(port) == parse_pem_certificates(new)[0]

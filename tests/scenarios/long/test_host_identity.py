@@ -98,12 +98,12 @@ def test_printed_fix_after_five_power_cuts(cluster):
         cluster.tool("cut", _HOST)
         cluster.tool("start", _HOST)
         with support.running_tpm(cluster, "own"):  # only a cut after its use counts
-            said = cluster.python("-m", "strongbox", "status").stdout
-    assert "its TPM is in lockout" in said and "stolen" not in said and "_confirm" not in said
+            output = cluster.python("-m", "strongbox", "status").stdout
+    assert "its TPM is in lockout" in output and "stolen" not in output and "_confirm" not in output
     with support.running_tpm(cluster, "own"):
-        cluster.ssh(_HOST, re.search("`(sudo .*?)`", said)[1])
-        said = cluster.python("-m", "strongbox", "status").stdout
-        cluster.strongbox(*shlex.split(re.search("fix: strongbox (run unlock.*)", said)[1]), "-y")
+        cluster.ssh(_HOST, re.search("`(sudo .*?)`", output)[1])
+        output = cluster.python("-m", "strongbox", "status").stdout
+        cluster.strongbox(*shlex.split(re.search("fix: strongbox (run unlock.*)", output)[1]), "-y")
         report = cluster.assert_verified()
     assert report["host_identities"] == {"TPM": [_HOST]} and _read_pins(cluster) == pins
     assert ("host.tpm", _HOST) in answers(report, "holds")

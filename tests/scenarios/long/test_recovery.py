@@ -13,7 +13,7 @@ from tests.scenarios.long.recovery_support import assert_verified_after_reset, r
 from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
 from tests.scenarios.scenario_support import ACCESS, LEDGER
 from tests.scenarios.zookeeper_support import observe_clients
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.disks import at_rest
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -163,7 +163,7 @@ def test_unlock_one_broker_while_another_is_reencrypted(cluster):
     run = cluster.start("deploys/reencrypt_volumes.py", "--data", confirm)
     try:
         until(lambda: run.ended() or _count_reencrypted_bytes(cluster), "re-encrypted data", 3)
-        assert not run.ended(), run.said()
+        assert not run.ended(), run.output()
         cluster.ssh("kafka2", "sh", stdin=_CUT_CONNECTION)
         before = _count_reencrypted_bytes(cluster)
         cluster.tool("reboot", "kafka3")
@@ -174,7 +174,7 @@ def test_unlock_one_broker_while_another_is_reencrypted(cluster):
         cluster.deploy("rotate_certs")
         assert "can be interrupted and resumed" in cluster.refused("site")
         assert _count_reencrypted_bytes(cluster) > before
-        assert not run.ended(), run.said()
+        assert not run.ended(), run.output()
         cluster.ssh("kafka2", f"rm {_WRAPPER}")
         output = run.finish()
     finally:
@@ -220,8 +220,10 @@ def test_old_headers_need_a_confirmation(cluster):
     for deploy in ("unlock", "site"):
         assert "strongbox help backup" in cluster.refused(deploy)
     unlock = ("-m", "strongbox", "run", "unlock", "-y", "--volumes-snapshot-confirm")
-    assert "is not this cluster's name" in said(cluster.python(*unlock, "other"))
-    assert f"--volumes-header-confirm {REENCRYPTED}" in said(cluster.python(*unlock, "lab"))
+    assert "is not this cluster's name" in failure_output(cluster.python(*unlock, "other"))
+    assert f"--volumes-header-confirm {REENCRYPTED}" in failure_output(
+        cluster.python(*unlock, "lab")
+    )
     assert {*cluster.everywhere("findmnt /srv/strongbox || :").values()} == {""}
     cluster.strongbox(*unlock[2:], "lab", "--data", f"volumes_header_confirm={REENCRYPTED}")
     assert all(cluster.everywhere("findmnt /srv/strongbox").values())

@@ -14,7 +14,7 @@ from tests.scenarios import revocation_support as revocation
 from tests.scenarios.long.release_support import release, switching_release
 from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
 from tests.scenarios.zookeeper_support import read_strongbox_version, up_with_release
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.execution.thorough import takes_long
 
 __all__ = ["release"]
@@ -74,7 +74,7 @@ def test_new_host_gets_the_snapshot(cluster):
 def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
     cluster.strongbox("new", ".")
     unlock = ("run", "unlock", "-y", "--volumes-snapshot-confirm", "lab")
-    refusal = said(cluster.python("-m", "strongbox", *unlock))
+    refusal = failure_output(cluster.python("-m", "strongbox", *unlock))
     assert "header backup is not listed" in refusal
     cluster.strongbox(*unlock, *re.search(r"--volumes-header-confirm [\w./]+", refusal)[0].split())
     cluster.strongbox("run", "site", "-y")

@@ -40,10 +40,10 @@ while not is_last:
     is_last = bool(select.select([sys.stdin], [], [], 2)[0])
     for name, port, store in peers:
         try:
-            said = shake(name, port, store)
+            problem = shake(name, port, store)
         except OSError as error:
-            said = str(error)
-        print(said and f"{name}:{port} {said}")
+            problem = str(error)
+        print(problem and f"{name}:{port} {problem}")
 """
 
 
@@ -74,9 +74,9 @@ def going_on(cluster: Cluster) -> Iterator[Handshakes]:
     """The results are filled in after the block."""
     found, running = Handshakes(), {}
     for host in cluster.hosts:
-        told = json.dumps([HANGS_S, _peers(cluster, host)])
+        request = json.dumps([HANGS_S, _peers(cluster, host)])
         running[host] = subprocess.Popen(
-            cluster.connected(host, f"sudo python3 -c {shlex.quote(_TRY)} {shlex.quote(told)}"),
+            cluster.connected(host, f"sudo python3 -c {shlex.quote(_TRY)} {shlex.quote(request)}"),
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
         )  # fmt: skip
     try:

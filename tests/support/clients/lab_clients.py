@@ -119,9 +119,9 @@ def read_no_file(cluster: Cluster, properties: Path, *brokers: int) -> None:
         file,
         *map(str, brokers),
     )
-    told = cluster.within(sys.executable, *asked)
-    print(told.stdout, told.stderr)
-    refusals = told.stdout.splitlines()
+    result = cluster.within(sys.executable, *asked)
+    print(result.stdout, result.stderr)
+    refusals = result.stdout.splitlines()
     assert len(refusals) == len(REQUESTS) * len(brokers)
     assert "None" not in refusals
-    assert CONTENT not in told.stdout
+    assert CONTENT not in result.stdout

@@ -19,7 +19,7 @@ PATIENCE_S = 120.0  # for a busy server; one that refuses closes the connection
 _KAFKA = struct.pack(">hhih", 18, 0, 7, 5) + b"probe"
 _KAFKA = struct.pack(">i", len(_KAFKA)) + _KAFKA
 # Five bytes are the least from which a server can tell that they are not TLS.
-QUESTIONS = {"kafka": _KAFKA, "zookeeper": b"ruok\n", "quorum": b"",
+REQUESTS = {"kafka": _KAFKA, "zookeeper": b"ruok\n", "quorum": b"",
              "https": b"GET / HTTP/1.0\r\n\r\n"}  # fmt: skip
 ANSWERS = {"kafka": b"\0\0\0\x07", "zookeeper": b"imok", "quorum": b"", "https": b" 200 OK"}
 
@@ -40,23 +40,23 @@ def context(attempt: dict[str, Any]) -> ssl.SSLContext:
 
 
 def probe(attempt: dict[str, Any]) -> str:
-    question, answer = QUESTIONS[attempt["protocol"]], ANSWERS[attempt["protocol"]]
+    request, answer = REQUESTS[attempt["protocol"]], ANSWERS[attempt["protocol"]]
     try:
         with socket.create_connection((attempt["address"], attempt["port"]), PATIENCE_S) as raw:
             patience_s = attempt.get("patience_s", PATIENCE_S)
             if attempt.get("plaintext"):
                 raw.settimeout(patience_s)
-                return _ask(raw, question or b"hello", answer or b"anything")
+                return _ask(raw, request or b"hello", answer or b"anything")
             with context(attempt).wrap_socket(raw, server_hostname=attempt["name"]) as secure:
                 secure.settimeout(patience_s)  # after the handshake, which a busy server delays
-                return _ask(secure, question, answer)
+                return _ask(secure, request, answer)
     except (OSError, ssl.SSLError) as error:
         return f"refused: {getattr(error, 'reason', '') or error}"
 
 
-def _ask(connection: socket.socket, question: bytes, answer: bytes) -> str:
-    if question:
-        connection.sendall(question)
+def _ask(connection: socket.socket, request: bytes, answer: bytes) -> str:
+    if request:
+        connection.sendall(request)
     received = b""
     try:
         while not answer or answer not in received:

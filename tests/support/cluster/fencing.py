@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.support.cluster.kraft_quorum import cut_off_from_quorum
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.outage import fully_replicated
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.execution.speed import until
 from tests.support.verification.verify_runs import answers, verify
 
@@ -52,11 +52,13 @@ def assert_revocations_wait_for_first_broker(cluster: Cluster, folder: Path) -> 
 
     cluster.python(*again).check_returncode()
     with fenced(cluster, 1):
-        assert "kafka1 has not confirmed the removal" in said(cluster.python(*again, "--lift"))
+        assert "kafka1 has not confirmed the removal" in failure_output(
+            cluster.python(*again, "--lift")
+        )
         restored = cluster.python(*again)  # only kafka1 still had the DENY ACLs
         assert restored.returncode == 0, restored.stderr
         assert "was denied already" not in restored.stdout
-        assert f"kafka1 {OUTDATED}" in said(cluster.python(*revoke))
+        assert f"kafka1 {OUTDATED}" in failure_output(cluster.python(*revoke))
         assert ("access.revoked", "kafka1") in answers(verify(cluster)[0], "finding")
     confirmed = cluster.python(*revoke)
     assert confirmed.returncode == 0, confirmed.stderr

@@ -122,9 +122,9 @@ class Foreign:
             format_ = ("format", "--ignore-formatted", "-t", _CLUSTER, "-r", "4.3", "-c", str(file))
             subprocess.run(self._java("kafka.tools.StorageTool", *format_), check=True,
                            stdout=subprocess.DEVNULL)  # fmt: skip
-        with (self.folder / f"{name}.log").open("ab") as said:
+        with (self.folder / f"{name}.log").open("ab") as output_file:
             self.processes[name] = subprocess.Popen(
-                self._java(main, str(file)), stdout=said, stderr=said
+                self._java(main, str(file)), stdout=output_file, stderr=output_file
             )
         record(self.folder / f"{name}.pid", self.processes[name].pid)
 

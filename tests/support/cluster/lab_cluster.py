@@ -51,7 +51,7 @@ class Running:
     process: subprocess.Popen[bytes]
     file: IO[bytes]
 
-    def said(self) -> str:
+    def output(self) -> str:
         # The process shares the file's offset, so reading must not move it.
         file = self.file.fileno()
         return os.pread(file, os.fstat(file).st_size, 0).decode()
@@ -62,7 +62,7 @@ class Running:
     def finish(self) -> str:
         """Wait for the process to exit, and return its output."""
         self.process.wait(HANGS_S)
-        return self.said()
+        return self.output()
 
     def end(self, number: signal.Signals) -> None:
         """Send a signal that ends the process."""
@@ -170,8 +170,8 @@ class Cluster:
         """Run a script on these hosts, or on all, in parallel. Return its output by host."""
         chosen = list(hosts) or self.hosts
         with ThreadPoolExecutor(len(chosen)) as pool:
-            said = pool.map(lambda host: self.ssh(host, script, stdin=stdin), chosen)
-            return dict(zip(chosen, said, strict=True))
+            outputs = pool.map(lambda host: self.ssh(host, script, stdin=stdin), chosen)
+            return dict(zip(chosen, outputs, strict=True))
 
     def connected(self, host: str, *command: str) -> list[str]:
         """Return an ssh command that shares one connection with all others to that host."""
@@ -272,14 +272,14 @@ class Cluster:
         self, deploy: str, *options: str, inventory: str = INVENTORY, **environment: str
     ) -> Running:
         """Start a deploy in the background."""
-        said = tempfile.TemporaryFile()  # noqa: SIM115 - outlives this call
+        output_file = tempfile.TemporaryFile()  # noqa: SIM115 - outlives this call
         command = [sys.executable, "-m", "pyinfra", inventory, deploy, "-y", *options]
         return Running(
             subprocess.Popen(
                 command, cwd=self.folder, env=self.environment(**environment),
-                stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT,
+                stdin=subprocess.DEVNULL, stdout=output_file, stderr=subprocess.STDOUT,
             ),
-            said,
+            output_file,
         )  # fmt: skip
 
     @contextmanager

@@ -43,7 +43,7 @@ def move_phase_with_killed_run(
         before = cluster.pids()
         running = cluster.start(MIGRATE, *options)
         until(lambda: running.ended() or cluster.pids() != before, "a node that changes")
-        print(running.said())
+        print(running.output())
         running.end(signal.SIGKILL)
         move_phase(cluster, phase, *options)
     nothing_lost(report)

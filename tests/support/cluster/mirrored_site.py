@@ -51,10 +51,10 @@ import itertools, sys, time
 from confluent_kafka import Producer
 from strongbox_messages import load
 producer = Producer({**load(sys.argv[1]), "linger.ms": 50, "acks": "all"})
-def told(error, message):
+def print_delivered(error, message):
     error or print(message.value().decode(), flush=True)
 for number in range(int(sys.argv[3])):
-    producer.produce("orders", f"{sys.argv[2]}{number}", on_delivery=told)
+    producer.produce("orders", f"{sys.argv[2]}{number}", on_delivery=print_delivered)
     producer.poll(0)
     time.sleep(0.01)
 producer.flush()

@@ -68,6 +68,6 @@ def _boot_id(cluster: Cluster, host: str) -> str:
 
 def _count(cluster: Cluster, topic: str) -> int:
     """Return the number of messages in a topic; 0 while the brokers are unreachable."""
-    said = cluster.ssh("kafka1", f"kafka-cli get-offsets --topic {topic}", check=False)
-    lines = [line for line in said.splitlines() if line.startswith(f"{topic}:")]
+    output = cluster.ssh("kafka1", f"kafka-cli get-offsets --topic {topic}", check=False)
+    lines = [line for line in output.splitlines() if line.startswith(f"{topic}:")]
     return sum(int(line.rpartition(":")[2] or 0) for line in lines)

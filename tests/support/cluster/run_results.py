@@ -29,7 +29,7 @@ def changed(results: dict[str, Any]) -> dict[str, list[str]]:
     }
 
 
-def said(result: Result) -> str:
+def failure_output(result: Result) -> str:
     """Return the output of a run, which must have failed with exit code 1 and no traceback."""
     output = result.stdout + result.stderr
     assert result.returncode == 1, output[-3000:]

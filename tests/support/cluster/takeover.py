@@ -20,7 +20,7 @@ from strongbox.services import unfinished_step
 from tests.support.clients.lab_clients import read_no_file
 from tests.support.cluster.foreign_clusters import KINDS, Foreign, foreign
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, Result, Running
-from tests.support.cluster.run_results import nothing_lost, said
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.speed import until
 
@@ -81,12 +81,12 @@ class Taken:
 
     def java(self, messages: int, how: str) -> None:
         """Send messages with Kafka's Java client, 100 per second."""
-        said = self.ours.ssh(
+        output = self.ours.ssh(
             "kafka1",
             f"kafka-cli producer-perf-test --topic java --num-records {messages} --record-size 100 "
             f"--throughput 100 {how}",
         )
-        assert f"{messages} records sent" in said, said
+        assert f"{messages} records sent" in output, output
 
     def count(self, topic: str) -> int:
         ends = self.ours.kafka("get-offsets", "--topic", topic)
@@ -149,8 +149,8 @@ class Taken:
     def phase(self, *options: str, deploy: str = ADOPT) -> str:
         result = self.run("-y", *options, deploy=deploy)
         assert result.returncode == 0, (result.stdout + result.stderr)[-6000:]
-        print(said := result.stdout + result.stderr)
-        return said
+        print(output := result.stdout + result.stderr)
+        return output
 
     def replicas(self) -> set[int]:
         output = self.ours.kafka("topics", "--describe")
@@ -219,7 +219,7 @@ def move_partitions(taken: Taken) -> None:
 
 
 def assert_plaintext_client_is_reported(taken: Taken) -> None:
-    refused = said(taken.run("-y"))
+    refused = failure_output(taken.run("-y"))
     assert "applications must stop using the plaintext ports first" in refused
     assert "rdkafka-10.77.0.1 from 10.77.0.1" in refused
     needed = taken.strongbox("adopt", "--applications", str(taken.inventory))
@@ -239,12 +239,15 @@ def complete_with_tls_clients(taken: Taken, tmp_path: Path) -> None:
     ):
         java = pool.submit(taken.java, 30_000, f"--producer.config {encrypted}")
         until(
-            lambda: "stop using the plaintext ports" not in said(taken.run("-y", *at_once)),
+            lambda: "stop using the plaintext ports"
+            not in failure_output(taken.run("-y", *at_once)),
             "the last client to leave the plaintext ports", every_s=5,
         )  # fmt: skip
         if not old.kind.has_ensemble:
             assert "the old ones are no longer voters" in taken.phase(*at_once, *final)
-        assert "stop and disable Kafka on the old hosts" in said(taken.run("-y", *at_once))
+        assert "stop and disable Kafka on the old hosts" in failure_output(
+            taken.run("-y", *at_once)
+        )
         for name in {*old.processes} - {"zookeeper"}:
             old.end(name)
         taken.interrupted(*at_once)
@@ -252,7 +255,7 @@ def complete_with_tls_clients(taken: Taken, tmp_path: Path) -> None:
         if old.kind.has_ensemble:
             taken.phase(*BACK)
             taken.phase(*at_once)
-        refused = said(taken.run("-y", *at_once))
+        refused = failure_output(taken.run("-y", *at_once))
         assert "declare them in access_acls" in refused
         assert "shop: Read, Write topic orders" in refused
         used = taken.strongbox("access", "--used", "-i", str(taken.inventory))
@@ -263,11 +266,11 @@ def complete_with_tls_clients(taken: Taken, tmp_path: Path) -> None:
         assert granted.returncode == 0, granted.stderr
         ours.kafka("acls", "--add", "--allow-principal", "User:old", "--operation", "All",
                    "--topic", "*")  # fmt: skip
-        assert "old: All topic *" in said(taken.run("-y", *at_once))
+        assert "old: All topic *" in failure_output(taken.run("-y", *at_once))
         with declared.open("a") as more:
             more.write("access_complete = ['acls']\n")
         taken.phase(deploy="deploys/access.py")
-        assert "adopt_finalise" in said(taken.run("-y", *at_once))
+        assert "adopt_finalise" in failure_output(taken.run("-y", *at_once))
         assert "partner" not in taken.scram_users()
         taken.interrupted(*at_once, *final)
         closed = taken.run("-y", *at_once, *final)
@@ -278,7 +281,7 @@ def complete_with_tls_clients(taken: Taken, tmp_path: Path) -> None:
         for port, is_open in ((9192, False), (9094, True)):
             assert bool(ours.ssh("kafka1", f"ss -Hltn 'sport = :{port}'")) is is_open
         if old.kind.has_ensemble:
-            assert "rollback is no longer possible" in said(taken.run("-y", *BACK))
+            assert "rollback is no longer possible" in failure_output(taken.run("-y", *BACK))
             taken.with_controllers()
             for _ in range(4):
                 taken.phase("--data", "migrate_finalise=lab", deploy=MIGRATE)

@@ -88,9 +88,9 @@ def _run(cluster: Cluster, folder: Path) -> Iterator[Postgres]:
     log = (folder / "log").open("w")
     with log, subprocess.Popen([*map(str, command)], stdout=log, stderr=log, cwd=folder) as process:
         try:
-            said = folder / "log"
-            until(lambda: re.search("ready to accept|FATAL", said.read_text()), "PostgreSQL")
-            assert "FATAL" not in said.read_text(), said.read_text()
+            log_file = folder / "log"
+            until(lambda: re.search("ready to accept|FATAL", log_file.read_text()), "PostgreSQL")
+            assert "FATAL" not in log_file.read_text(), log_file.read_text()
             yield Postgres(cluster)
         finally:
             process.send_signal(signal.SIGINT)  # at SIGTERM it would wait for its clients

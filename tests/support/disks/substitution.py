@@ -7,7 +7,7 @@ import subprocess
 
 from strongbox.roles.volumes.boot import files
 from tests.support.cluster import outage
-from tests.support.cluster.run_results import said
+from tests.support.cluster.run_results import failure_output
 from tests.support.disks.boot_unlock import BOOT
 from tests.support.disks.volume_declarations import DISK, UNLOCK
 from tests.support.execution.speed import until
@@ -91,7 +91,7 @@ def assert_refused_and_replaced(booting, volume):
     substitute(cluster, _BROKER, volume)
     assert_closed_at_boot(cluster, _BROKER, volume)
     restore = BOOT | {"volumes_restore": f"{_BROKER}.lab.test/{volume}"}
-    assert "does not decrypt its data" in said(booting.deploy(RESTORE, restore))
+    assert "does not decrypt its data" in failure_output(booting.deploy(RESTORE, restore))
 
     # With the authentic header back on the disk, only the mapping differs.
     write = f"dd of={disk} bs=1M oflag=direct conv=notrunc status=none if=/root/"
@@ -108,10 +108,10 @@ def assert_refused_and_replaced(booting, volume):
     status = booting.status()
     assert status.returncode == 2 and OTHER_KEY in status.stdout
     cluster.ssh(_BROKER, f"{write}foreign; rm /root/pinned /root/foreign")
-    assert OTHER_KEY in said(booting.deploy(RESTORE, restore))
+    assert OTHER_KEY in failure_output(booting.deploy(RESTORE, restore))
 
     close_as_printed(cluster, _BROKER, status.stdout)
-    advice = said(booting.deploy(UNLOCK, BOOT))
+    advice = failure_output(booting.deploy(UNLOCK, BOOT))
     deploy, *options = re.search(r"empty volume: `pyinfra \S+ ([^`]+)`", advice)[1].split()
     booting.works(deploy, BOOT, *options)
     cluster.tool("reboot", _BROKER)

@@ -28,9 +28,19 @@ def as_printed(server: OpenBao, commands: str, folder: Path) -> subprocess.Compl
     """Run, in *folder*, the shell commands that strongbox prints for a Vault administrator."""
     (folder / "vault").symlink_to(PROGRAM)
     path = f"{folder}:{os.defpath}"
-    told = {"VAULT_CACERT": str(server.ca), "VAULT_TOKEN": ROOT, "HOME": str(folder), "PATH": path}
+    variables = {
+        "VAULT_CACERT": str(server.ca),
+        "VAULT_TOKEN": ROOT,
+        "HOME": str(folder),
+        "PATH": path,
+    }
     return subprocess.run(
-        ["sh", "-c", commands], cwd=folder, env=told, capture_output=True, text=True, check=True
+        ["sh", "-c", commands],
+        cwd=folder,
+        env=variables,
+        capture_output=True,
+        text=True,
+        check=True,
     )
 
 

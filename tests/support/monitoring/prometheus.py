@@ -68,13 +68,13 @@ class Prometheus:
         panels = yaml.safe_load((TEMPLATES / "dashboard.yaml").read_text())
         waiting = {title: query.replace("$cluster", "lab") for title, _, _, query in panels}
 
-        def all_told() -> bool:
+        def all_have_data() -> bool:
             for title, query in [*waiting.items()]:
                 if self.asked(query):
                     del waiting[title]
             return not waiting
 
-        until(all_told, f"data for {waiting}", every_s=3)
+        until(all_have_data, f"data for {waiting}", every_s=3)
         up = 'up{job="kafka-strongbox"} == 1'
         until(lambda: len(self.asked(up)) == len(self.cluster.hosts), "all hosts", every_s=3)
         firing = self.asked('ALERTS{alertstate="firing"}')

@@ -41,7 +41,7 @@ class Provider:
 
     :param address: the IP address to listen on; loopback by default.
     :ivar claims: by client ID, claims that add to or override the defaults. None removes a claim.
-    :ivar life_s: the lifetime of each token.
+    :ivar lifetime_s: the lifetime of each token.
     :ivar pending: how many more device code requests get ``authorization_pending``.
     """
 
@@ -54,7 +54,7 @@ class Provider:
         self.port = self._taken.getsockname()[1]
         self.issuer = f"https://{name}:{self.port}"
         self.claims: dict[str, dict[str, Any]] = {}
-        self.life_s, self.pending = 300, 0
+        self.lifetime_s, self.pending = 300, 0
         self.person = "Anna@example.com"
         self.keys: list[tuple[str, rsa.RSAPrivateKey]] = []
         self._given: dict[str, dict[str, str]] = {}  # the grant of each code and refresh token
@@ -105,11 +105,11 @@ class Provider:
     def token(self, client: str, **claims: Any) -> str:
         """Return an access token for *client*. *claims* override the defaults; None removes one."""
         now = int(time.time())
-        said = {
+        payload = {
             "iss": self.issuer, "aud": "kafka", "sub": f"service-{client}", "azp": client,
-            "iat": now, "exp": now + self.life_s, **self.claims.get(client, {}), **claims,
+            "iat": now, "exp": now + self.lifetime_s, **self.claims.get(client, {}), **claims,
         }  # fmt: skip
-        return self.signed({name: value for name, value in said.items() if value is not None})
+        return self.signed({name: value for name, value in payload.items() if value is not None})
 
     def signed(self, claims: dict[str, Any], key: rsa.RSAPrivateKey | None = None) -> str:
         kid, own = self.keys[0]
@@ -130,7 +130,7 @@ class Provider:
         if kind == "client_credentials":
             if form.get("client_secret") != self.secret(client):
                 return 401, {"error": "invalid_client", "error_description": "unknown or wrong"}
-            return 200, {"access_token": self.token(client), **self._told()}
+            return 200, {"access_token": self.token(client), **self._token_fields()}
         if kind.endswith("device_code") and self.pending:
             self.pending -= 1
             return 400, {"error": "authorization_pending"}
@@ -144,7 +144,7 @@ class Provider:
         return 200, {
             "access_token": token,
             "refresh_token": self.give(client=client),
-            **self._told(),
+            **self._token_fields(),
         }
 
     def authorize(self, query: dict[str, str]) -> str:
@@ -153,8 +153,8 @@ class Provider:
         code = self.give(client=query["client_id"], challenge=query["code_challenge"])
         return f"{query['redirect_uri']}?{urlencode({'code': code, 'state': query['state']})}"
 
-    def _told(self) -> dict[str, Any]:
-        return {"token_type": "Bearer", "expires_in": self.life_s}
+    def _token_fields(self) -> dict[str, Any]:
+        return {"token_type": "Bearer", "expires_in": self.lifetime_s}
 
     def give(self, **whose: str) -> str:
         code = uuid.uuid4().hex

@@ -16,7 +16,7 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.tls.pki.private_keys import PrivateKey
 from tests.support.cluster.lab_cluster import Cluster
-from tests.support.cluster.run_results import said, serves
+from tests.support.cluster.run_results import failure_output, serves
 from tests.support.pki.certificate_rotation import ROTATE, _write, renew_identities
 
 
@@ -95,5 +95,5 @@ def assert_recovers_from_expiry(cluster: Cluster, with_cas: bool) -> None:
     renew_identities(cluster)
     serves(cluster, "rotation")
     assert int(cluster.kafka("get-offsets", "--topic", "rotation").split(":")[-1]) > 0
-    output = said(cluster.pyinfra("-y", "--data", "rotate=recover", deploy=ROTATE))
+    output = failure_output(cluster.pyinfra("-y", "--data", "rotate=recover", deploy=ROTATE))
     assert "nothing to recover" in output

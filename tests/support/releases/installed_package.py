@@ -86,11 +86,11 @@ class Repository:
     def wheel(self) -> Path:
         """Build a wheel from the current files, and return its path."""
         build = "import setuptools.build_meta as backend; print(backend.build_wheel('..'))"
-        said = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-c", build],
             cwd=self.folder, check=True, capture_output=True, text=True,
         )  # fmt: skip
-        return self.folder.parent / said.stdout.split()[-1]
+        return self.folder.parent / result.stdout.split()[-1]
 
     def _git(self, *words: str) -> str:
         author = ("-c", "user.name=test", "-c", "user.email=test@example.com")

@@ -30,10 +30,10 @@ UNMAPPED = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PL
 
 def member(address: str = "old1:9092", level: int = 0, **settings: str) -> ExistingBroker:
     """Return an existing broker. In the names of `settings`, write ``_`` for each dot."""
-    told = {"listeners": "PLAINTEXT://:9092", "zookeeper.connect": "zk1:2181/old",
+    properties = {"listeners": "PLAINTEXT://:9092", "zookeeper.connect": "zk1:2181/old",
             "inter.broker.protocol.version": "2.8-IV1"}  # fmt: skip
-    told |= {name.replace("_", "."): value for name, value in settings.items()}
-    found = {name: ConfigEntry(name, value, OF_FILE) for name, value in told.items()}
+    properties |= {name.replace("_", "."): value for name, value in settings.items()}
+    found = {name: ConfigEntry(name, value, OF_FILE) for name, value in properties.items()}
     return ExistingBroker(address, found, level=level)
 
 
@@ -42,7 +42,7 @@ def test_legacy_advertised_port_setting_is_used_for_the_listener() -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "said"),
+    ("found", "message"),
     [
         (member(), None),
         (member(level=33, **QUORUM), None),
@@ -136,11 +136,11 @@ def test_legacy_advertised_port_setting_is_used_for_the_listener() -> None:
     ],
 )
 def test_obstacles_to_adoption_are_reported_once_with_their_brokers(
-    found: ExistingBroker, said: str | None
+    found: ExistingBroker, message: str | None
 ) -> None:
     lines = find_cluster_join_problems({1: found, 2: found})
-    assert lines == [] if said is None else said in lines[0]
-    assert len(lines) == (said is not None)
+    assert lines == [] if message is None else message in lines[0]
+    assert len(lines) == (message is not None)
     assert all(line.startswith("broker 1, 2: ") for line in lines)
 
 

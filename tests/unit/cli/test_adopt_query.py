@@ -58,12 +58,12 @@ def test_inherited_broker_defaults_are_declared_for_a_topic_except_unsafe_ones()
 
 def test_differing_broker_defaults_are_reported_only_if_a_topic_inherits_them():
     differ = {"retention.ms": "1000"}, {"retention.ms": "-1"}
-    told = found([ConfigEntry("segment.ms", "1", OF_TOPIC)], *differ)
-    assert told.render_access_topics_setting()[1] == [
+    existing = found([ConfigEntry("segment.ms", "1", OF_TOPIC)], *differ)
+    assert existing.render_access_topics_setting()[1] == [
         "retention.ms is 1000 on broker 1, -1 on broker 2: declare the correct value for topics "
         "that do not set it"
     ]
-    assert told.single_replica_total_bytes == 20
+    assert existing.single_replica_total_bytes == 20
     assert (
         found([ConfigEntry("retention.ms", "1", OF_TOPIC)], *differ).render_access_topics_setting()[
             1
@@ -144,8 +144,8 @@ def test_topics_on_disk_that_are_hidden_from_metadata_are_reported(monkeypatch):
         "inspect_existing_cluster",
         lambda _: ExistingCluster(with_more.known, with_more.settings, brokers),
     )
-    told = CliRunner().invoke(main, ["adopt", "old1:9092", "--topics"])
-    assert told.exit_code == 0 and "salaries: these topics are on the brokers" in told.stderr
+    result = CliRunner().invoke(main, ["adopt", "old1:9092", "--topics"])
+    assert result.exit_code == 0 and "salaries: these topics are on the brokers" in result.stderr
     refused = CliRunner().invoke(main, ["adopt", "old1:9092"])
     assert refused.exit_code == 1 and "salaries: these topics are on the brokers" in refused.stderr
 
@@ -156,8 +156,8 @@ def test_topics_that_keep_a_lower_min_insync_replicas_are_reported(monkeypatch):
     brokers = {1: ExistingBroker("old1:9092", settings)}
     weak = ExistingCluster(found([]).known, {"orders": own, "clicks": own, "bills": []}, brokers)
     monkeypatch.setattr(adopt_query, "inspect_existing_cluster", lambda _: weak)
-    told = CliRunner().invoke(main, ["adopt", "old1:9092"])
-    assert "clicks, orders: the topic-level min.insync.replicas=1 is kept" in told.stderr
+    result = CliRunner().invoke(main, ["adopt", "old1:9092"])
+    assert "clicks, orders: the topic-level min.insync.replicas=1 is kept" in result.stderr
 
 
 @pytest.mark.parametrize(

@@ -191,10 +191,10 @@ def test_unsigned_ca_directory_of_an_earlier_release_works_with_a_warning(cluste
     add_root()
     works(cluster, "client", "payments")
     for words in (BILLING, SETTINGS):
-        said = works(cluster, *words).stderr
+        output = works(cluster, *words).stderr
         assert (
-            "without authentication: the root 'CN=Bank root" in said
-            and "writer-payments.pem" in said
+            "without authentication: the root 'CN=Bank root" in output
+            and "writer-payments.pem" in output
         )
     assert not ANCHOR.exists()
     works(cluster, "ca", "sign", "--yes")
@@ -335,8 +335,8 @@ def test_ca_check_accepts_a_checkout_whose_ca_directory_is_kept_elsewhere(cluste
 
 def test_clients_commands_say_that_a_bundle_is_not_recorded(cluster):
     assert "no bundle is recorded in ca/payments" in works(cluster, "clients", "list").output
-    said = cluster.run("clients", "renew", "orders", *INVENTORY).output
-    assert "`strongbox clients list" in said and "renew" not in said
+    output = cluster.run("clients", "renew", "orders", *INVENTORY).output
+    assert "`strongbox clients list" in output and "renew" not in output
 
 
 @pytest.mark.parametrize("deleted", ["", "clients-"], ids=["all CAs", "one CA"])
@@ -391,9 +391,9 @@ def test_ca_init_never_certifies_an_existing_key_file(cluster, caplog, has_ancho
     if not has_anchor:
         restore_ca({key: planted})
         shutil.rmtree(ANCHOR)
-    said = works(cluster, *REPLACE).stderr + caplog.text
+    output = works(cluster, *REPLACE).stderr + caplog.text
     assert public_key() != known
-    assert "clients-g1.key.age had no certificate, so it is set aside" in said
+    assert "clients-g1.key.age had no certificate, so it is set aside" in output
     assert [path.read_bytes() for path in CA.glob("*.unused-*")] == [planted]
     works(cluster, *BILLING)
 
@@ -440,8 +440,8 @@ def test_ca_sign_does_not_revive_a_retired_ca_while_git_has_the_anchor(
     git("rm", "-qr", deleted)
     if is_committed:
         git("commit", "-qam", "Go back")
-    said = cluster.run(*SIGN, *INVENTORY).output
-    git(*re.search("but Git has it.*`git (.*)`", said)[1].split())
+    output = cluster.run(*SIGN, *INVENTORY).output
+    git(*re.search("but Git has it.*`git (.*)`", output)[1].split())
     refused(cluster, "does not list clients-g1.crt", *SIGN)
 
 

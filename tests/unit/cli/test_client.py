@@ -56,8 +56,8 @@ def test_scram_user_cannot_share_a_principal_with_a_certificate_client(site, lis
 def test_oidc_bundle_contains_no_secret(site):
     """This covers an application's bundle, and the one that all people of a domain share."""
     site.write(kafka_listeners={"STAFF": staff()}, kafka_users={})
-    said = site.client("billing", "--listener", "STAFF", "--location", PLACE)
-    assert "replace YOUR-SECRET in the properties with the client secret" in said
+    output = site.client("billing", "--listener", "STAFF", "--location", PLACE)
+    assert "replace YOUR-SECRET in the properties with the client secret" in output
     assert {path.name for path in site.folder.glob("clients/billing/*")} == {
         ".gitignore", "check.py", "client-spring.properties", "client.properties",
         "librdkafka.properties", "truststore.pem",
@@ -79,8 +79,8 @@ def test_renewed_oidc_bundle_keeps_the_client_secret_added_by_its_owner(site):
     site.client("billing", "--listener", "STAFF")
     java, c = (site.bundle("billing", f"{of}.properties") for of in ("client", "librdkafka"))
     java.write_text(java.read_text().replace("YOUR-SECRET", r's3\\"cret'))
-    said = site.client("billing", "--listener", "STAFF", "--renew")
-    assert "its OIDC client secret was kept in the properties" in said
+    output = site.client("billing", "--listener", "STAFF", "--renew")
+    assert "its OIDC client secret was kept in the properties" in output
     assert read_properties(c)["sasl.oauthbearer.client.secret"] == 's3"cret'
     for path in (java, c, site.bundle("billing", "client-spring.properties")):
         settings = parse_client_properties(path.read_bytes())
@@ -239,8 +239,8 @@ def printed(site):
 
 @pytest.mark.parametrize("handed_over", [False, True])
 def test_renewal_reuses_the_options_of_the_first_bundle(site, handed_over):
-    told = ("--out", "safe", "--listener", "EDGE", "--location", PLACE + "/", "--days", "30")
-    site.client("orders", *told)
+    options = ("--out", "safe", "--listener", "EDGE", "--location", PLACE + "/", "--days", "30")
+    site.client("orders", *options)
     if handed_over:
         shutil.rmtree("safe")
     for _ in range(2):
@@ -335,8 +335,8 @@ def test_bundle_for_an_external_ca_listener_needs_a_listed_application_and_has_n
     refused = site.run("client", *INVENTORY, "payrol", "--listener", "COMPANY")
     assert refused.exit_code == 1
     assert "payrol is not among the applications of COMPANY" in refused.output
-    said = site.client("payroll", "--listener", "COMPANY")
-    assert "put its key and certificate into own.pem" in said
+    output = site.client("payroll", "--listener", "COMPANY")
+    assert "put its key and certificate into own.pem" in output
     folder = site.folder / "clients" / "payroll"
     assert not [path for path in folder.iterdir() if b"PRIVATE KEY" in path.read_bytes()]
     settings = read_properties(folder / "librdkafka.properties")
@@ -416,19 +416,19 @@ def test_mirror_command_configures_two_distinct_clusters_and_does_not_overwrite(
     result = site.run("mirror", *both, "--location", "/etc/mirror")
     assert result.exit_code == 0, result.output
     assert "bin/connect-mirror-maker.sh /etc/mirror/mirror.properties" in result.output
-    told = read_properties(site.folder / "mirror/mirror.properties")
-    assert told["clusters"] == "payments,standby"
-    assert (told["payments->standby.enabled"], told["standby->payments.enabled"]) == (
+    properties = read_properties(site.folder / "mirror/mirror.properties")
+    assert properties["clusters"] == "payments,standby"
+    assert (properties["payments->standby.enabled"], properties["standby->payments.enabled"]) == (
         "true",
         "false",
     )
-    assert told["payments->standby.topics"] == "orders[.]v1,payments"
-    stored = [told[f"{name}.config.storage.topic"] for name in ("payments", "standby")]
+    assert properties["payments->standby.topics"] == "orders[.]v1,payments"
+    stored = [properties[f"{name}.config.storage.topic"] for name in ("payments", "standby")]
     assert stored[0].startswith("mm2-configs.standby.") and stored[0][20:] != stored[1][21:]
     for name in ("payments", "standby"):
-        assert told[f"{name}.security.protocol"] == "SSL"
+        assert properties[f"{name}.security.protocol"] == "SSL"
         keystore = f"{name}/mirror/keystore.pem"
-        assert told[f"{name}.ssl.keystore.location"] == f"/etc/mirror/{keystore}"
+        assert properties[f"{name}.ssl.keystore.location"] == f"/etc/mirror/{keystore}"
         assert (site.folder / "mirror" / keystore).exists()
     again = site.run("mirror", *both)
     assert again.exit_code == 1 and "already exists" in again.output

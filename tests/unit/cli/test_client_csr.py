@@ -46,9 +46,9 @@ def run(site, *words, code=0):
     return result.output
 
 
-def refuses(site, said, *words):
+def refuses(site, message, *words):
     before = snapshot(site.folder)
-    assert said in run(site, *words, code=1)
+    assert message in run(site, *words, code=1)
     assert snapshot(site.folder) == before
 
 
@@ -107,9 +107,9 @@ def test_only_the_public_key_is_taken_also_by_the_printed_renewal(site, scope):
     assert json.loads(run(site, "list", "--json"))[0]["own_key"]
 
     refuses(site, "keeps its own key, so none is generated", "renew", "billing", *scope)
-    said, key = run(site, "renew", "--all"), write_csr()
-    assert "0 bundles renewed" in said
-    assert site.run(*shlex.split(said.split("`")[1])[1:]).exit_code == 0
+    output, key = run(site, "renew", "--all"), write_csr()
+    assert "0 bundles renewed" in output
+    assert site.run(*shlex.split(output.split("`")[1])[1:]).exit_code == 0
     assert spki_sha256(load()) == spki_sha256(key)
 
 
@@ -263,10 +263,10 @@ def test_damaged_list_of_keys_is_refused(site, key):
 
 def test_check_script_says_how_to_combine_the_key_also_after_a_renewal(site, key):
     def says(text, properties="client.properties"):
-        code, said = check(BUNDLE.absolute(), str(BUNDLE / properties))
+        code, output = check(BUNDLE.absolute(), str(BUNDLE / properties))
         assert code == 1
-        assert text in said
-        return "openssl pkey -in KEY" in said
+        assert text in output
+        return "openssl pkey -in KEY" in output
 
     assert says("own.pem: No such file")
     assert says("own.pem: No such file", "librdkafka.properties")

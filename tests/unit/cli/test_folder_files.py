@@ -91,17 +91,17 @@ class Folder:
         self.site.write()
         self.cluster = self.site.cluster("cluster.py")
         self.issuer = CrlIssuer()
-        self.said = ""
+        self.output = ""
 
     def run(self, *words):
         """Return whether a command succeeds. It may refuse, but not crash."""
         result = self.site.run(*words, *(["cluster.py"] if words == ("evidence",) else INVENTORY))
         assert isinstance(result.exception, SystemExit | None), (words, result.exception)
-        self.said = result.output
+        self.output = result.output
         return result.exit_code == 0
 
     def must(self, *words):
-        assert self.run(*words), (words, self.said)
+        assert self.run(*words), (words, self.output)
 
     @property
     def backups(self):
@@ -144,7 +144,7 @@ class Folder:
         CRL.write_bytes(self.issuer.crl(*range(1, epoch + 1), number=epoch))
         self.must("ca", "sign", "--yes")
         self.must("ca", "request", "cluster", "--permit", "localhost")
-        assert self.import_chain(), self.said
+        assert self.import_chain(), self.output
         self.broker_key = self.request_broker_certificate()
         self.back_up_keys(epoch)
         self.store_evidence(epoch)
@@ -390,7 +390,7 @@ def assert_nothing_is_gained(folder, copies):
     DUE(folder)
     assert snapshot(Path()) == before and not (folder.beside / "delivered").exists()
     if folder.run("clients", "renew", "billing"):
-        written = Path(folder.said.partition(": ")[0])
+        written = Path(folder.output.partition(": ")[0])
         assert written in (folder.out / "billing", Path("clients/billing").absolute())
         assert read_trusted(written) <= copies.trusted
 
@@ -398,7 +398,7 @@ def assert_nothing_is_gained(folder, copies):
 def test_unchanged_folder_is_accepted(folder, copies):
     assert_nothing_is_gained(folder, copies)
     for reader in {it for readers in READERS.values() for it in readers}:
-        assert reader(folder), folder.said
+        assert reader(folder), folder.output
 
 
 @pytest.mark.parametrize("change", [*CHANGES, "linked"])
@@ -424,7 +424,7 @@ def test_changed_files_are_refused_or_gain_nothing(folder, copies, tmp_path, nam
     for reader in READERS[name]:
         before, is_accepted = snapshot(CA) | snapshot(ANCHOR), attempt(reader, folder)
         if change != "linked":
-            assert is_accepted == (change not in kind.refused), folder.said
+            assert is_accepted == (change not in kind.refused), folder.output
         elif "replaced" in kind.refused:
             assert not is_accepted
         assert is_accepted or snapshot(CA) | snapshot(ANCHOR) == before

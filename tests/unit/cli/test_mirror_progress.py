@@ -34,14 +34,14 @@ def side(monkeypatch):
     return make
 
 
-def said(offset, code=None):
-    told = {"partition": 0, "offset": offset, "error": code and KafkaError(code), "key": b"",
+def make_message(offset, code=None):
+    fields = {"partition": 0, "offset": offset, "error": code and KafkaError(code), "key": b"",
             "value": b"", "timestamp": (TIMESTAMP_LOG_APPEND_TIME, 1_700_000_000_000)}  # fmt: skip
-    return SimpleNamespace(**{name: lambda value=value: value for name, value in told.items()})
+    return SimpleNamespace(**{name: lambda value=value: value for name, value in fields.items()})
 
 
 def test_partition_is_read_to_its_end_despite_a_premature_eof(side):
-    messages = iter([said(0), said(1, KafkaError._PARTITION_EOF), said(1)])
+    messages = iter([make_message(0), make_message(1, KafkaError._PARTITION_EOF), make_message(1)])
     east = side(assign=lambda _: None, poll=lambda _: next(messages))
     assert [
         message.offset() for message in east.read_messages_in_ranges("orders", PARTS, set())
@@ -61,7 +61,7 @@ def test_time_of_the_last_mirrored_message_is_reported(side):
     there = SimpleNamespace(error=None, partitions=[0])
     west = side(list_topics=lambda *_: SimpleNamespace(topics={"orders": there}),
                 get_watermark_offsets=lambda *_: (0, 1), assign=lambda _: None,
-                poll=lambda _: said(0))  # fmt: skip
+                poll=lambda _: make_message(0))  # fmt: skip
     assert (
         "was written 2023-11-14 22:13:20 UTC"
         in report_last_mirrored_time("orders", ClusterClient("east", {}), west).line
@@ -72,7 +72,7 @@ def test_mirror_lag_is_printed_as_json_even_if_a_cluster_is_down(side, monkeypat
     there = SimpleNamespace(error=None, partitions=[0])
     side(list_topics=lambda *_: SimpleNamespace(topics={"orders": there}),
          get_watermark_offsets=lambda *_: (0, 1), assign=lambda _: None,
-         poll=lambda _: said(0))  # fmt: skip
+         poll=lambda _: make_message(0))  # fmt: skip
     monkeypatch.setattr(
         ClusterClient, "find_connection_error", lambda it: "down" * (it.name == "a")
     )
@@ -110,9 +110,9 @@ class Kept:
     def read_messages_in_ranges(self, _, parts, done):
         for offset, key, value, time in self.messages:
             if parts[0].first <= offset and 0 not in done:
-                told = {"partition": 0, "offset": offset, "key": key, "value": value,
+                fields = {"partition": 0, "offset": offset, "key": key, "value": value,
                         "timestamp": (self.kind, time)}  # fmt: skip
-                yield SimpleNamespace(**{name: lambda it=it: it for name, it in told.items()})
+                yield SimpleNamespace(**{name: lambda it=it: it for name, it in fields.items()})
 
 
 def written(*offsets, key=None):
@@ -125,10 +125,10 @@ def renumbered(messages):
 
 @examples(40)
 @given(st.lists(st.tuples(st.integers(0, 150), st.integers(0, 150)), max_size=6), st.booleans())
-def test_mirror_position_is_found_despite_duplicates_from_mirrormaker_restarts(runs, goes_on):
+def test_mirror_position_is_found_despite_duplicates_from_mirrormaker_restarts(runs, has_final_run):
     """Each MirrorMaker run rewinds by `back` messages and then mirrors `count` messages."""
     there, copies, at, most = written(*range(400)), [], 0, 0
-    for back, count in [*runs, (0, 400)] if goes_on else runs:
+    for back, count in [*runs, (0, 400)] if has_final_run else runs:
         at = max(0, at - back)
         copies += there[at : at + count]
         at = min(400, at + count)
@@ -137,7 +137,7 @@ def test_mirror_position_is_found_despite_duplicates_from_mirrormaker_restarts(r
         "orders", Kept("east", there), Kept("west", renumbered(copies))
     )
     assert not lacks and rest.first <= most
-    if goes_on:
+    if has_final_run:
         assert rest.first == 400
 
 

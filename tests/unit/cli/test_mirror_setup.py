@@ -17,7 +17,7 @@ def test_mirror_without_declared_topics_gives_a_warning(mirrored):
 
 
 @pytest.mark.parametrize(
-    ("topic", "said"),
+    ("topic", "message"),
     [
         ("device-heartbeats", "names the mirrored topic payments.device-heartbeats"),
         (".hidden", "never mirrors it"),
@@ -25,13 +25,13 @@ def test_mirror_without_declared_topics_gives_a_warning(mirrored):
         ("heartbeats-of-devices", ""),
     ],
 )
-def test_topic_names_that_mirrormaker_treats_specially_give_a_warning(mirrored, topic, said):
+def test_topic_names_that_mirrormaker_treats_specially_give_a_warning(mirrored, topic, message):
     output = mirrored(payments={"access_topics": {topic: {}}})[1]
-    assert said in output and (f"{topic}: " in output) == bool(said)
+    assert message in output and (f"{topic}: " in output) == bool(message)
 
 
 @pytest.mark.parametrize(
-    ("payments", "standby", "is_told"),
+    ("payments", "standby", "is_warned"),
     [
         (3_000_000, 0, True),
         (3_000_000, 3_000_000, False),
@@ -39,13 +39,13 @@ def test_topic_names_that_mirrormaker_treats_specially_give_a_warning(mirrored, 
     ],
 )
 def test_smaller_message_size_limit_on_the_target_gives_a_warning(
-    mirrored, payments, standby, is_told
+    mirrored, payments, standby, is_warned
 ):
     limits = [
         {"kafka_config": {"message.max.bytes": it}} if it else {} for it in (payments, standby)
     ]
     output = mirrored(payments=ORDERS | limits[0], standby=limits[1])[1]
-    assert ("standby only 1048588: the first larger message" in output) == is_told
+    assert ("standby only 1048588: the first larger message" in output) == is_warned
     # MirrorMaker copies a topic's own limit to the target.
     own = {"access_topics": {"orders": {"max.message.bytes": 4_000_000}}}
     assert "larger" not in mirrored("--renew", payments=own | limits[0], standby=limits[1])[1]
@@ -53,10 +53,10 @@ def test_smaller_message_size_limit_on_the_target_gives_a_warning(
 
 def test_renewal_keeps_the_keystore_location_unless_a_new_one_is_given(mirrored):
     at = "payments.ssl.keystore.location"
-    told = mirrored("--location", "/etc/mirror", payments=ORDERS)[0]
-    again, said = mirrored("--renew", payments=ORDERS)
-    assert again[at] == told[at] == "/etc/mirror/payments/mirror/keystore.pem"
-    assert "bin/connect-mirror-maker.sh /etc/mirror/mirror.properties" in said
+    original = mirrored("--location", "/etc/mirror", payments=ORDERS)[0]
+    again, output = mirrored("--renew", payments=ORDERS)
+    assert again[at] == original[at] == "/etc/mirror/payments/mirror/keystore.pem"
+    assert "bin/connect-mirror-maker.sh /etc/mirror/mirror.properties" in output
     assert mirrored("--renew", "--location", "/srv")[0][at].startswith("/srv/payments/")
 
 
@@ -65,8 +65,8 @@ def test_moved_mirror_folder_of_an_earlier_release_suggests_the_location_option(
     as_released(site)
     here = site.folder / "mirror"
     assert f"run this again with --location {here}\n" in mirrored("--renew")[1]
-    renewed, said = mirrored("--renew", "--location", str(here))
-    assert "run this again" not in said
+    renewed, output = mirrored("--renew", "--location", str(here))
+    assert "run this again" not in output
     assert renewed["payments.ssl.keystore.location"] == f"{here}/payments/mirror/keystore.pem"
 
 
@@ -79,8 +79,8 @@ def test_cluster_that_lacks_mirrormaker_acls_is_named(mirrored):
         }
     }
     assert "payments and standby have to grant MirrorMaker" in mirrored()[1]
-    said = mirrored("--renew", payments=allowed, standby=before)[1]
-    assert "  standby has to grant MirrorMaker" in said and "Alter," in said
+    output = mirrored("--renew", payments=allowed, standby=before)[1]
+    assert "  standby has to grant MirrorMaker" in output and "Alter," in output
     assert "grant MirrorMaker" not in mirrored("--renew", payments=allowed, standby=allowed)[1]
 
 

@@ -51,10 +51,10 @@ def edit(old, new):
     RECORD.write_text(RECORD.read_text().replace(old, new))
 
 
-def refuses(site, said, flags=("--due", "--all")):
+def refuses(site, message, flags=("--due", "--all")):
     before = snapshot(site.folder)
     for flag in flags:
-        assert said in run(site, "clients", "renew", flag, code=1)
+        assert message in run(site, "clients", "renew", flag, code=1)
     assert snapshot(site.folder) == before
 
 

@@ -78,12 +78,12 @@ except ModuleNotFoundError as error:
 
 
 def test_released_imports_exist_and_accept_their_released_arguments():
-    said = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-W", "error", "-c", LOOK, RELEASED],
         cwd=PROJECT, capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert said.stderr == ""
-    assert said.stdout == "No module named 'roles.nothing'\n"
+    assert result.stderr == ""
+    assert result.stdout == "No module named 'roles.nothing'\n"
 
 
 @accepts_former_args("name", "hosts", "told", nodes="hosts")

@@ -62,11 +62,11 @@ def released(kind):
 
 
 def not_importable(lines):
-    said = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-W", "error", "-c", IMPORT],
         cwd=PROJECT, input="\n".join(lines), capture_output=True, text=True, check=False,
     )  # fmt: skip
-    return said.stdout + said.stderr
+    return result.stdout + result.stderr
 
 
 def test_each_module_can_be_imported():

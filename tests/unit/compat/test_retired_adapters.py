@@ -170,7 +170,9 @@ def test_former_audit_search_functions_accept_raw_lines():
 def test_former_audit_finding_functions_accept_a_host_name(monkeypatch):
     status = replace(audit_support.RIGHT, silent=True, waits_s=600, reason="refused", kept_s=86400)
     audit_support.results(monkeypatch, status)  # also stores the host's probe results
-    node = SimpleNamespace(settings=AuditSettings(), service="kafka", replaces="", further=())
+    node = SimpleNamespace(
+        settings=AuditSettings(), service="kafka", replaces="", other_services=()
+    )
     assert "kafka has written no audit event" in audit.unwritten("a", node)[0]
     assert audit.late("a") == ["a record of 10 minutes ago has not arrived: refused"]
     assert "space for 1 days" in audit.short("a", node)[0]

@@ -86,14 +86,14 @@ def test_former_host_state_fact_matches_the_former_functions(tmp_path):
     )  # fmt: skip
     question = json.dumps(facts.question(host))
     remote = facts.understood("look", run_fact(facts.Probe(), question, program="look"))
-    for said in (remote, collect_state.look(json.loads(question))):
-        assert said["guard"] == collect_state.guard("exit 3", []) == {"status": 3, "said": ""}
-        assert said["versions"] == collect_state.versions(host.java, host.software)
-        assert said["versions"]["zookeeper"] == "3.8.6" and "kafka" not in said["versions"]
-        assert said["account"] == collect_state.account_state("root")
-        assert (said["started_with"], said["below"][str(tmp_path)]["count"]) == ({}, 3)
+    for reply in (remote, collect_state.look(json.loads(question))):
+        assert reply["guard"] == collect_state.guard("exit 3", []) == {"status": 3, "said": ""}
+        assert reply["versions"] == collect_state.versions(host.java, host.software)
+        assert reply["versions"]["zookeeper"] == "3.8.6" and "kafka" not in reply["versions"]
+        assert reply["account"] == collect_state.account_state("root")
+        assert (reply["started_with"], reply["below"][str(tmp_path)]["count"]) == ({}, 3)
         with pytest.raises(model.CouldNotLook):
-            check_definition.read(said["kafka"])
+            check_definition.read(reply["kafka"])
     with pytest.raises(model.CouldNotLook):
         facts.understood("look", {"versions": ["x"]})
 

@@ -49,9 +49,9 @@ def probed(context):
     """Probe a TLS server as a host would, and return its inventory entries, listed as port 9093."""
     with listener(context) as target:
         ports = [cipher_suites.LocalPort(target.name, target.port, target.protocol)]
-        said = call_locally(host_call(cipher_suites.enumerate_local_ports, ports))
+        reply = call_locally(host_call(cipher_suites.enumerate_local_ports, ports))
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster", "INTERNAL")])
-    return tls_port_crypto_assets.list_tls_inventory_entries(host, said)
+    return tls_port_crypto_assets.list_tls_inventory_entries(host, reply)
 
 
 def cbom(of, folder):
@@ -82,10 +82,10 @@ def test_unreachable_port_is_listed_as_declared_and_reported_as_a_gap(tmp_path):
     assert all(it in gaps for it in ("kafka1: port 9093", "kafka1: down", "kafka2: the host was"))
 
 
-@pytest.mark.parametrize("said", [{}, [], [None], [{"versions": {"1.3": 1}}]])
-def test_invalid_tls_probe_result_is_reported_as_a_gap_in_the_inventory(said):
+@pytest.mark.parametrize("reply", [{}, [], [None], [{"versions": {"1.3": 1}}]])
+def test_invalid_tls_probe_result_is_reported_as_a_gap_in_the_inventory(reply):
     host = declared("kafka1", listeners=[Listener(9093, "kafka", "cluster")])
-    ports = fetch_tls_support(local_host(lambda _: said), host)
+    ports = fetch_tls_support(local_host(lambda _: reply), host)
     assert "run again" in tls_port_crypto_assets.list_tls_inventory_entries(host, ports).gaps[0]
 
 

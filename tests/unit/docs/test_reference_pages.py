@@ -83,10 +83,10 @@ def test_documented_password_command_works_in_a_new_folder_and_git_ignores_the_f
     (command,) = re.findall(r"`(\(umask .*\))`", (PROJECT / "docs/authentication.md").read_text())
     (tmp_path / ".gitignore").write_text((PROJECT / "strongbox/project/gitignore").read_text())
     script = f"set -e; git init -q; {command}; test -s secrets/billing; git status --short -uall"
-    said = subprocess.run(
+    result = subprocess.run(
         ["bash", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=False
     )
-    assert (said.returncode, said.stdout) == (0, "?? .gitignore\n"), said.stderr
+    assert (result.returncode, result.stdout) == (0, "?? .gitignore\n"), result.stderr
 
 
 @pytest.mark.parametrize(

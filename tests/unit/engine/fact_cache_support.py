@@ -14,7 +14,7 @@ from tests.unit.roles.kafka.operations_support import NAMES, Run
 ONE, TWO = NAMES[:2]
 
 
-class Said(FactBase[list[str] | None]):
+class ScriptOutput(FactBase[list[str] | None]):
     """A fact that returns the output lines of a shell script."""
 
     @override
@@ -29,7 +29,7 @@ class Said(FactBase[list[str] | None]):
 
 
 def question(script):
-    return HostQuery(Said, {"script": script})
+    return HostQuery(ScriptOutput, {"script": script})
 
 
 def batch_reply(*outputs):
@@ -40,8 +40,8 @@ TOGETHER = batch_reply(f"it is\n{END}\n", f"it was\n{END}\n")
 
 
 def run(*, executing, together=TOGETHER):
-    said = {"run_shell": "\n".join(together), "now": f"it is\n{END}", "then": f"it was\n{END}"}
-    return Run(dict.fromkeys(NAMES, said), executing=executing)
+    outputs = {"run_shell": "\n".join(together), "now": f"it is\n{END}", "then": f"it was\n{END}"}
+    return Run(dict.fromkeys(NAMES, outputs), executing=executing)
 
 
 def step(made, name, number):

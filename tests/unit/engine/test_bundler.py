@@ -53,12 +53,12 @@ def test_bundled_program_fits_the_size_limit_and_needs_only_python(path, tmp_pat
     if path.stem == "roles_volumes_host_volume_setup":  # as it is run
         text = get_host_program_source_for_step("format")
     assert len(text.encode()) < MOST_BYTES * 3 / 4
-    said = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-I", "-S", "-c", text], cwd=tmp_path, capture_output=True, text=True,
         check=False, timeout=HANGS_S, stdin=subprocess.DEVNULL,
     )  # fmt: skip
     no_arguments = ("IndexError: list index", "TypeError: main() missing", "json.decoder.")
-    assert said.stderr.splitlines()[-1].startswith(no_arguments)
+    assert result.stderr.splitlines()[-1].startswith(no_arguments)
 
 
 def test_call_gets_only_the_definitions_that_it_needs():

@@ -195,7 +195,7 @@ def test_batched_command_cannot_forge_the_answer_of_another(shell):
 
 
 @pytest.mark.parametrize(
-    ("said", "why"),
+    ("reply", "why"),
     [
         (
             {"success": False, "stdout": '{"rights": ['},  # truncated by a lost connection
@@ -206,6 +206,6 @@ def test_batched_command_cannot_forge_the_answer_of_another(shell):
         ("", "no answer"),
     ],
 )
-def test_failed_or_truncated_program_output_raises_no_response_error(said, why):
-    with Run({ONE: {"ask": said}}) as made, pytest.raises(NoResponseError, match=f"^{why}$"):
+def test_failed_or_truncated_program_output_raises_no_response_error(reply, why):
+    with Run({ONE: {"ask": reply}}) as made, pytest.raises(NoResponseError, match=f"^{why}$"):
         run_and_parse_json(made.state.inventory.get_host(ONE), "ask")

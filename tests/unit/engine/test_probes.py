@@ -134,7 +134,7 @@ def test_failing_probe_raises_with_the_host_and_the_cause(here):
 
 
 @pytest.mark.parametrize(
-    ("python", "there", "executing", "said"),
+    ("python", "there", "executing", "message"),
     [
         ("", False, False, KernelState({KEY: "?"})),
         ("minimal", False, False, KernelState({KEY: "?"})),  # a Python without the json module
@@ -149,7 +149,7 @@ def test_failing_probe_raises_with_the_host_and_the_cause(here):
     ],
 )
 def test_default_result_for_a_host_without_python_is_used_only_while_planning(
-    here, tmp_path, monkeypatch, python, there, executing, said
+    here, tmp_path, monkeypatch, python, there, executing, message
 ):
     tools, software = tmp_path / "tools", tmp_path / "software"
     tools.mkdir()
@@ -170,9 +170,9 @@ def test_default_result_for_a_host_without_python_is_used_only_while_planning(
         env={"PATH": str(tools)}, input="x" * 10**6, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert ("install it, then run again" in done.stderr) == there
-    assert (done.returncode == 0) == (said is not None)
+    assert (done.returncode == 0) == (message is not None)
     found = fact.process(done.stdout.splitlines()) if done.returncode == 0 else None
-    assert (str(found) if isinstance(found, ProbeError) else found) == said
+    assert (str(found) if isinstance(found, ProbeError) else found) == message
 
 
 @pytest.mark.parametrize(

@@ -24,8 +24,8 @@ def test_lock_process_stores_the_version_and_returns_it_to_the_next_run(tmp_path
     command = command.replace("/etc/strongbox", str(tmp_path / "etc"))
 
     def run(*lines):
-        said = "".join(f"{line}\n" for line in ("somebody", *lines))
-        done = subprocess.run(["sh", "-c", command], input=said, capture_output=True, text=True)
+        output = "".join(f"{line}\n" for line in ("somebody", *lines))
+        done = subprocess.run(["sh", "-c", command], input=output, capture_output=True, text=True)
         return done.stdout.splitlines()[0].split()[3:]
 
     assert run() == []
@@ -52,9 +52,9 @@ class Host:
 def test_run_with_an_older_version_warns_once_and_names_the_hosts(lasts, names, caplog):
     with caplog.at_level(logging.WARNING, "pyinfra"):
         run_session._warn_if_downgraded([Host(f"kafka{i}", last) for i, last in enumerate(lasts)])
-    said = [record.getMessage() for record in caplog.records]
-    assert len(said) == bool(names)
-    for line in said:
+    messages = [record.getMessage() for record in caplog.records]
+    assert len(messages) == bool(names)
+    for line in messages:
         assert f"strongbox {OURS}, older than {LATER}, which last changed {names}:" in line
 
 

@@ -120,8 +120,8 @@ def test_nested_key_is_accepted_by_its_current_and_its_former_name(key):
 
 
 def test_nested_key_given_by_both_names_is_refused():
-    said = refusal(**listener(authorities="a.pem", ca_file="b.pem"))
-    assert "provider: 'ca_file' and its former name 'authorities' are both given" in said
+    message = refusal(**listener(authorities="a.pem", ca_file="b.pem"))
+    assert "provider: 'ca_file' and its former name 'authorities' are both given" in message
 
 
 @pytest.mark.parametrize(

@@ -65,7 +65,7 @@ def test_unambiguous_value_of_another_type_is_coerced(field, typed, meant):
 
 
 @pytest.mark.parametrize(
-    ("field", "value", "said"),
+    ("field", "value", "message"),
     [
         ("on", "perhaps", "must be True or False"),
         ("on", 1, "must be True or False"),
@@ -78,8 +78,8 @@ def test_unambiguous_value_of_another_type_is_coerced(field, typed, meant):
         ("second_port", 9095.5, "must be a whole number"),
     ],
 )
-def test_type_errors_use_plain_language(field, value, said):
-    with pytest.raises(SettingsError, match=f"^sample_{field}: {said}$"):
+def test_type_errors_use_plain_language(field, value, message):
+    with pytest.raises(SettingsError, match=f"^sample_{field}: {message}$"):
         Sample.load({"sample_name": "a", f"sample_{field}": value})
 
 

@@ -109,9 +109,9 @@ def test_lock_works_with_login_script_output_and_refuses_a_second_run(
     holder = first.host.connector.strongbox_holder
     with pytest.raises(
         SessionError, match=f"^b: another run .* held here by process {holder}"
-    ) as told:
+    ) as raised:
         run_session._acquire_host_lock(second.host)
-    told.match(r"\(a deploy since \d{4}-\d\d-\d\d [\d:]{8} UTC by ")
+    raised.match(r"\(a deploy since \d{4}-\d\d-\d\d [\d:]{8} UTC by ")
 
 
 def test_sudo_recording_has_the_code_but_no_arguments_replies_or_stdin(connect):

@@ -22,7 +22,7 @@ ALLOWED = "{'web': {'consumes': ['*']}}"
 
 
 @pytest.mark.parametrize(
-    ("source", "said"),
+    ("source", "message"),
     [
         ("t = {'a': {'x': 1},\n'b': {},\n'a': {}}", "lines 1 and 3: the key 'a' is repeated in t,"),
         ("t = {'a': {'may': [1], **u, 'may': [2]}}", "line 1: the key 'may' is repeated in t,"),
@@ -40,9 +40,9 @@ ALLOWED = "{'web': {'consumes': ['*']}}"
         (f"_A = {DENIED}\naccess_acls = _A | {ALLOWED}", "declared twice in access_acls"),
     ],
 )
-def test_discarded_declaration_is_named_with_both_lines(source, said):
+def test_discarded_declaration_is_named_with_both_lines(source, message):
     (warning,) = find_repeated_declarations(ast.parse(source))
-    assert said in warning
+    assert message in warning
 
 
 @pytest.mark.parametrize(
@@ -137,7 +137,7 @@ def test_host_name_in_another_notation_is_refused_with_its_fix(name, fix):
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    ("name", "message"),
     [
         ("ansible_host", "'ssh_hostname'"),
         ("ansible_ssh_private_key_file", "'ssh_key'"),
@@ -146,9 +146,9 @@ def test_host_name_in_another_notation_is_refused_with_its_fix(name, fix):
         ("ssl_enabled", "TLS is always on"),
     ],
 )
-def test_name_from_ansible_gets_its_counterpart(name, said):
+def test_name_from_ansible_gets_its_counterpart(name, message):
     (line,) = find_unknown_keys({name: 1}, ROLES, (), "")
-    assert said in line
+    assert message in line
 
 
 def test_name_from_ansible_with_a_roles_prefix_gets_the_same_advice_from_the_role():

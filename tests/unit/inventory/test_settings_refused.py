@@ -56,7 +56,7 @@ ROLES = {
 
 # A case with several settings has their prefix as `setting`, and a dict of them as `value`.
 @pytest.mark.parametrize(
-    ("setting", "value", "said"),
+    ("setting", "value", "expected_message"),
     [
         # Audit log
         ("audit_siem", "udp://siem.test:514", "must be relp://HOST:PORT, or syslog://HOST:PORT"),
@@ -259,7 +259,9 @@ ROLES = {
         ("rotate_authority", "clients", "--data rotate=ca to replace them"),
     ],
 )
-def test_invalid_setting_is_refused_by_name_without_echoing_its_value(setting, value, said):
+def test_invalid_setting_is_refused_by_name_without_echoing_its_value(
+    setting, value, expected_message
+):
     role, others = next(of for begin, of in ROLES.items() if setting.startswith(begin))
     secret = canary().upper()
     changes = value if setting in ROLES else {setting: value}
@@ -267,7 +269,7 @@ def test_invalid_setting_is_refused_by_name_without_echoing_its_value(setting, v
     with pytest.raises(SettingsError) as refused:
         role.load(others | changes, "kafka1")
     message = str(refused.value)
-    assert said in message
+    assert expected_message in message
     assert all(line.startswith("kafka1: ") for line in message.splitlines())
     assert secret not in message
 

@@ -203,14 +203,14 @@ def test_maven_download_reports_progress(tmp_path, fake_mvn):
         'echo "[INFO] Downloaded from mirror: https://mirror.example/plugin.jar (1 kB at 2 kB/s)"\n'
         "done"
     )
-    said = []
+    messages = []
     libs = tmp_path / "libs"
     libs.mkdir()
     names = [f"{number}.jar" for number in range(10)]
-    assert [jar.name for jar in maven.fetch(tmp_path / "pom.xml", libs, names, said.append)] == (
-        names
-    )
-    assert said == ["10 of at most 10 jars downloaded"]
+    assert [
+        jar.name for jar in maven.fetch(tmp_path / "pom.xml", libs, names, messages.append)
+    ] == (names)
+    assert messages == ["10 of at most 10 jars downloaded"]
 
 
 def test_a_failing_maven_is_one_line_with_the_innermost_reason(tmp_path, fake_mvn):

@@ -37,11 +37,11 @@ def host(images, lab, name, key):
 
 
 def test_image_is_built_once_and_then_reused(images, commands):
-    said = []
-    assert image.build(images, said.append) == images / image.key()
+    messages = []
+    assert image.build(images, messages.append) == images / image.key()
     assert [item.name for item in images.iterdir()] == [image.key()]
-    assert image.build(images, said.append) == images / image.key()
-    assert len(commands) == len(said) == 1
+    assert image.build(images, messages.append) == images / image.key()
+    assert len(commands) == len(messages) == 1
 
 
 def test_changed_package_list_builds_a_new_image_and_removes_the_old_one(
@@ -107,15 +107,15 @@ def test_purge_keeps_an_image_that_another_lab_uses(images, commands):
     (images / "old").mkdir()
     host(images, "one", "zk1", key)
     host(images, "one", "zk2", key)
-    said = []
-    image.purge(images, said.append)
-    assert said == [f"image {key} stays: used by lab one"]
+    messages = []
+    image.purge(images, messages.append)
+    assert messages == [f"image {key} stays: used by lab one"]
     assert [item.name for item in images.iterdir()] == [key]
     image.record(images.parent / "one/hosts.d/zk1").unlink()
     image.record(images.parent / "one/hosts.d/zk2").unlink()
-    image.purge(images, said.append)
+    image.purge(images, messages.append)
     assert not images.exists()
-    image.purge(images, said.append)
+    image.purge(images, messages.append)
 
 
 @pytest.fixture
@@ -168,14 +168,14 @@ def test_disk_image_is_cached_and_rebuilt_when_the_kernel_changes(
 def test_unavailable_newer_kernel_falls_back_to_the_installed_one_with_a_notice(
     images, archives, commands, modules
 ):
-    said = []
-    disk = disk_image.build(images, archives, said.append)
-    (told,) = [line for line in said if "6.1.0" in line]
-    assert told.endswith("it is gone from the mirror")
+    messages = []
+    disk = disk_image.build(images, archives, messages.append)
+    (kernel_line,) = [line for line in messages if "6.1.0" in line]
+    assert kernel_line.endswith("it is gone from the mirror")
     assert disk_image.kernel_of(disk.name, archives) == kernel.installed()
-    said.clear()
-    assert disk_image.build(images, archives, said.append) == disk
-    assert said == [], "and it is not asked for again"
+    messages.clear()
+    assert disk_image.build(images, archives, messages.append) == disk
+    assert messages == [], "and it is not asked for again"
 
 
 def test_hosts_keep_the_kernel_that_matches_the_modules_on_their_disk(
@@ -202,9 +202,9 @@ def test_disk_image_in_use_by_hosts_is_kept_with_its_base_image(
     host(images, "one", "zk1", disk.name)
     monkeypatch.setattr(image, "PACKAGES", (*image.PACKAGES, "strace"))
     disk_image.build(images, archives, print)
-    said = []
-    image.purge(images, said.append)
-    assert said == [f"image {disk.name} stays: used by lab one"]
+    messages = []
+    image.purge(images, messages.append)
+    assert messages == [f"image {disk.name} stays: used by lab one"]
     assert {item.name for item in images.iterdir()} == {disk.name, disk.name.partition("-")[0]}
 
 

@@ -64,9 +64,9 @@ def mirror(tmp_path, monkeypatch):
 
 @needs_patchelf
 def test_kernel_with_further_libraries_and_other_paths_uses_only_its_own(archives, mirror):
-    said = []
-    fetched = kernel.fetch(archives, said.append)
-    assert (fetched.release, fetched.options) == ("9.0.1", ("seccomp=auto",)), said
+    messages = []
+    fetched = kernel.fetch(archives, messages.append)
+    assert (fetched.release, fetched.options) == ("9.0.1", ("seccomp=auto",)), messages
     loaded = list_loaded(fetched.program)
     assert {it.parent for it in loaded} == {kernel.folder(archives)} == {*archives.iterdir()}
     assert "libpcre2-8.so.0" in {it.name for it in loaded}
@@ -83,9 +83,9 @@ def test_kernel_with_further_libraries_and_other_paths_uses_only_its_own(archive
 def test_unusable_download_falls_back_with_its_cause(archives, mirror, file, replace, cause):
     (mirror / file).unlink()
     replace("/bin/false", mirror / file)
-    said = []
-    assert kernel.fetch(archives, said.append) == kernel.installed()
-    assert "6.1.0, which is slower" in said[-1] and cause in said[-1]
+    messages = []
+    assert kernel.fetch(archives, messages.append) == kernel.installed()
+    assert "6.1.0, which is slower" in messages[-1] and cause in messages[-1]
     assert [*archives.iterdir()] == []
 
 

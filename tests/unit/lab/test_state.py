@@ -157,15 +157,15 @@ def test_process_waiting_for_the_lock_of_a_removed_lab_locks_the_new_one(tmp_pat
         assert not entered.is_set()
         lab.folder.rmdir()
     assert entered.wait(HANGS_S)
-    told = threading.Event()
+    notified = threading.Event()
 
     def third():
-        with lab.lock(lambda _: told.set()):
+        with lab.lock(lambda _: notified.set()):
             pass
 
     other = threading.Thread(target=third)
     other.start()
-    assert told.wait(HANGS_S), "the second one's lock keeps nobody out"
+    assert notified.wait(HANGS_S), "the second one's lock keeps nobody out"
     leave.set()
     thread.join(HANGS_S)
     other.join(HANGS_S)

@@ -59,7 +59,7 @@ def test_machine_keeps_its_address_and_disk_in_every_cluster_size(one, other):
 
 
 @pytest.mark.parametrize(
-    ("variable", "value", "said"),
+    ("variable", "value", "message"),
     [
         ("MACHINES", "1", "a number from 2 to 6"),
         ("MACHINES", "7", "a number from 2 to 6"),
@@ -81,8 +81,8 @@ def test_machine_keeps_its_address_and_disk_in_every_cluster_size(one, other):
         ("MACHINE", "3", "is not a variable: there are .*_MACHINES"),
     ],
 )
-def test_invalid_environment_variable_is_refused_by_name(variable, value, said):
-    with pytest.raises(LabError, match=said) as caught:
+def test_invalid_environment_variable_is_refused_by_name(variable, value, message):
+    with pytest.raises(LabError, match=message) as caught:
         read(**{variable: value})
     assert f"STRONGBOX_VAGRANT_{variable} is" in str(caught.value)
     assert "\n" not in str(caught.value)
@@ -152,7 +152,7 @@ def test_vagrantfile_has_valid_ruby_syntax():
 
 
 @pytest.mark.parametrize(
-    ("provider", "cpus", "said"),
+    ("provider", "cpus", "message"),
     [
         ("libvirt", "2", "validated successfully"),
         ("virtualbox", "2", "validated successfully"),
@@ -160,7 +160,7 @@ def test_vagrantfile_has_valid_ruby_syntax():
     ],
 )
 def test_vagrant_validate_accepts_a_valid_plan_and_reports_an_invalid_one(
-    provider, cpus, said, tmp_path_factory
+    provider, cpus, message, tmp_path_factory
 ):
     vagrant = shutil.which("vagrant")
     if vagrant is None:
@@ -185,7 +185,7 @@ def test_vagrant_validate_accepts_a_valid_plan_and_reports_an_invalid_one(
         },
         capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert said in result.stdout + result.stderr
+    assert message in result.stdout + result.stderr
     assert (result.returncode == 0) == (cpus == "2")
 
 

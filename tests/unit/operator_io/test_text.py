@@ -21,15 +21,15 @@ def test_byte_order_marks_of_concatenated_files_are_removed():
 
 
 @pytest.mark.parametrize(
-    ("data", "said"),
+    ("data", "message"),
     [
         ("zürich".encode("cp1252"), "not UTF-8"),
         ("zurich".encode("utf-16-le"), "UTF-16"),
         (b"\0", "not text"),
     ],
 )
-def test_unsupported_encoding_is_refused_with_the_fix(data, said):
-    with pytest.raises(ValueError, match=f"{said}.*save it again"):
+def test_unsupported_encoding_is_refused_with_the_fix(data, message):
+    with pytest.raises(ValueError, match=f"{message}.*save it again"):
         decode_text(data)
 
 

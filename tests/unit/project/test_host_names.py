@@ -86,13 +86,13 @@ def test_name_and_address_are_those_that_the_hosts_resolve(declare, addresses, d
     ],
 )
 def test_name_that_does_not_lead_to_its_host_gets_a_warning(declare, dns, own, warning):
-    declared, said = declare(TWO, dns, own=own)
-    assert declared == "k1.test 10.0.0.1" and warning in said
+    declared, output = declare(TWO, dns, own=own)
+    assert declared == "k1.test 10.0.0.1" and warning in output
 
 
 def test_host_cannot_replace_the_full_name_that_the_operator_uses(declare):
-    declared, said = declare(TWO, "10.0.0.# k#.test", reached="mine#.test")
-    assert declared == "mine1.test 10.0.0.1" and "--dns-name vm1=NAME" in said
+    declared, output = declare(TWO, "10.0.0.# k#.test", reached="mine#.test")
+    assert declared == "mine1.test 10.0.0.1" and "--dns-name vm1=NAME" in output
 
 
 @pytest.mark.parametrize("private", ["172.2#.0.1", "10.19.0.# 10.114.0.#"])

@@ -20,11 +20,11 @@ def answered(api, *fields, delay_ms=0):
 
 
 def settings_answer(settings, error=0):
-    told = [
+    entries = [
         (item.name, item.value, False, item.source, False, [("synonym", None, 5)])
         for item in settings
     ]
-    return answered(kafka_api._DESCRIBE_CONFIGS, [(error, None, kafka_api.BROKER, "1", told)])
+    return answered(kafka_api._DESCRIBE_CONFIGS, [(error, None, kafka_api.BROKER, "1", entries)])
 
 
 def cluster_answer(of, error=0):
@@ -44,12 +44,12 @@ def cluster_answer(of, error=0):
         ]
         for topic in dict.fromkeys(item.topic for item in of.partitions)
     }
-    told = [
+    entries = [
         (error, name, False, partitions, of.operations.get(name, NOT_ASKED))
         for name, partitions in topics.items()
     ]
     return answered(
-        kafka_api._METADATA, [*brokers], "the cluster's id", of.controller, told, NOT_ASKED
+        kafka_api._METADATA, [*brokers], "the cluster's id", of.controller, entries, NOT_ASKED
     )
 
 
@@ -77,10 +77,10 @@ def min_isr_answer(of):
 
 def log_dirs_answer(*topics, old=False):
     """Encode a DescribeLogDirs response: one log directory, with one partition of each topic."""
-    told = [(topic, [(0, 2**40, 0, False)]) for topic in topics]
+    entries = [(topic, [(0, 2**40, 0, False)]) for topic in topics]
     if old:
-        return answered(kafka_api._DESCRIBE_LOG_DIRS_1, [(0, "/srv/data", told)])
-    folder = (0, "/srv/data", told, 2**40, 2**39)
+        return answered(kafka_api._DESCRIBE_LOG_DIRS_1, [(0, "/srv/data", entries)])
+    folder = (0, "/srv/data", entries, 2**40, 2**39)
     return answered(kafka_api._DESCRIBE_LOG_DIRS, 0, [folder])
 
 

@@ -95,7 +95,7 @@ def read(name, answer):
 
 
 @pytest.mark.parametrize(
-    ("code", "said", "meaning"),
+    ("code", "message", "meaning"),
     [
         (31, None, "CLUSTER_AUTHORIZATION_FAILED"),
         (40, "too large", "INVALID_CONFIG: too large"),
@@ -103,8 +103,8 @@ def read(name, answer):
         (999, None, "see the error codes at https://kafka.apache.org/protocol"),
     ],
 )
-def test_an_error_code_is_explained(code, said, meaning):
-    error = kafka_api.response_error({"error": code, "said": said})
+def test_an_error_code_is_explained(code, message, meaning):
+    error = kafka_api.response_error({"error": code, "said": message})
     assert str(error) == f"Kafka answers with error {code} ({meaning})"
 
 

@@ -24,7 +24,7 @@ test-scenarios: ; @{PYTHON} scenarios --resume=$(RESUME)
 
 
 @pytest.mark.parametrize(
-    ("changed", "script", "status", "said"),
+    ("changed", "script", "status", "message"),
     [
         ("NOTICE", "", 0, "all 2 deploys completed"),
         (ONE_HOST, "exit 1", 2, "one_host FAILED"),
@@ -32,7 +32,7 @@ test-scenarios: ; @{PYTHON} scenarios --resume=$(RESUME)
         (AWS, "kill -TERM $PPID; while :; do sleep 0.01; done", 2, "aws (interrupted)"),
     ],
 )
-def test_run_passes_only_if_every_job_has_passed(project, changed, script, status, said):
+def test_run_passes_only_if_every_job_has_passed(project, changed, script, status, message):
     """Its time limit is below the estimate of the job `machine`."""
     commit(project, "runner.py", RUNNER)
     commit(project, "Makefile", FILES["Makefile"] + TARGETS)
@@ -41,6 +41,6 @@ def test_run_passes_only_if_every_job_has_passed(project, changed, script, statu
         ["bash", "-euo", "pipefail", "-c", f"MINUTES=19\n{FIRST}{REST}"],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
     )  # fmt: skip
-    assert result.returncode == status and said in result.stdout, result.stdout
+    assert result.returncode == status and message in result.stdout, result.stdout
     assert result.stdout.splitlines()[-1].startswith("--> complete") == (status == 0)
     assert status or "machine passed" in result.stdout

@@ -24,8 +24,8 @@ for error in (EOFError(), OSError("Bad file"), SSHException("not active")):
 
 
 def test_lost_ssh_connection_to_one_host_does_not_stop_the_other_queries():
-    said = subprocess.run(
+    output = subprocess.run(
         [sys.executable, "-c", ASK],
         cwd=Path(__file__).parents[3], capture_output=True, text=True, check=True,
     ).stdout  # fmt: skip
-    assert said.count("its SSH connection was lost") == 3
+    assert output.count("its SSH connection was lost") == 3

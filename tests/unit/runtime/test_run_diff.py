@@ -15,18 +15,18 @@ def diff(path, old, new):
     return [*difflib.unified_diff(old, new, f"{path} (now)", f"{path} (wanted)", lineterm="")]
 
 
-def condense(**said):
-    return condense_step_output(said, [*said, "other"])[0]
+def condense(**lines_by_host):
+    return condense_step_output(lines_by_host, [*lines_by_host, "other"])[0]
 
 
 @given(st.lists(st.tuples(TEXT, TEXT), min_size=1, max_size=3))
 def test_condensed_diff_preserves_each_hosts_changes(changes):
-    said = {
+    lines_by_host = {
         f"h{number}": diff("/a.yml", ["first", *old], ["changed", *new])
         for number, (old, new) in enumerate(changes)
     }
-    for host, own in said.items():
-        tagged = (re.fullmatch(r"(?:\[(.*?)\] )?(.*)", line) for line in condense(**said))
+    for host, own in lines_by_host.items():
+        tagged = (re.fullmatch(r"(?:\[(.*?)\] )?(.*)", line) for line in condense(**lines_by_host))
         assert [it[2] for it in tagged if host in (it[1] or host).split()] == own
 
 

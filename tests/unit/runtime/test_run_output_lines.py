@@ -8,7 +8,7 @@ ALL = ("zk1", "kafka1", "kafka2", "kafka10")
 
 
 @pytest.mark.parametrize(
-    ("step", "said"),
+    ("step", "expected"),
     [
         (("Host: software", ALL, {}), "Host: software [all 4 hosts]"),
         (("Kafka: files", ["kafka10", "kafka2"], {}), "Kafka: files [kafka2 kafka10]"),
@@ -21,8 +21,8 @@ ALL = ("zk1", "kafka1", "kafka2", "kafka10")
         (("Volumes: open", [], {"zk1": ["left alone"]}), "Volumes: open [zk1]\n  left alone"),
     ],
 )  # fmt: skip
-def test_step_has_its_hosts_and_a_line_for_each_change(step, said):
-    assert run_output_lines.format_step(*step, ALL) == said
+def test_step_has_its_hosts_and_a_line_for_each_change(step, expected):
+    assert run_output_lines.format_step(*step, ALL) == expected
 
 
 @pytest.mark.parametrize(
@@ -67,15 +67,15 @@ def test_step_failure_shows_the_commands_output_shortened():
 
 def test_abort_message_names_failed_hosts_causes_and_fixes():
     full = ["tar: x: Cannot write: No space left on device", "tar: Exiting with failure status"]
-    said = {"kafka10": full, "kafka2": full, "zk1": ["zk1: zookeeper did not come back"]}
-    found = run_output_lines.format_abort_message(said, "failed", True)
+    lines_by_host = {"kafka10": full, "kafka2": full, "zk1": ["zk1: zookeeper did not come back"]}
+    found = run_output_lines.format_abort_message(lines_by_host, "failed", True)
     assert found == (
         f"kafka2, kafka10 failed ({full[0]}), zk1 failed (zookeeper did not come back), so the "
         "run ended there. Once disk space is freed (df -h and df -i show the full file system), "
         "run the same command again"
     )
-    said = {f"kafka{number}": [str(number)] for number in range(9)}
-    assert run_output_lines.format_abort_message(said, "failed", False).startswith(
+    lines_by_host = {f"kafka{number}": [str(number)] for number in range(9)}
+    assert run_output_lines.format_abort_message(lines_by_host, "failed", False).startswith(
         "kafka0 failed (0), kafka1 failed (1), kafka2 failed (2), "
         "kafka3..8 failed, so nothing was changed"
     )
@@ -101,30 +101,30 @@ def test_failed_systemd_job_is_reported_as_the_cause():
 
 
 def test_upload_errors_that_differ_only_in_temporary_names_are_shortened_alike():
-    said = "File upload error: cp: error writing '/tmp/strongbox-{}': No space left on device"
-    found = {run_output_lines.shorten_error(said.format(name * 8)) for name in ("0a", "1b")}
-    assert found == {said.format("…")}
+    message = "File upload error: cp: error writing '/tmp/strongbox-{}': No space left on device"
+    found = {run_output_lines.shorten_error(message.format(name * 8)) for name in ("0a", "1b")}
+    assert found == {message.format("…")}
 
 
 def test_fact_error_is_shortened_to_the_facts_name():
-    said = "Error: could not load fact: roles.common.facts.Probe asked=$(rm\nx), program=y"
+    message = "Error: could not load fact: roles.common.facts.Probe asked=$(rm\nx), program=y"
     assert (
-        run_output_lines.shorten_error(said)
+        run_output_lines.shorten_error(message)
         == "Error: could not load fact: roles.common.facts.Probe"
     )
     assert run_output_lines.shorten_error("E: no space left") == "E: no space left"
 
 
 @pytest.mark.parametrize(
-    ("changed", "seconds", "said"),
+    ("changed", "seconds", "expected"),
     [
         (0, None, "nothing would change: 9 steps on 1 host"),
         (2, None, "2 of 9 steps on 1 host would change something"),
         (2, 72.4, "2 of 9 steps on 1 host would change something, 1 min 12 s"),
     ],
 )
-def test_run_summary_counts_changed_steps_and_hosts(changed, seconds, said):
-    assert run_output_lines.format_run_summary(changed, 9, 1, "would change", seconds) == said
+def test_run_summary_counts_changed_steps_and_hosts(changed, seconds, expected):
+    assert run_output_lines.format_run_summary(changed, 9, 1, "would change", seconds) == expected
 
 
 def test_long_lines_are_folded_between_words():

@@ -45,10 +45,10 @@ def configure(home, text, name="config", encoding="utf-8"):
     return path
 
 
-def found(host="kafka1", **told):
-    """Return the connection settings. pyinfra's arguments (`told`) override the SSH config."""
-    name, config, *others = OpenSshClient().parse_config(host, told, None, "yes")
-    return name, config | told, *others
+def found(host="kafka1", **arguments):
+    """Return the connection settings. pyinfra's arguments override the SSH config."""
+    name, config, *others = OpenSshClient().parse_config(host, arguments, None, "yes")
+    return name, config | arguments, *others
 
 
 def new_key(home, name, kind="ed25519"):
@@ -264,13 +264,13 @@ def test_login_works_where_python_refuses_md5_as_in_fips_mode(home, servers, sta
     assert result.returncode == 0 if start else "disabled for FIPS" in result.stderr, result.stderr
 
 
-def connect(home, port, **told):
+def connect(home, port, **arguments):
     client = OpenSshClient()
     try:
         client.connect(
             "127.0.0.1", port=port, username="x", password="x", look_for_keys=False,
             allow_agent=False, timeout=20, _pyinfra_ssh_known_hosts_file=str(home / "known"),
-            _pyinfra_ssh_strict_host_key_checking="yes", **told,
+            _pyinfra_ssh_strict_host_key_checking="yes", **arguments,
         )  # fmt: skip
         return client.get_transport().is_authenticated()
     finally:

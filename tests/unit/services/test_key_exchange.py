@@ -55,7 +55,7 @@ SERVING = broker("client", process=requiring("client"))
 
 
 @pytest.mark.parametrize(
-    ("first", "second", "said"),
+    ("first", "second", "message"),
     [
         (broker("internal"), broker("internal", process=CLASSICAL), "would lock it out"),
         (broker("client"), worker(CLASSICAL, in_run=False), "would lock it out"),
@@ -90,10 +90,10 @@ SERVING = broker("client", process=requiring("client"))
     ],
 )
 def test_requiring_hybrid_key_exchange_is_refused_if_a_peer_supports_only_classical(
-    first, second, said
+    first, second, message
 ):
     (line,) = find_hybrid_lockouts({"a": first, "b": second})
-    assert line.startswith("b: ") and said in line
+    assert line.startswith("b: ") and message in line
 
 
 @pytest.mark.parametrize(
@@ -263,14 +263,14 @@ def port(*groups, tls12=False, drops=()):
 )
 def test_a_hybrid_port_that_answers_a_classical_client_hello_is_a_finding(groups, tls12, kind):
     with port(*groups, tls12=tls12) as target:
-        said = answer() | {
+        scan = answer() | {
             "group": peer_tls_port_scan.negotiate_preferred_group(target),
             "classical": peer_tls_port_scan.try_classical_key_exchange(target),
         }
-    assert tls_port_checks.classify_scanned_key_exchange(*wire_support.scans(said)) == kind
-    assert outcomes(said, said) == {}
+    assert tls_port_checks.classify_scanned_key_exchange(*wire_support.scans(scan)) == kind
+    assert outcomes(scan, scan) == {}
     expected = {} if kind == "hybrid only" else {"wire.hybrid": {CheckOutcome.FINDING}}
-    assert outcomes(said, said, replace(LISTENER, hybrid=True)) == expected
+    assert outcomes(scan, scan, replace(LISTENER, hybrid=True)) == expected
 
 
 @pytest.mark.parametrize("seen", [{"group": ""}, {"group": "X25519MLKEM768", "classical": None}])
@@ -282,14 +282,14 @@ def test_hybrid_check_is_unknown_without_a_handshake_result(seen):
 @pytest.mark.parametrize(("groups", "dropped"), [((MLKEM, X25519), 2), ((MLKEM,), 3)])
 def test_dropped_connection_does_not_count_as_refusing_classical_key_exchange(groups, dropped):
     with port(*groups, tls12=dropped == 3, drops=[dropped]) as target:
-        said = answer() | {
+        scan = answer() | {
             "group": peer_tls_port_scan.negotiate_preferred_group(target),
             "classical": peer_tls_port_scan.try_classical_key_exchange(target),
         }
     assert (
-        tls_port_checks.classify_scanned_key_exchange(*wire_support.scans(said)) == "offers hybrid"
+        tls_port_checks.classify_scanned_key_exchange(*wire_support.scans(scan)) == "offers hybrid"
     )
-    found = outcomes(said, said, replace(LISTENER, hybrid=True))
+    found = outcomes(scan, scan, replace(LISTENER, hybrid=True))
     assert found == {"wire.hybrid": {CheckOutcome.UNKNOWN}}
 
 
@@ -299,10 +299,10 @@ def test_bundle_check_script_does_not_infer_hybrid_only_from_a_dropped_connectio
 
 
 def test_report_names_the_cryptography_that_stays_classical():
-    said = answer() | {"group": "X25519MLKEM768", "classical": ""}
+    scan = answer() | {"group": "X25519MLKEM768", "classical": ""}
     hosts = wire_support.hosts(replace(LISTENER, hybrid=True))
     found = evaluate.evaluate_all_checks(
-        hosts, {"zk1": HostInspection(wire=wire_support.scans(said))}, wire_support.NOW
+        hosts, {"zk1": HostInspection(wire=wire_support.scans(scan))}, wire_support.NOW
     )
     ((line,),) = [it.evidence for it in found if it.check.id == "wire.hybrid"]
     assert all(words in line for words in ("hybrid only", "SSH", "age", "signatures"))
@@ -314,7 +314,7 @@ def test_report_names_the_cryptography_that_stays_classical():
 def test_check_py_explains_a_handshake_failure_at_a_hybrid_only_port(cluster, tmp_path):
     with port(MLKEM) as target:
         bundle = made(cluster, tmp_path, target.port)
-        code, told = check(bundle, str(bundle / "librdkafka.properties"))
+        code, output = check(bundle, str(bundle / "librdkafka.properties"))
     assert code == 1
-    assert "it accepts only hybrid key exchange (X25519MLKEM768), which this Python's" in told
-    assert "librdkafka needs OpenSSL 3.5" in told
+    assert "it accepts only hybrid key exchange (X25519MLKEM768), which this Python's" in output
+    assert "librdkafka needs OpenSSL 3.5" in output

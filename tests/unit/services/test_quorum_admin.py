@@ -63,14 +63,14 @@ def error_of(function, *arguments):
 def test_quorum_state_is_fetched_from_the_active_controller_when_a_follower_is_asked(stores):
     follower = {QUORUM: FOLLOWER, CLUSTER: CONTROLLERS}
     with broker(stores, follower) as own, broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
-        told = asdict(
+        observed = asdict(
             call_locally(host_call(quorum_admin.observe_quorum, client(stores, own, active)))
         )
         alone = look(stores, own)
-    assert told["answers"] and told["quorum"]["leader"] == 1001
-    assert told["quorum"]["min_isr"] == 2
-    assert (told["quorum"]["level"], told["quorum"]["newest"]) == (19, 33)
-    assert [item["id"] for item in told["quorum"]["voters"]] == [1001, 1002]
+    assert observed["answers"] and observed["quorum"]["leader"] == 1001
+    assert observed["quorum"]["min_isr"] == 2
+    assert (observed["quorum"]["level"], observed["quorum"]["newest"]) == (19, 33)
+    assert [item["id"] for item in observed["quorum"]["voters"]] == [1001, 1002]
     assert alone == {"answers": True, "quorum": None}
 
 
@@ -85,15 +85,15 @@ def test_active_controller_is_found_even_if_it_is_no_longer_declared(stores):
     with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
         known = CONTROLLERS.replace(struct.pack(">i", 19091), struct.pack(">i", active))
         with broker(stores, {QUORUM: FOLLOWER, CLUSTER: known}) as own:
-            told = look(stores, own)
+            observed = look(stores, own)
             assert quorum_admin.poll_node_caught_up(client(stores, own))
-    assert told["answers"] and told["quorum"]["leader"] == 1001
+    assert observed["answers"] and observed["quorum"]["leader"] == 1001
 
 
 def test_unresponsive_controller_is_reported_while_the_quorum_is_read_from_another(stores):
     with broker(stores, KEPT | {QUORUM: ACTIVE}) as active:
-        told = look(stores, 1, active)
-    assert not told["answers"] and told["quorum"]["leader"] == 1001
+        observed = look(stores, 1, active)
+    assert not observed["answers"] and observed["quorum"]["leader"] == 1001
 
 
 def test_stopped_or_removed_broker_is_not_listed_as_an_observer(stores):
@@ -107,8 +107,8 @@ def test_stopped_or_removed_broker_is_not_listed_as_an_observer(stores):
             ({1: f"localhost:{runs}"}, [1]), ({1: "localhost:1"}, []), (dict[int, str](), []),
         ):  # fmt: skip
             asking = QuorumAccess([f"localhost:{active}"], stores.internal, 9, "", brokers)
-            told = call_locally(host_call(quorum_admin.observe_quorum, asking.client))
-            assert [item.id for item in told.quorum.observers] == observers
+            observed = call_locally(host_call(quorum_admin.observe_quorum, asking.client))
+            assert [item.id for item in observed.quorum.observers] == observers
 
 
 @pytest.mark.parametrize("error", [0, 40])
@@ -119,10 +119,10 @@ def test_cluster_wide_config_is_changed_on_the_active_controller_and_errors_are_
     answer = struct.pack(">iiihh", 1, 0, 1, error, len(text)) + text + b"\4\0\0"
     follower, other = {QUORUM: FOLLOWER}, {QUORUM: ACTIVE, ALTER: answer}
     with broker(stores, follower) as own, broker(stores, other) as active:
-        said = error_of(
+        lines = error_of(
             quorum_admin.apply_cluster_min_isr, client(stores, own, active), 1
         ).splitlines()
-    assert not said if not error else len(said) == 1 and "too many" in said[0]
+    assert not lines if not error else len(lines) == 1 and "too many" in lines[0]
 
 
 def test_cluster_id_comes_from_any_controller_that_answers(stores):
@@ -140,8 +140,8 @@ def test_wait_succeeds_only_once_the_node_has_caught_up(
     tool(tmp_path, monkeypatch, "exit 1")
     with broker(stores, {QUORUM: ACTIVE}) as active:
         asking = client(stores, active, node=node, votes=votes)
-        said = error_of(quorum_admin.wait_until_voter, StartWait("unit", 0, ""), active, asking)
-    assert said == "" if succeeds else "unit did not come back" in said
+        message = error_of(quorum_admin.wait_until_voter, StartWait("unit", 0, ""), active, asking)
+    assert message == "" if succeeds else "unit did not come back" in message
 
 
 def test_controller_is_added_as_a_voter_after_its_stale_directory_id_is_removed():
@@ -210,8 +210,8 @@ def test_nodes_still_registered_with_an_older_release_are_named_in_the_upgrade_e
     monkeypatch, what, why
 ):
     """The node is read from Kafka's error message. Other errors are passed on unchanged."""
-    told = f"Invalid update version 1. Broker 1 does not support this {what}"
-    answer = bytes(9) + struct.pack(">hB", 95, len(told) + 1) + told.encode() + b"\0"
+    message = f"Invalid update version 1. Broker 1 does not support this {what}"
+    answer = bytes(9) + struct.pack(">hB", 95, len(message) + 1) + message.encode() + b"\0"
     static = kafka_api.ObservedQuorum(9, [QuorumReplica(9, "00" * 16, 5000)], [])
     monkeypatch.setattr(quorum_admin, "fetch_quorum", lambda _: static)
     with pytest.raises(kafka_api.ProtocolError, match=why):
@@ -237,10 +237,10 @@ def test_controllers_older_than_4_4_must_be_upgraded_before_one_is_removed(store
         known = CONTROLLERS.replace(struct.pack(">i", 19091), struct.pack(">i", old))
         with broker(stores, {CLUSTER: known}) as own:
             require = quorum_admin.require_kafka_4_4_controllers
-            said = error_of(require, client(stores, own), [1001, 1002])
+            message = error_of(require, client(stores, own), [1001, 1002])
             assert not error_of(require, client(stores, own), [9])
-    assert bool(said) is late
-    assert ("controllers 1001 run a Kafka release before 4.4" in said) is late
+    assert bool(message) is late
+    assert ("controllers 1001 run a Kafka release before 4.4" in message) is late
 
 
 def test_describe_cluster_gives_the_cluster_id_and_the_active_controller():

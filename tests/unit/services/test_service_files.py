@@ -71,11 +71,11 @@ def test_systemd_analyze_security_score_is_within_the_limit(name, tmp_path):
     def exposure(text):
         path = tmp_path / "tested.service"
         path.write_text(text)
-        said = subprocess.run(
+        output = subprocess.run(
             ["systemd-analyze", "security", "--offline=true", "--no-pager", path],
             capture_output=True, text=True, check=False,
         ).stdout  # fmt: skip
-        (found,) = re.findall(r"Overall exposure level for \S+: ([0-9.]+)", said)
+        (found,) = re.findall(r"Overall exposure level for \S+: ([0-9.]+)", output)
         return float(found)
 
     text = unit(name)

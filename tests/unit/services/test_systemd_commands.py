@@ -93,8 +93,8 @@ def test_systemctl_failure_raises_instead_of_meaning_a_stopped_service(tmp_path,
 def test_changed_units_are_reloaded_once_before_the_start(tmp_path, monkeypatch, state):
     """`systemctl enable` also reloads the units, so a new unit needs no daemon-reload."""
     tool(tmp_path, monkeypatch, f'case $1 in {state}) ;; is-*) exit 1 ;; *) echo "$*" ;; esac')
-    said = subprocess.check_output(["sh", "-c", daemon_reload_command("kafka")], text=True)
-    assert said == "daemon-reload\n" * (state != "is-new")
+    output = subprocess.check_output(["sh", "-c", daemon_reload_command("kafka")], text=True)
+    assert output == "daemon-reload\n" * (state != "is-new")
     begin, _ = start_unit_commands("kafka", "start", "true", 60, "")
     assert str(begin).startswith("systemctl enable --quiet kafka.service && ")
 

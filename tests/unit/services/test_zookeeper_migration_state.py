@@ -71,7 +71,7 @@ def test_rollback_deletes_only_the_znodes_written_by_kraft_controllers():
 def test_zookeeper_connection_failure_is_reported_with_its_cause():
     store = SimpleNamespace(keystore="/absent.pem", truststore="/absent.pem", password="")
     ensemble = ZookeeperAccess(["localhost:1"], "/kafka", store)
-    said = fetch_migration_state(local_host(), ensemble)
+    reply = fetch_migration_state(local_host(), ensemble)
 
     with pytest.raises(OperationError, match="No such file"), Run({}) as run, run.on(NAMES[0]):
-        unwrap_migration_state_or_raise(said)
+        unwrap_migration_state_or_raise(reply)

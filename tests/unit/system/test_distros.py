@@ -32,8 +32,8 @@ STRONGBOX = Path(strongbox.__file__).parent
 
 def runs(run, **systems):
     """Record each host's operating system, as the start of a run does."""
-    for name, told in systems.items():
-        run_session._store_os_and_strongbox_version(run.state.inventory.get_host(name), told)
+    for name, os_release in systems.items():
+        run_session._store_os_and_strongbox_version(run.state.inventory.get_host(name), os_release)
 
 
 def test_unsupported_systems_are_refused_in_one_error_that_lists_the_supported_ones():
@@ -71,7 +71,7 @@ def test_verify_continues_without_a_host_with_an_unsupported_system(monkeypatch)
 
 
 @pytest.mark.parametrize(
-    ("said", "manager", "java"),
+    ("os_release", "manager", "java"),
     [
         ("rhel 9.6", "dnf", "java-21-openjdk"), ("ol 10.0", "dnf", "java-21-openjdk"),
         ("amzn 2023", "dnf-latest", "java-21-amazon-corretto"),
@@ -79,8 +79,8 @@ def test_verify_continues_without_a_host_with_an_unsupported_system(monkeypatch)
         ("ubuntu 24.10", "", ""), ("debian 11", "", ""), ("amzn 2", "", ""),
     ],
 )  # fmt: skip
-def test_minor_release_is_supported_like_its_major_release(said, manager, java):
-    found = find_distro(said)
+def test_minor_release_is_supported_like_its_major_release(os_release, manager, java):
+    found = find_distro(os_release)
     assert (found.manager.name if found else "") == manager
     assert not found or found.resolve_package_names([PackageNeed.JAVA])[0].startswith(java)
 
@@ -97,13 +97,13 @@ def test_volumes_can_be_unlocked_on_an_unsupported_system():
 
 
 def test_host_info_command_reads_os_release_and_tolerates_its_absence():
-    told = run_session._PRINT_HOST_INFO
-    for command in (told, told.replace("/etc/os-release", "/no/file")):
+    script = run_session._PRINT_HOST_INFO
+    for command in (script, script.replace("/etc/os-release", "/no/file")):
         for shell in ("sh", "bash"):
             done = subprocess.run([shell, "-c", command], capture_output=True, text=True)
             host = SimpleNamespace(connector=SimpleNamespace())
             run_session._store_os_and_strongbox_version(host, done.stdout)
-            is_known = command is told
+            is_known = command is script
             assert bool(host.connector.strongbox_system.strip()) == is_known, (shell, done)
 
 

@@ -26,8 +26,10 @@ def test_missing_packages_and_versions_are_reported():
     ]  # fmt: skip
     fact = MissingPrerequisites()
     command = fact.command(packages, ["root", "nobody-here"], Apt()).get_raw_value()
-    said = subprocess.run(["sh", "-c", command], capture_output=True, text=True, check=True).stdout
-    missing, absent = fact.process(said.splitlines())
+    output = subprocess.run(
+        ["sh", "-c", command], capture_output=True, text=True, check=True
+    ).stdout
+    missing, absent = fact.process(output.splitlines())
     assert missing == (
         "absent-package", f"dpkg={version}x", "dpkg=0", "b=1", "no|neither", "neither",
     )  # fmt: skip
@@ -40,11 +42,11 @@ def test_package_on_apt_hold_counts_as_installed(tmp_path):
     (tmp_path / "dpkg-query").chmod(0o755)
     fact = MissingPrerequisites()
     command = fact.command(["held", "removed"], [], Apt()).get_raw_value()
-    said = subprocess.run(
+    output = subprocess.run(
         ["sh", "-c", command], env={"PATH": f"{tmp_path}:/usr/bin:/bin"},
         capture_output=True, text=True, check=True,
     ).stdout  # fmt: skip
-    assert fact.process(said.splitlines()) == (("removed",), ())
+    assert fact.process(output.splitlines()) == (("removed",), ())
 
 
 @pytest.fixture
@@ -107,19 +109,19 @@ def test_unavailable_packages_are_reported_without_changing_the_apt_lists(apt, t
     fact = UnavailablePackages()
     wanted = ["plain", "absent", "absent|second", "absent|gone", "plain=1", "plain=2", "/no/file",
               "a-plain-too"]  # fmt: skip
-    said = apt(fact.command(wanted, Apt()).get_raw_value(), output=True)
+    output = apt(fact.command(wanted, Apt()).get_raw_value(), output=True)
     unknown = ("absent", "absent|gone", "plain=2", "/no/file")
-    assert fact.process(said.splitlines()) == (unknown, ())
+    assert fact.process(output.splitlines()) == (unknown, ())
     assert sorted((tmp_path / "lists").iterdir()) == before
 
 
 @needs_apt
 def test_unreachable_repository_is_reported_with_the_unknown_packages(apt, tmp_path):
     (tmp_path / "Packages").rename(tmp_path / "away")
-    said = apt(
+    output = apt(
         UnavailablePackages().command(["plain", "absent"], Apt()).get_raw_value(), output=True
     )
-    unknown, (why, *_) = UnavailablePackages().process(said.splitlines())
+    unknown, (why, *_) = UnavailablePackages().process(output.splitlines())
     assert unknown == ("absent",)  # "plain" is still in the host's own package lists
     assert str(tmp_path) in why
 
@@ -161,7 +163,7 @@ def dnf(tmp_path):
 
     def run(command):
         path = {"PATH": f"{tools}:{os.environ['PATH']}"}
-        said = subprocess.run(
+        result = subprocess.run(
             ["sh", "-c", command],
             env=os.environ | path,
             capture_output=True,
@@ -171,7 +173,7 @@ def dnf(tmp_path):
         there = subprocess.run(
             [tools / "rpm", "-qa", "--qf", "%{NAME}=%{VERSION} "], capture_output=True, check=True
         )
-        return said.stdout, sorted(there.stdout.decode().split())
+        return result.stdout, sorted(there.stdout.decode().split())
 
     assert run(Dnf().install(["old", "kernel-core"]))[1] == ["kernel-core=1", "old=1"]
     return run
@@ -188,13 +190,13 @@ def test_dnf_reports_missing_and_unavailable_packages_and_installs_the_rest(dnf)
     fact = MissingPrerequisites()
     wanted = ["old", "old=1", "old=1-1", "old=0:1-1", "old:noarch=1", "a-old-too", "no|old",
               "/bin/sh|no", "old=2", "no", "/no|plain", "no|second|plain", "plain=1"]  # fmt: skip
-    said, _ = dnf(fact.command(wanted, [], Dnf()).get_raw_value())
-    missing, _ = fact.process(said.splitlines())
+    output, _ = dnf(fact.command(wanted, [], Dnf()).get_raw_value())
+    missing, _ = fact.process(output.splitlines())
     assert missing == ("old=2", "no", "plain", "no|second|plain", "plain=1")
 
     unknown = UnavailablePackages()
-    said, there = dnf(unknown.command([*missing, "no|neither"], Dnf()).get_raw_value())
-    assert unknown.process(said.splitlines()) == (("old-2", "no", "no|neither"), ())
+    output, there = dnf(unknown.command([*missing, "no|neither"], Dnf()).get_raw_value())
+    assert unknown.process(output.splitlines()) == (("old-2", "no", "no|neither"), ())
     assert there == ["kernel-core=1", "old=1"]
 
     _, there = dnf(Dnf().install(["plain=1", "no|second|plain"]))
@@ -214,8 +216,8 @@ def test_dnf_finds_updates_and_a_repository_that_cannot_be_reached(dnf, tmp_path
     assert sorted(found["packages"]) == ["kernel-core", "old"]
     assert [name for name in found["packages"] if Dnf.kernels.match(name)] == ["kernel-core"]
     assert f"{tmp_path}/away" in found["problem"]
-    said, _ = dnf(UnavailablePackages().command(["no"], Dnf()).get_raw_value())
-    unknown, (why, *_) = UnavailablePackages().process(said.splitlines())
+    output, _ = dnf(UnavailablePackages().command(["no"], Dnf()).get_raw_value())
+    unknown, (why, *_) = UnavailablePackages().process(output.splitlines())
     assert unknown == ("no",)
     assert f"{tmp_path}/away" in why
 
@@ -304,12 +306,12 @@ tzdata:
 
 @pytest.mark.skipif(not shutil.which("dpkg-query"), reason="no dpkg")
 def test_apt_security_update_is_found_even_if_a_later_update_supersedes_it(monkeypatch):
-    def said(*words):
+    def run_package_tool(*words):
         if words[-1] == "upgrade":
             line = "Inst {} [1] (2 Ubuntu:22.04/jammy-updates [amd64])\n"
             return line.format("libssl3") + line.format("tzdata")
         return _VERSIONS if words[-1] == "tzdata" else "release a=jammy-security"
 
-    monkeypatch.setattr(package_managers, "run_package_tool", said)
+    monkeypatch.setattr(package_managers, "run_package_tool", run_package_tool)
     found = package_managers.Apt().list_pending_updates("/no/java")
     assert (found["packages"], found["security"]) == (["libssl3", "tzdata"], ["libssl3"])

@@ -72,8 +72,8 @@ def test_planned_reader_config_equals_the_one_after_the_signing_key_is_recorded(
 
 def test_mirror_connector_config_has_source_and_target_cluster(tmp_path):
     (tmp_path / "truststore.pem").write_text("trusted")
-    told = "bootstrap.servers=b1:9092\nsecurity.protocol=SSL\n"
-    (tmp_path / "client.properties").write_text(told)
+    properties = "bootstrap.servers=b1:9092\nsecurity.protocol=SSL\n"
+    (tmp_path / "client.properties").write_text(properties)
     declared = cluster(connect_mirrors={"other": {"bundle": str(tmp_path), "topics": ["orders"]}})
     found = build_connector_configs(declared, {"mirror-other": 1})["mirror-other"]
     assert found["source.cluster.bootstrap.servers"] == "b1:9092"

@@ -130,7 +130,7 @@ def test_test_unit_takes_only_the_sandbox_directives_of_a_drop_in(tool, tmp_path
 
 
 @pytest.mark.parametrize(
-    ("own", "other", "said"),
+    ("own", "other", "message"),
     [
         ("10.0.0.1", "10.0.0.2", ""),
         ("127.0.1.1", "192.0.2.2", ""),
@@ -139,9 +139,9 @@ def test_test_unit_takes_only_the_sandbox_directives_of_a_drop_in(tool, tmp_path
         ("10.0.0.2", "10.0.0.2", "a.test resolves to 10.0.0.2, which is b.test"),
     ],
 )
-def test_names_must_resolve_and_not_to_another_host(tool, own, other, said):
+def test_names_must_resolve_and_not_to_another_host(tool, own, other, message):
     tool("getent", f'[ $2 = a.test ] && it={own} || it={other}; [ "$it" ] && echo "$it  STREAM $2"')
     names = {"a.test": ["10.0.0.1"], "b.test": ["10.0.0.2"]}
     trial = host_self_test._name_resolution_self_test("a.test", names)
     failures = "".join(os_feature_trials.run_self_tests([trial]))
-    assert said in failures and bool(said) == bool(failures)
+    assert message in failures and bool(message) == bool(failures)

@@ -11,7 +11,7 @@ from strongbox.roles.adoption.plan import Phase
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.services import unfinished_step
 from strongbox.wiring._phases import migration_status, takeover_status
-from tests.unit.roles.adoption.plan_support import told as render_properties
+from tests.unit.roles.adoption.plan_support import rendered_properties
 from tests.unit.wiring.migration_support import declare
 
 ZOOKEEPER, CONTROLLERS, HYBRID, KRAFT, FINAL = MigrationPhase
@@ -39,12 +39,12 @@ def hosts(monkeypatch):
 
 def in_migration(cluster, phase):
     names = [*cluster.brokers, *(cluster.controllers if phase else ())]
-    return {name: render_properties(replace(cluster, migration=phase), name) for name in names}
+    return {name: rendered_properties(replace(cluster, migration=phase), name) for name in names}
 
 
 def in_takeover(cluster, phase):
     phased = with_takeover_phase(cluster, phase)
-    return {name: render_properties(phased, name) for name in cluster.brokers}
+    return {name: rendered_properties(phased, name) for name in cluster.brokers}
 
 
 @pytest.mark.parametrize("phase", MigrationPhase)

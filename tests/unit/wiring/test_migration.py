@@ -16,7 +16,7 @@ from strongbox.wiring.verification_inputs import build_expected_hosts
 from tests.unit.wiring.migration_support import declare
 
 # The minimal broker properties from which each migration phase is recognised.
-TOLD = {
+PROPERTIES_BY_PHASE = {
     MigrationPhase.ZOOKEEPER: {"broker.id": "1"},
     MigrationPhase.HYBRID: {"broker.id": "1", "zookeeper.metadata.migration.enable": "true"},
 }
@@ -41,15 +41,17 @@ def test_a_migration_with_an_unknown_kafka_version_is_warned_of(tmp_path, name, 
 def configured(cluster, name):
     """Return the migration phase that is read from the host's rendered properties file."""
     here = get_host_context(cluster, name)
-    files = {item.path: item for item in here.service.life.render_files(here.service_role_input)}
+    files = {
+        item.path: item for item in here.service.lifecycle.render_files(here.service_role_input)
+    }
     text = files[here.service_role_input.properties].content.decode()
     return plan.node_migration_phase(parse_java_properties(text))
 
 
 def test_migration_phase_is_inferred_without_an_unreachable_host(declared, monkeypatch):
     def get_host(name):
-        told = None if name == "brokers2" else TOLD[MigrationPhase.HYBRID]
-        return SimpleNamespace(connected=True, get_fact=lambda *_, **__: told)
+        properties = None if name == "brokers2" else PROPERTIES_BY_PHASE[MigrationPhase.HYBRID]
+        return SimpleNamespace(connected=True, get_fact=lambda *_, **__: properties)
 
     monkeypatch.setattr(migration_status, "inventory", SimpleNamespace(get_host=get_host))
     assert (
@@ -64,7 +66,9 @@ def test_unreachable_controllers_are_not_taken_for_a_rollback(declared, phase, m
 
     def get_host(name):
         connected = name not in declared.controllers
-        return SimpleNamespace(connected=connected, get_fact=lambda *_, **__: TOLD[phase])
+        return SimpleNamespace(
+            connected=connected, get_fact=lambda *_, **__: PROPERTIES_BY_PHASE[phase]
+        )
 
     monkeypatch.setattr(migration_status, "inventory", SimpleNamespace(get_host=get_host))
     found = migration_status.with_migration_phase(declared)
@@ -99,13 +103,15 @@ def test_controller_ports_must_answer_only_from_the_controllers_phase_on(declare
 
 def test_undeclared_keystore_on_a_host_is_a_finding(declared, monkeypatch):
     """This happens while an external CA has not yet signed the certificate that replaces it."""
-    seen = SimpleNamespace(seen=SimpleNamespace(unused=["tls/partners"], stores={}), decisions={})
+    seen = SimpleNamespace(
+        observed=SimpleNamespace(unused=["tls/partners"], stores={}), decisions={}
+    )
     monkeypatch.setattr(checks, "find_unauthenticated_ca_files", lambda *_: [])
     monkeypatch.setattr(checks, "_find_chain_problems", lambda *_: [])
     monkeypatch.setattr(checks, "get_cached_keystore_plan", lambda *_: seen)
     (asked,) = (
         item
-        for item in build_expected_hosts(declared)["brokers1"].questions
+        for item in build_expected_hosts(declared)["brokers1"].role_checks
         if item.check is checks.check_certificates.check
     )
     assert asked.evaluate().wrong == ["tls/partners: no declared service uses it"]

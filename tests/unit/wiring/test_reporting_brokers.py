@@ -35,7 +35,7 @@ def hiding_first_broker(monkeypatch):
     monkeypatch.setattr(migration_status, "fetch_migration_state", read_zookeeper)
     monkeypatch.setattr(migration_status, "_find_unready_hosts", lambda *_: [])
     for name, value in {
-        "KAFKA": Of(life=Of(observe_all=lambda _: {})),
+        "KAFKA_WIRING": Of(lifecycle=Of(observe_all=lambda _: {})),
         "require_quorum_status": read_quorum,
         "make_kafka_request_relay": lambda name, _: Relay(name, []),
         "parse_metadata": lambda it: it,

@@ -111,7 +111,7 @@ def test_shared_host_runs_each_check_once_and_reports_the_weaker_settings_of_eve
     tmp_path,
 ):
     expected = build_expected_hosts(build_host(tmp_path).cluster)["node1"]
-    ids = [item.check.id for item in expected.questions]
+    ids = [item.check.id for item in expected.role_checks]
     assert len(ids) == len({*ids}) and {"connect.rest", "kafka.metadata"} <= {*ids}
     assert [line for line in expected.weaker if line.startswith("connect_beside_broker")]
 

@@ -44,7 +44,7 @@ def observe(tmp_path, monkeypatch):
             needs_restart=lambda *_: needs_restart,
         )
         replies = {
-            "KAFKA": Of(life=lifecycle),
+            "KAFKA_WIRING": Of(lifecycle=lifecycle),
             "make_kafka_request_relay": lambda name, _: BrokerRelay(name, []),
             "retry_broker_request": lambda request, _: request(),
             "_observe_partitions": lambda *_: assignment,

@@ -228,9 +228,9 @@ def test_query_is_retried_while_the_broker_has_no_cluster_metadata(
     answers = iter([OSError("does not know the cluster yet"), ObservedAccess()])
 
     def answer(*_: object) -> ObservedAccess:
-        if isinstance(said := next(answers), OSError):
-            raise said
-        return said
+        if isinstance(reply := next(answers), OSError):
+            raise reply
+        return reply
 
     monkeypatch.setattr(reconcile, "query_any_server", answer)
     reconcile.reconcile_access({}, DesiredAccess())
@@ -320,8 +320,8 @@ CREATE_TOPICS = 19
 
 def of_topics(delay_s: float, **codes: int) -> bytes:
     """Return a CreateTopics response."""
-    told = [(name, code, None, 1, 1, None) for name, code in codes.items()]
-    return answered(admin_requests.CREATE_TOPICS, told, delay_ms=int(1000 * delay_s))
+    results = [(name, code, None, 1, 1, None) for name, code in codes.items()]
+    return answered(admin_requests.CREATE_TOPICS, results, delay_ms=int(1000 * delay_s))
 
 
 def test_brokers_get_time_to_create_thousands_of_partitions(monkeypatch):

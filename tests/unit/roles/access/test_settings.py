@@ -69,9 +69,9 @@ def test_invalid_access_setting_is_refused_in_one_line_with_the_reason(
 
 def test_whitespace_around_names_is_stripped() -> None:
     """Java clients strip it too."""
-    said = {"consumes": " orders", "groups": ["nightly "], "transactions": " t-* "}
+    rights = {"consumes": " orders", "groups": ["nightly "], "transactions": " t-* "}
     declared = AccessSettings.load(
-        {"access_rights": {"billing": said}, "access_delete_topics": "bills, old"}
+        {"access_rights": {"billing": rights}, "access_delete_topics": "bills, old"}
     )
     names = {
         (item.name, item.pattern) for item in declared.rights["billing"].to_kafka_acls("billing")
@@ -173,8 +173,8 @@ def test_readers_of_an_encrypted_topic_get_read_acls_on_its_mirrors() -> None:
 
 
 def test_may_and_may_not_entries_become_allow_and_deny_acls() -> None:
-    said = {"may": ["Describe topic *"], "may_not": "All group x from 10.0.0.1"}
-    declared = AccessSettings.load({"access_rights": {"monitor@operators": said}})
+    rights = {"may": ["Describe topic *"], "may_not": "All group x from 10.0.0.1"}
+    declared = AccessSettings.load({"access_rights": {"monitor@operators": rights}})
     principal = "User:monitor@operators"
     assert declared.rights["monitor@operators"].to_kafka_acls("monitor@operators") == {
         Acl("TOPIC", "*", "LITERAL", principal, "*", "DESCRIBE", True),

@@ -39,7 +39,7 @@ from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 from strongbox.wiring import get_host_context
 from strongbox.wiring._phases import takeover_status
 from tests.unit.protocol.kafka_api_support import answered, cluster_answer, min_isr_answer
-from tests.unit.roles.adoption.plan_support import told
+from tests.unit.roles.adoption.plan_support import rendered_properties
 from tests.unit.wiring.migration_support import declare
 
 OLD, OURS = (1, 2), (101, 102, 103)
@@ -154,13 +154,16 @@ def test_phase_is_inferred_from_the_server_properties_on_the_hosts(
     monkeypatch.setattr(
         takeover_status,
         "fetch_server_properties",
-        lambda *_: {"brokers1": told(given_, "brokers1")},
+        lambda *_: {"brokers1": rendered_properties(given_, "brokers1")},
     )
     found = takeover_status.with_adoption_phase(joined)
     # The other hosts' properties are unknown.
     assert found.kafka and found.kafka.joins
     assert found.kafka.joins.takeover_phase is min(phase, Phase.CLOSED)
-    early = {"brokers1": told(given_, "brokers1"), "controllers1": {"zookeeper.connect": "old1"}}
+    early = {
+        "brokers1": rendered_properties(given_, "brokers1"),
+        "controllers1": {"zookeeper.connect": "old1"},
+    }
     assert takeover_status.infer_adoption_phase(joined, early) is min(phase, Phase.CLOSED)
 
 
@@ -203,7 +206,11 @@ def test_controller_listener_and_quorum_settings_follow_the_phase(
     here = get_host_context(given_, "brokers1")
     assert bool(here.controllers) is bool(controller) is not bool(here.idle_controllers)
     names, servers = "controller.listener.names", "controller.quorum.bootstrap.servers"
-    seen = {name: told(given_, name) for name in given_.nodes if name in here.brokers or controller}
+    seen = {
+        name: rendered_properties(given_, name)
+        for name in given_.nodes
+        if name in here.brokers or controller
+    }
     assert (seen["brokers1"][names], seen["brokers1"].get(servers, "")) == broker
     if controller:
         assert (seen["controllers1"][names], seen["controllers1"]["listeners"]) == controller
@@ -214,7 +221,7 @@ def test_controller_listener_and_quorum_settings_follow_the_phase(
         assert found.kafka.joins.takeover_phase is phase
         assert found.are_controllers_idle is (phase is Phase.JOINED)
     else:  # the same as in a cluster that was never adopted
-        assert told(found, "brokers1") == seen["brokers1"]
+        assert rendered_properties(found, "brokers1") == seen["brokers1"]
         assert {
             *get_host_context(found, "brokers1")
             .controllers["controllers1"]
@@ -226,7 +233,7 @@ def test_removing_controllers_that_brokers_use_from_the_inventory_is_refused(
     with_quorum: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shared = with_takeover_phase(with_quorum, Phase.SHARED)
-    seen = {name: told(shared, name) for name in shared.brokers}
+    seen = {name: rendered_properties(shared, name) for name in shared.brokers}
     monkeypatch.setattr(takeover_status, "fetch_server_properties", lambda *_: seen)
     without = replace(with_quorum, nodes=with_quorum.brokers)
     with pytest.raises(
@@ -243,15 +250,22 @@ def test_hosts_in_two_different_phases_are_inferred_to_be_in_the_later_one(
         for item in (Phase.JOINED, Phase.SHARED, Phase.ALONE, Phase.CLOSED)
     )
     # Controllers may be voters before any broker is configured with them.
-    seen = {"brokers1": told(joined_, "brokers1"), "controllers1": told(shared, "controllers1")}
+    seen = {
+        "brokers1": rendered_properties(joined_, "brokers1"),
+        "controllers1": rendered_properties(shared, "controllers1"),
+    }
     assert takeover_status.infer_adoption_phase(with_quorum, seen) is Phase.SHARED
-    seen = {"brokers1": told(closed, "brokers1"), "brokers2": told(alone, "brokers2")}
+    seen = {
+        "brokers1": rendered_properties(closed, "brokers1"),
+        "brokers2": rendered_properties(alone, "brokers2"),
+    }
     assert takeover_status.infer_adoption_phase(with_quorum, seen) is Phase.CLOSED
 
 
 def test_closed_phase_removes_the_plaintext_listener_and_enforces_acls(joined: Cluster) -> None:
     alone, closed = (
-        told(with_takeover_phase(joined, it), "brokers1") for it in (Phase.ALONE, Phase.CLOSED)
+        rendered_properties(with_takeover_phase(joined, it), "brokers1")
+        for it in (Phase.ALONE, Phase.CLOSED)
     )
     assert "PLAINTEXT://:9092" in alone["listeners"]
     assert alone["strongbox.refuses"] == "false"
@@ -268,12 +282,12 @@ def test_adopted_zookeeper_cluster_migrates_to_kraft_after_the_closed_phase(
     assert closed.is_migrating_to_kraft
     for phase in (MigrationPhase.CONTROLLERS, MigrationPhase.KRAFT):
         now = replace(closed, migration=phase)
-        seen = {name: told(now, name) for name in now.nodes}
+        seen = {name: rendered_properties(now, name) for name in now.nodes}
         assert seen["controllers1"]["zookeeper.connect"] == "old1:2181/old"
         assert takeover_status.infer_adoption_phase(joined, seen) is Phase.CLOSED
-    last = told(replace(closed, migration=MigrationPhase.FINAL), "brokers1")
+    last = rendered_properties(replace(closed, migration=MigrationPhase.FINAL), "brokers1")
     assert broker_adoption_phase(last) is Phase.OWN
-    assert last == told(with_takeover_phase(joined, Phase.OWN), "brokers1")
+    assert last == rendered_properties(with_takeover_phase(joined, Phase.OWN), "brokers1")
 
 
 def test_replicas_on_an_abandoned_old_broker_are_dropped_from_the_target() -> None:

@@ -48,7 +48,7 @@ def results(
     )
     audit = SimpleNamespace(
         settings=AuditSettings(**settings), service="kafka", root="/srv/s/kafka", replaces="",
-        host_log_folder=str(chains), services=(), further=(), former_records={},
+        host_log_folder=str(chains), services=(), other_services=(), former_records={},
     )  # fmt: skip
     monkeypatch.setattr(evidence, "inventory", SimpleNamespace(get_host=lambda _: local_host()))
     declared = checks.CheckInput("a", audit, lambda _: before)
@@ -69,16 +69,16 @@ def host(tmp_path, monkeypatch):
     own = tmp_path / "own"
     own.mkdir()
     chain, places = HashChainWriter(str(own), "kafka1", 1), own / "places"
-    said = SimpleNamespace(arrives=True, time=0, own=own)
+    state = SimpleNamespace(arrives=True, time=0, own=own)
 
     def log(_, text):
-        chain.append([{**EVENT, "time": said.time, "message": text}], "")
-        if said.arrives:
+        chain.append([{**EVENT, "time": state.time, "message": text}], "")
+        if state.arrives:
             (name,) = own.glob("audit-*")
-            told = {"arrived": {str(own): [name.name, name.stat().st_size]}, "reason": ""}
+            delivery = {"arrived": {str(own): [name.name, name.stat().st_size]}, "reason": ""}
         else:
-            told = {"arrived": {}, "reason": "refused"}
-        places.write_text(json.dumps(told))
+            delivery = {"arrived": {}, "reason": "refused"}
+        places.write_text(json.dumps(delivery))
 
     monkeypatch.setattr(log_status.syslog, "syslog", log)
     log(0, "one")
@@ -88,5 +88,5 @@ def host(tmp_path, monkeypatch):
         "unit": "kafka", "receiver": {}, "folders": {"host": str(own)}, "places": str(places),
         "period_s": 900,
     }))  # fmt: skip
-    said.config = str(config)
-    return said
+    state.config = str(config)
+    return state

@@ -48,7 +48,7 @@ def test_correctly_configured_host_has_no_findings(monkeypatch, settings):
 
 
 @pytest.mark.parametrize(
-    ("changed", "claim", "said"),
+    ("changed", "claim", "message"),
     [
         ({"runs": False}, "audit.written", "host-audit.service is not running as declared"),
         (
@@ -75,9 +75,9 @@ def test_correctly_configured_host_has_no_findings(monkeypatch, settings):
         ),
     ],
 )
-def test_each_deviation_is_reported_by_its_audit_check(monkeypatch, changed, claim, said):
+def test_each_deviation_is_reported_by_its_audit_check(monkeypatch, changed, claim, message):
     ((name, (line,)),) = judged(monkeypatch, **changed, **SIEM).items()
-    assert name == claim and line.startswith(said)
+    assert name == claim and line.startswith(message)
 
 
 def test_audit_log_checks_do_not_pass_on_a_log_without_events(monkeypatch):
@@ -118,8 +118,8 @@ def test_delivery_probe_reports_whether_the_test_event_arrived(host):
 def test_log_probe_reports_the_forwarding_backlog_and_its_reason(host):
     assert probe_audit_logs(host.config, 0) == RIGHT
     config = Path(host.config)
-    told = json.loads(config.read_text()) | {"receiver": {"host": "siem.test"}}
-    config.write_text(json.dumps(told))
+    content = json.loads(config.read_text()) | {"receiver": {"host": "siem.test"}}
+    config.write_text(json.dumps(content))
     assert probe_audit_logs(host.config, 0).waits_s == 0
     host.arrives = False
     log_status.syslog.syslog(0, "three")
@@ -146,7 +146,7 @@ def edit(path, change):
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         (lambda lines: lines, ""),
         (lambda lines: [lines[0].replace(b"one", b"two"), *lines[1:]], "before event 2 at"),
@@ -156,7 +156,7 @@ def edit(path, change):
     ],
 )
 def test_hash_chain_is_compared_with_the_checkpoint_of_the_previous_report(
-    host, monkeypatch, change, said
+    host, monkeypatch, change, message
 ):
     before = report_checkpoints(host, monkeypatch)
     assert "were not compared with a checkpoint" in before[0]
@@ -164,8 +164,8 @@ def test_hash_chain_is_compared_with_the_checkpoint_of_the_previous_report(
     edit(file, change)
     found = results(monkeypatch, chains=host.own, before=before)
     chain = found["audit.chain"]
-    assert [said in line for line in chain.wrong] == ([True] if said else [])
-    assert said or "3 events contain the checkpoint" in str(chain.seen)
+    assert [message in line for line in chain.wrong] == ([True] if message else [])
+    assert message or "3 events contain the checkpoint" in str(chain.seen)
 
 
 @pytest.fixture
@@ -173,9 +173,9 @@ def service(host, tmp_path, monkeypatch):
     """The log of a broker that has run for 50 days."""
     folder, config = tmp_path / "kafka", Path(host.config)
     folder.mkdir()
-    told = json.loads(config.read_text())
-    told["folders"]["kafka"] = str(folder)
-    config.write_text(json.dumps(told))
+    content = json.loads(config.read_text())
+    content["folders"]["kafka"] = str(folder)
+    config.write_text(json.dumps(content))
     monkeypatch.setattr(log_status, "_unit_uptime_s", lambda _: 50 * 86_400)
     return folder
 
@@ -210,7 +210,9 @@ def test_lost_events_are_counted_for_the_last_day_or_since_the_previous_report(h
 def test_loss_is_reported_although_the_checkpoints_have_passed_it(
     host, service, monkeypatch, fails
 ):
-    declared = SimpleNamespace(settings=AuditSettings(), further=(), service="kafka", replaces="")
+    declared = SimpleNamespace(
+        settings=AuditSettings(), other_services=(), service="kafka", replaces=""
+    )
     now, baselines = time.time(), {"audit.written": ()}
 
     def verify(days_later, checkpoint_day, fails=False):
@@ -288,8 +290,8 @@ def test_rewritten_log_without_the_checkpoint_event_is_a_finding_until_retention
     before = report_checkpoints(host, monkeypatch)
     change(host.own)
     found = results(monkeypatch, chains=host.own, before=before)
-    said = "kafka1 host: the log no longer contains event 3"
-    assert [said in line for line in found["audit.chain"].wrong] == [True] * is_wrong
+    message = "kafka1 host: the log no longer contains event 3"
+    assert [message in line for line in found["audit.chain"].wrong] == [True] * is_wrong
     assert ("is not provable" in str(found["audit.chain"].seen)) is not is_wrong
     assert "contain the checkpoint" not in str(found["audit.chain"].seen)
 
@@ -343,7 +345,7 @@ def test_journal_gap_is_exempt_only_at_the_end_of_a_replaced_hosts_log(
     monkeypatch.setattr(evidence, "make_forwarder_probe", lambda _: None)
     monkeypatch.setattr(evidence, "get_cached_or_query", lambda *_: True)
     status = replace(RIGHT, losses=losses)
-    host = SimpleNamespace(further=(), service="kafka", replaces=replaces)
+    host = SimpleNamespace(other_services=(), service="kafka", replaces=replaces)
     result = evidence.check_log_written(status, "a", host)
     assert (len(result.off), len(result.wrong)) == (is_exempt, not is_exempt)
 

@@ -90,15 +90,15 @@ EXPORTS = {
 
 @pytest.mark.parametrize("name", EXPORTS)
 def test_each_siem_export_format_can_be_searched_and_verified(run, name):
-    code, said = run("--json", "--file", EXPORTS[name])
-    assert (code, said.splitlines()[: len(TEXTS)]) == (0, TEXTS)
-    code, said = run("check", EXPORTS[name])
-    assert (code, "8 events" in said, "hash chain intact" in said) == (0, True, True)
+    code, output = run("--json", "--file", EXPORTS[name])
+    assert (code, output.splitlines()[: len(TEXTS)]) == (0, TEXTS)
+    code, output = run("check", EXPORTS[name])
+    assert (code, "8 events" in output, "hash chain intact" in output) == (0, True, True)
 
 
 def test_file_search_has_no_default_time_limit(run):
-    code, said = run("--refused", "--file", chained([changed(4, time=1_000_000_000_000)]))
-    assert code == 0 and "refused: Fetch topic orders" in said
+    code, output = run("--refused", "--file", chained([changed(4, time=1_000_000_000_000)]))
+    assert code == 0 and "refused: Fetch topic orders" in output
 
 
 @pytest.mark.parametrize("words", [["--file"], ["check"], ["--file", FILE, "--file"]])
@@ -114,19 +114,21 @@ def test_file_search_has_no_default_time_limit(run):
     ids=["empty", "CSV without text", "fields as text", "cut gzip", "cut JSON"],
 )
 def test_unreadable_export_is_named_in_the_error(run, tmp_path, words, content):
-    code, said = run(*words, content)
-    assert code == 1 and said.startswith(f"strongbox: {tmp_path}/export: ")
+    code, output = run(*words, content)
+    assert code == 1 and output.startswith(f"strongbox: {tmp_path}/export: ")
 
 
 @pytest.mark.parametrize("bad", [TEXTS[4][:200], json.dumps(changed(4, actor="shop"))])
 def test_lines_that_were_not_searched_are_counted(run, bad):
-    code, said = run("--who", "shop", "--file", [*TEXTS[:4], bad])
-    assert code == 1 and "1 lines are not audit events, and were not searched" in said
+    code, output = run("--who", "shop", "--file", [*TEXTS[:4], bad])
+    assert code == 1 and "1 lines are not audit events, and were not searched" in output
 
 
 def test_events_reformatted_by_the_siem_are_reported_as_unverifiable_not_as_modified(run):
-    code, said = run("check", each(lambda it: parsed(it) | {"message": "added"}))
-    assert code == 1 and "CHANGED" not in said and "export: the receiver has reformatted" in said
+    code, output = run("check", each(lambda it: parsed(it) | {"message": "added"}))
+    assert (
+        code == 1 and "CHANGED" not in output and "export: the receiver has reformatted" in output
+    )
 
 
 def test_event_quoted_in_another_events_message_is_not_parsed_as_an_event(run):
@@ -146,8 +148,8 @@ def test_host_events_of_both_formats_form_one_chain(run, tmp_path):
     )
     lines = [line.decode() for line in search.read_log_lines(search.list_log_files(str(folder)))]
     for export in (lines, [json.dumps({"_source": json.loads(line)}) for line in lines]):
-        code, said = run("check", export)
-        assert code == 0 and said.startswith("kafka-1.test host: 3 events")
+        code, output = run("check", export)
+        assert code == 0 and output.startswith("kafka-1.test host: 3 events")
 
 
 CHECKPOINT = hashlib.sha256(TEXTS[5].encode()).hexdigest()
@@ -157,7 +159,7 @@ SKIPPING = TEXTS[-1].replace('"sequence":8', '"sequence":7')
 
 
 @pytest.mark.parametrize(
-    ("lines", "said"),
+    ("lines", "message"),
     [
         ([*TEXTS[:5], *RESTARTED], "a second chain begins"),
         ([*TEXTS[2:5], *RESTARTED], "a second chain begins"),
@@ -165,16 +167,16 @@ SKIPPING = TEXTS[-1].replace('"sequence":8', '"sequence":7')
         ([*TEXTS[:-1], SKIPPING], "before event 7"),
     ],
 )
-def test_restarted_forked_or_renumbered_hash_chain_fails_the_check(run, tmp_path, lines, said):
+def test_restarted_forked_or_renumbered_hash_chain_fails_the_check(run, tmp_path, lines, message):
     code, output = run("check", lines)
-    assert code == 2 and said in output
+    assert code == 2 and message in output
     (tmp_path / "export").rename(tmp_path / FILE.name)
     (server,) = search.verify_folder_hash_chains([str(tmp_path)]).servers
-    assert said in "".join(event_format.describe_chain_breaks(server))
+    assert message in "".join(event_format.describe_chain_breaks(server))
 
 
 @pytest.mark.parametrize(
-    ("lines", "code", "said"),
+    ("lines", "code", "message"),
     [
         (TEXTS, 0, "proven up to event 6 of 8"),
         (TEXTS[5:], 0, "proven up to event 6 of 8, starting at event 6"),
@@ -188,34 +190,34 @@ def test_restarted_forked_or_renumbered_hash_chain_fails_the_check(run, tmp_path
         ([TEXTS[0].replace("kafka-1", "kafka-2")], 1, "has a checkpoint, but no events"),
     ],
 )
-def test_the_end_of_a_chain_is_compared_with_a_checkpoint(run, tmp_path, lines, code, said):
+def test_the_end_of_a_chain_is_compared_with_a_checkpoint(run, tmp_path, lines, code, message):
     saved = tmp_path / "checkpoints"
     first, output = run("check", "--save", saved, TEXTS[:6])
     assert first == 0 and "end not proven" in output
     before = saved.read_text()
     second, output = run("check", "--against", saved, "--save", saved, lines)
-    assert second == code and said in output
+    assert second == code and message in output
     assert (saved.read_text() != before) == (code == 0)
 
 
 def test_log_name_with_a_newline_cannot_inject_a_line_into_the_checkpoint_file(run, tmp_path):
     name = f"a\ncheckpoint of b kafka: event 1 at 2026-01-01 00:00:00 UTC, SHA-256 {CHECKPOINT}"
     lines = chained([changed(4, dst_endpoint={"hostname": name, "svc_name": "kafka"})])
-    code, said = run("check", "--save", tmp_path / "saved", lines)
-    assert code == 1 and "no checkpoint can be saved" in said
+    code, output = run("check", "--save", tmp_path / "saved", lines)
+    assert code == 1 and "no checkpoint can be saved" in output
     assert not (tmp_path / "saved").exists()
 
 
 def test_unusable_checkpoint_files_are_refused(run, tmp_path):
-    code, said = run("check", "--against", FILE, TEXTS)
-    assert code == 1 and "has no checkpoints: create it with --save" in said
-    code, said = run("check", "--save", tmp_path / "no/file", TEXTS)
-    assert code == 1 and "no/file: No such file" in said
+    code, output = run("check", "--against", FILE, TEXTS)
+    assert code == 1 and "has no checkpoints: create it with --save" in output
+    code, output = run("check", "--save", tmp_path / "no/file", TEXTS)
+    assert code == 1 and "no/file: No such file" in output
 
 
 def test_until_before_since_is_refused(run):
-    code, said = run("--since", "2026-03-02", "--until", "2026-03-01", "--file", TEXTS)
-    assert code == 1 and "--until is before --since" in said
+    code, output = run("--since", "2026-03-02", "--until", "2026-03-01", "--file", TEXTS)
+    assert code == 1 and "--until is before --since" in output
 
 
 LOST = changed(7, start_time=1797934503000, end_time=1797934504000)
@@ -223,7 +225,7 @@ OVER = LOST | {"actor": {"user": {"name": "shop"}}, "unmapped": {"loss": "budget
 
 
 @pytest.mark.parametrize(
-    ("loss", "words", "said"),
+    ("loss", "words", "message"),
     [
         (TEXTS[7], ["--what", "salaries"], "17 events were lost between 2026-12-22 10:15:00 and"),
         (LOST, ["--who", "x", "--until", "2026-12-22T10:16"], "17 events were lost"),
@@ -232,9 +234,9 @@ OVER = LOST | {"actor": {"user": {"name": "shop"}}, "unmapped": {"loss": "budget
         (OVER, ["--who", "billing"], ""),
     ],
 )
-def test_search_warns_of_events_that_were_lost_in_the_searched_period(run, loss, words, said):
+def test_search_warns_of_events_that_were_lost_in_the_searched_period(run, loss, words, message):
     _, output = run(*words, "--file", chained([TEXTS[0], loss]))
-    assert said in output and ("may be incomplete" in output) == bool(said)
+    assert message in output and ("may be incomplete" in output) == bool(message)
 
 
 def test_search_reports_lost_events_that_are_counted_but_not_yet_in_the_log(tmp_path):
@@ -260,8 +262,10 @@ def test_changes_filter_matches_flagged_events_and_known_change_operations(run):
 
 def test_search_shows_the_operator_and_deploy_behind_a_change(run):
     event = changed(5, unmapped={"operator": "anna@corp.example.com", "deploy": "access.py"})
-    said = run("--who", "anna*", "--file", chained([event]))[1]
-    assert "anna@corp.example.com as broker@cluster  DeleteTopics topic old (by access.py)" in said
+    output = run("--who", "anna*", "--file", chained([event]))[1]
+    assert (
+        "anna@corp.example.com as broker@cluster  DeleteTopics topic old (by access.py)" in output
+    )
 
 
 def test_control_characters_in_client_names_are_escaped_in_the_output(run):
@@ -279,12 +283,12 @@ def test_check_with_save_fails_if_events_differ_from_the_saved_checkpoint(run, t
     saved = tmp_path / "checkpoints"
     saved.touch()
     assert run("check", "--save", saved, TEXTS[:6])[0] == 0
-    code, said = run("check", "--save", saved, chained([TEXTS[0], *TEXTS[2:]]))
-    assert code == 2 and "event 6 differs" in said
+    code, output = run("check", "--save", saved, chained([TEXTS[0], *TEXTS[2:]]))
+    assert code == 2 and "event 6 differs" in output
 
 
 def test_event_quoted_in_a_csv_message_column_is_not_read_as_an_event(run):
     out = io.StringIO()
     csv.writer(out).writerows([("class_uid", "message"), (0, f"logger: {TEXTS[5]}")])
-    code, said = run("--file", out.getvalue())
-    assert code == 1 and "DeleteTopics" not in said
+    code, output = run("--file", out.getvalue())
+    assert code == 1 and "DeleteTopics" not in output

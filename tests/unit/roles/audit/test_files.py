@@ -34,7 +34,7 @@ def identity(host="kafka1"):
 def host(service="kafka", **settings):
     root, records = f"/srv/strongbox/{service}", "" if service == "zookeeper" else "/srv/audit"
     of = AuditSettings(**settings)
-    return AuditHost(of, "kafka1.test", service, root, (), records, told="", rules=["a"])
+    return AuditHost(of, "kafka1.test", service, root, (), records, metrics_dir="", rules=["a"])
 
 
 def given(of):
@@ -51,13 +51,13 @@ def test_ca_certificates_package_is_required_only_with_a_siem():
 
 
 def test_every_host_logs_events_and_forwards_them_only_if_a_siem_is_set():
-    _, told = given(host())
-    assert told["receiver"] is None and not host().settings.uses_cluster_certificate
-    assert told["folders"].keys() == {"kafka", "host"}
+    _, config = given(host())
+    assert config["receiver"] is None and not host().settings.uses_cluster_certificate
+    assert config["folders"].keys() == {"kafka", "host"}
     assert given(host("zookeeper"))[1]["folders"].keys() == {"host"}
-    _, told = given(host(siem=SIEM))
-    assert told["receiver"] == {"kind": "relp", "host": "siem.test", "port": 2514}
-    assert told["identity"] == f"{files.forwarder_keystore_path(host().root)}.pem"
+    _, config = given(host(siem=SIEM))
+    assert config["receiver"] == {"kind": "relp", "host": "siem.test", "port": 2514}
+    assert config["identity"] == f"{files.forwarder_keystore_path(host().root)}.pem"
     assert host(siem=SIEM).settings.uses_cluster_certificate
 
 
@@ -66,8 +66,8 @@ def test_custom_siem_client_certificate_replaces_the_cluster_certificate(tmp_pat
     (tmp_path / "kafka1.test.pem").write_bytes(made)
     (tmp_path / "kafka1.test.pem").chmod(0o600)
     of = host(siem=SIEM, identity=f"{tmp_path}/{{host}}.pem")
-    found, told = given(of)
-    assert found[told["identity"]].content == made and found[told["identity"]].secret
+    found, config = given(of)
+    assert found[config["identity"]].content == made and found[config["identity"]].secret
     assert not of.settings.uses_cluster_certificate
 
 
@@ -86,7 +86,7 @@ def test_unused_tls_paths_cover_former_settings_and_exclude_files_in_use(tmp_pat
 
 
 @pytest.mark.parametrize(
-    ("setting", "content", "mode", "said"),
+    ("setting", "content", "mode", "message"),
     [
         ("siem_authority", None, 0, "No such file or directory: the file must contain the CA"),
         ("siem_authority", b"no certificate", 0o644, "the file must contain the CA"),
@@ -95,7 +95,7 @@ def test_unused_tls_paths_cover_former_settings_and_exclude_files_in_use(tmp_pat
     ],
 )
 def test_unusable_siem_ca_or_certificate_file_is_refused_before_contacting_hosts(
-    tmp_path, setting, content, mode, said
+    tmp_path, setting, content, mode, message
 ):
     file = tmp_path / "file.pem"
     if content:
@@ -103,7 +103,7 @@ def test_unusable_siem_ca_or_certificate_file_is_refused_before_contacting_hosts
         file.chmod(mode)
     declared = cluster(audit_siem=SIEM, **{f"audit_{setting}": str(file)})
     (problem,) = shared_role_inputs.siem_file_problems(declared)
-    assert problem.startswith(f"audit_{setting}: ") and str(file) in problem and said in problem
+    assert problem.startswith(f"audit_{setting}: ") and str(file) in problem and message in problem
     with pytest.raises(SettingsError):
         files.render_audit_files(host(siem=SIEM, **{setting: str(file)}))
 
@@ -135,5 +135,5 @@ def test_no_two_modules_of_a_program_define_the_same_name(name):
 
 
 def test_siem_host_name_is_lowercased():
-    _, told = given(host(siem="syslog://SIEM01.example.com:6514"))
-    assert told["receiver"]["host"] == "siem01.example.com"
+    _, config = given(host(siem="syslog://SIEM01.example.com:6514"))
+    assert config["receiver"]["host"] == "siem01.example.com"

@@ -116,8 +116,8 @@ def test_sudo_entry_without_an_executable_field_is_marked_unverified():
 
 
 def test_crafted_user_name_cannot_spoof_the_source_address():
-    said = "Failed password for invalid user a from 192.0.2.1 port 1 from 192.0.2.9 port 2 ssh2"
-    assert entry_to_event(entry(said))["src_endpoint"] == {"ip": "192.0.2.9"}
+    message = "Failed password for invalid user a from 192.0.2.1 port 1 from 192.0.2.9 port 2 ssh2"
+    assert entry_to_event(entry(message))["src_endpoint"] == {"ip": "192.0.2.9"}
 
 
 @pytest.mark.parametrize("split", [by_sudo, by_sudo_rs])
@@ -329,8 +329,8 @@ def test_huge_journal_entry_is_truncated_when_read(tmp_path, monkeypatch):
 )
 def test_a_user_cannot_fill_the_log_with_sudo_commands(tmp_path, monkeypatch, sender):
     monkeypatch.setitem(journal_recorder._BUDGET_BYTES, "sudo", 20_000)
-    said = f"{MALLORY} : user NOT in sudoers ; PWD=/ ; USER=root ; COMMAND=/{'x' * 290}"
-    lines = logged(tmp_path, *[entry(said, "sudo", **sender)] * 500, ran("/bin/ls"))
+    message = f"{MALLORY} : user NOT in sudoers ; PWD=/ ; USER=root ; COMMAND=/{'x' * 290}"
+    lines = logged(tmp_path, *[entry(message, "sudo", **sender)] * 500, ran("/bin/ls"))
     assert sum(map(len, lines)) < 30_000 and b"/bin/ls" in b"".join(lines)
     (loss,) = search_audit_logs([str(tmp_path)], vars(EventFilter()), 0).losses
     listed = sum(len(json.loads(line)["unmapped"].get("commands", ())) for line in lines)
@@ -338,8 +338,8 @@ def test_a_user_cannot_fill_the_log_with_sudo_commands(tmp_path, monkeypatch, se
 
 
 def test_denied_sudo_command_cannot_attribute_itself_to_an_operator():
-    said = (
+    message = (
         f"{MALLORY} : user NOT in sudoers ; PWD=/ ; USER=root ; COMMAND=/x STRONGBOX_RUN=bob:a.py"
     )
-    (made,) = events(entry(said, "sudo", _UID="12345", _EXE="/usr/bin/sudo"))
+    (made,) = events(entry(message, "sudo", _UID="12345", _EXE="/usr/bin/sudo"))
     assert "operator" not in made["unmapped"]

@@ -32,15 +32,15 @@ from tests.unit.roles.audit.events_support import SSH, entry, ran
 
 
 def test_ssh_login_becomes_an_event_with_user_and_source_address():
-    said = "Accepted publickey for alice from 192.0.2.9 port 4711 ssh2: ED25519 SHA256:abc"
-    made = entry_to_event(entry(said, "sshd-session"))
+    message = "Accepted publickey for alice from 192.0.2.9 port 4711 ssh2: ED25519 SHA256:abc"
+    made = entry_to_event(entry(message, "sshd-session"))
     assert (made["class_uid"], made["status_id"]) == (3002, 1)
     assert (made["user"]["name"], made["src_endpoint"]["ip"]) == ("alice", "192.0.2.9")
     assert made["time"] == 1797934500123
 
 
 @pytest.mark.parametrize(
-    ("said", "who"),
+    ("message", "who"),
     [
         (SSH, "alice"),
         ("Failed password for invalid user bob from 192.0.2.9 port 4711 ssh2", "bob"),
@@ -48,14 +48,14 @@ def test_ssh_login_becomes_an_event_with_user_and_source_address():
         ("Disconnected from invalid user a b 192.0.2.9 port 4711 [preauth]", "a b"),
     ],
 )
-def test_failed_ssh_login_becomes_a_failure_event_with_user_and_source_address(said, who):
-    made = entry_to_event(entry(said))
+def test_failed_ssh_login_becomes_a_failure_event_with_user_and_source_address(message, who):
+    made = entry_to_event(entry(message))
     assert (made["class_uid"], made["status_id"]) == (3002, 2)
     assert (made["user"]["name"], made["src_endpoint"]["ip"]) == (who, "192.0.2.9")
 
 
 @pytest.mark.parametrize(
-    "said",
+    "message",
     [
         "pam_unix(sshd:session): session opened for user alice(uid=1000) by (uid=0)",
         "Invalid user bob from 192.0.2.9 port 4711",
@@ -63,8 +63,8 @@ def test_failed_ssh_login_becomes_a_failure_event_with_user_and_source_address(s
         "Disconnected from user alice 192.0.2.9 port 4711",
     ],
 )
-def test_redundant_sshd_lines_produce_no_event(said):
-    assert entry_to_event(entry(said)) is None
+def test_redundant_sshd_lines_produce_no_event(message):
+    assert entry_to_event(entry(message)) is None
 
 
 def test_spoofed_syslog_identifier_does_not_produce_a_login_event():
@@ -93,7 +93,7 @@ def test_sudo_commands_of_one_session_are_batched_into_one_event():
 
 
 @pytest.mark.parametrize(
-    ("command", "told"),
+    ("command", "expected"),
     [
         ("/bin/tool --password kettle on -v", "/bin/tool --password ******** -v"),
         ("/bin/tool renew --hmac a2V0dGxl", "/bin/tool renew --hmac ********"),
@@ -103,15 +103,15 @@ def test_sudo_commands_of_one_session_are_batched_into_one_event():
         ("/bin/passwd alice", "/bin/passwd alice"),
     ],
 )
-def test_secrets_in_command_line_options_are_masked(command, told):
+def test_secrets_in_command_line_options_are_masked(command, expected):
     (((made,), _),) = batch_journal_events(iter([ran(command), None]))
-    assert made["unmapped"]["commands"] == [made["process"]["cmd_line"]] == [told]
-    assert made["message"] == f"ran {told} as root"
+    assert made["unmapped"]["commands"] == [made["process"]["cmd_line"]] == [expected]
+    assert made["message"] == f"ran {expected} as root"
 
 
 def test_sudo_attempt_by_a_user_not_in_sudoers_is_a_failure_event():
-    said = "  bob : user NOT in sudoers ; TTY=pts/0 ; PWD=/ ; USER=root ; COMMAND=/bin/sh"
-    (((made,), _),) = batch_journal_events(iter([entry(said, "sudo"), None]))
+    message = "  bob : user NOT in sudoers ; TTY=pts/0 ; PWD=/ ; USER=root ; COMMAND=/bin/sh"
+    (((made,), _),) = batch_journal_events(iter([entry(message, "sudo"), None]))
     assert made["status_id"] == 2 and made["message"].startswith("user NOT in sudoers: ran /bin/sh")
 
 
@@ -138,22 +138,22 @@ def test_malformed_or_huge_journal_entries_still_produce_bounded_events(tmp_path
 
 
 @pytest.mark.parametrize(
-    ("kept", "told"),
+    ("kept", "expected"),
     [
         (["a", "b", "c"], ["b", "c"]),
         (["b", "c"], ["Lines of the journal are missing", "b", "c"]),
         ([], []),
     ],
 )
-def test_gap_is_reported_if_the_journal_no_longer_contains_the_cursor(kept, told):
+def test_gap_is_reported_if_the_journal_no_longer_contains_the_cursor(kept, expected):
     """This happens when the journal goes unread for longer than its retention."""
-    there = iter([None, *(entry(said, "logger") for said in kept), None])
+    there = iter([None, *(entry(message, "logger") for message in kept), None])
     found = [
         entry_to_event(item)["message"]
         for item in journal_recorder.entries_after_cursor("s=a", there)
         if item
     ]
-    assert [said.removeprefix("logger: ").split(":")[0] for said in found] == told
+    assert [message.removeprefix("logger: ").split(":")[0] for message in found] == expected
 
 
 def test_journal_flush_to_disk_is_not_reported_as_a_gap():
@@ -303,8 +303,8 @@ def test_metrics_report_forwarding_backlog_and_silent_periods(tmp_path, monkeypa
         [sys.executable, "-I", "-c", bundle_program(Path(retention.__file__)), tmp_path / "config"],
         check=True,
     )
-    told = dict(line.split() for line in (tmp_path / "audit.prom").read_text().splitlines())
-    assert told.keys() == {
+    metrics = dict(line.split() for line in (tmp_path / "audit.prom").read_text().splitlines())
+    assert metrics.keys() == {
         'strongbox_audit_waiting_seconds{of="kafka"}',
         'strongbox_audit_silent_periods{of="kafka"}',
     }

@@ -31,7 +31,10 @@ def verify(monkeypatch):
 
     def run(losses=(), before=None, is_reset=False, replaces="", **settings):
         host = SimpleNamespace(
-            further=(), service="kafka", replaces=replaces, settings=AuditSettings(**settings)
+            other_services=(),
+            service="kafka",
+            replaces=replaces,
+            settings=AuditSettings(**settings),
         )
         status, baseline = replace(RIGHT, losses=[*losses]), before.baseline if before else ()
         return evidence.check_log_written(status, "a", host, baseline or (), is_reset)

@@ -65,9 +65,9 @@ def test_client_id_cannot_attribute_an_applications_event_to_an_operator(tmp_pat
 
 
 def test_result_limit_keeps_the_newest_events_and_counts_the_omitted():
-    said = show("--most", "2")
-    assert "17 records are missing" in said and "started" not in said
-    assert "6 older events omitted" in said
+    output = show("--most", "2")
+    assert "17 records are missing" in output and "started" not in output
+    assert "6 older events omitted" in output
 
 
 def test_invalid_since_time_is_refused():
@@ -77,9 +77,9 @@ def test_invalid_since_time_is_refused():
 def test_intact_chain_verifies_when_shuffled_and_with_duplicates(tmp_path):
     mixed = [*LINES, *LINES[2:4]]
     random.Random(1).shuffle(mixed)
-    code, said = check(tmp_path / "export", mixed)
-    assert (code, "8 events" in said, "hash chain intact" in said) == (0, True, True)
-    assert "17 lost" in said
+    code, output = check(tmp_path / "export", mixed)
+    assert (code, "8 events" in output, "hash chain intact" in output) == (0, True, True)
+    assert "17 lost" in output
 
 
 def test_chain_verifies_without_its_oldest_events(tmp_path):
@@ -92,9 +92,9 @@ def test_missing_or_modified_event_breaks_the_chain(tmp_path, number):
     changed = [*LINES]
     changed[number] = LINES[number].replace(b'"time":179793', b'"time":179792')
     for lines in (without, changed):
-        code, said = check(tmp_path / "export", lines)
+        code, output = check(tmp_path / "export", lines)
         assert code == 2
-        assert f"before event {number + 2} at 2026-12-22" in said
+        assert f"before event {number + 2} at 2026-12-22" in output
 
 
 @pytest.mark.parametrize(
@@ -130,10 +130,10 @@ def test_check_fails_for_an_unreachable_host_or_one_without_events(monkeypatch, 
 
 
 def test_check_reports_non_event_lines_and_empty_files(tmp_path):
-    code, said = check(tmp_path / "export", [*LINES, b"hello\n", b'{"unmapped":{}}\n'])
-    assert (code, "2 lines are not audit events" in said) == (2, True)
-    code, said = check(tmp_path / "empty", [])
-    assert (code, "no audit events found" in said) == (1, True)
+    code, output = check(tmp_path / "export", [*LINES, b"hello\n", b'{"unmapped":{}}\n'])
+    assert (code, "2 lines are not audit events" in output) == (2, True)
+    code, output = check(tmp_path / "empty", [])
+    assert (code, "no audit events found" in output) == (1, True)
 
 
 def test_host_search_and_check_read_both_plain_and_compressed_files(tmp_path):

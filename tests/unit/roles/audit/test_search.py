@@ -59,12 +59,12 @@ def test_a_log_on_a_closed_volume_is_not_taken_for_an_empty_one(run, tmp_path, w
     assert run(*words)[0] == 0
     if exists:
         (tmp_path / "closed").mkdir()
-    code, said = run(*words, logs=("kafka", "closed"))
-    assert code == 1 and f"a: {tmp_path}/closed has no audit events" in said
+    code, output = run(*words, logs=("kafka", "closed"))
+    assert code == 1 and f"a: {tmp_path}/closed has no audit events" in output
 
 
 @pytest.mark.parametrize(
-    ("deleted", "since", "said"),
+    ("deleted", "since", "message"),
     [
         ([], "2026-01-01", ""),
         ([0, 1, 2], "2026-01-01", "3 events were lost before 2026-12-22 10:15:"),
@@ -73,17 +73,17 @@ def test_a_log_on_a_closed_volume_is_not_taken_for_an_empty_one(run, tmp_path, w
     ],
 )
 def test_search_warns_if_log_files_of_the_searched_period_were_deleted(
-    run, files, deleted, since, said
+    run, files, deleted, since, message
 ):
     for at in deleted:
         files[at].unlink()
     _, output = run("--what", "salaries", "--since", since)
-    assert said in output and ("may be incomplete" in output) == bool(said)
+    assert message in output and ("may be incomplete" in output) == bool(message)
 
 
 def test_check_refuses_two_logs_with_the_same_name(run):
-    code, said = run("check", logs=("kafka", "kafka"))
-    assert code == 1 and "2 logs have this name" in said
+    code, output = run("check", logs=("kafka", "kafka"))
+    assert code == 1 and "2 logs have this name" in output
 
 
 def test_oversized_search_result_is_cut_to_the_newest_events_that_fit_in_a_reply(tmp_path):
@@ -99,8 +99,8 @@ def test_oversized_search_result_is_cut_to_the_newest_events_that_fit_in_a_reply
 def test_truncated_search_result_says_how_to_get_the_remaining_events(run, monkeypatch):
     assert "raise --most" in run("--since", "2026-01-01", "--most", "1")[1]
     monkeypatch.setattr(search, "RESULT_BYTES", 2000)
-    _, said = run("--since", "2026-01-01")
-    assert "search for them with --until" in said and "--most" not in said
+    _, output = run("--since", "2026-01-01")
+    assert "search for them with --until" in output and "--most" not in output
 
 
 def test_result_limit_keeps_the_newest_events_across_all_logs_of_a_host(tmp_path, files):

@@ -25,7 +25,15 @@ UNIT = "kafka-controller"
 def declare(base, is_idle=False):
     controller = AuditedService(UNIT, f"{base}/{UNIT}", f"{base}/{UNIT}/audit", "", is_idle)
     return AuditHost(
-        AuditSettings(), "kafka1", "kafka", f"{base}/kafka", (), "", "", [], further=[controller]
+        AuditSettings(),
+        "kafka1",
+        "kafka",
+        f"{base}/kafka",
+        (),
+        "",
+        "",
+        [],
+        other_services=[controller],
     )
 
 
@@ -53,7 +61,7 @@ def test_log_of_a_controller_that_has_left_is_compared_with_its_checkpoint(
 ):
     monkeypatch.setattr(evidence, "inventory", SimpleNamespace(get_host=lambda _: local_host()))
     shared = declare(tmp_path)
-    log = shared.further[0].records
+    log = shared.other_services[0].records
     for name, folder in (("kafka1", shared.host_log_folder), ("controller1", log)):
         Path(folder).mkdir(parents=True)
         HashChainWriter(folder, name, 1).append([{**EVENT, "time": int(time.time()) * 1000}], "")
@@ -66,7 +74,7 @@ def test_log_of_a_controller_that_has_left_is_compared_with_its_checkpoint(
     assert len(checkpoints) == 2
     for file in Path(log).iterdir() if is_deleted else ():
         file.unlink()
-    result = check(replace(shared, further=(), former_records={UNIT: log}), checkpoints)
+    result = check(replace(shared, other_services=(), former_records={UNIT: log}), checkpoints)
     assert (len(result.wrong), result.unclear) == (is_deleted, [])
 
 

@@ -44,12 +44,12 @@ def check(bundle, *arguments):
         with pytest.raises(SystemExit) as ended:
             runpy.run_path(str(bundle / "check.py"), run_name="__main__")
         output.seek(0)
-        said = output.read()
+        text = output.read()
     store = bundle / "keystore.pem"
     secrets = store.read_text().splitlines()[1:3] if store.exists() else []
-    assert not any(secret in said for secret in [it for it in secrets if len(it) > 40])
-    assert "s3cret" not in said
-    return ended.value.code, said
+    assert not any(secret in text for secret in [it for it in secrets if len(it) > 40])
+    assert "s3cret" not in text
+    return ended.value.code, text
 
 
 def change(path, old, new):

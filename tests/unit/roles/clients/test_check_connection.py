@@ -55,12 +55,12 @@ def test_check_script_runs_with_only_the_standard_library(bundle, monkeypatch):
     python = shutil.which("python3.8")
     if not python or subprocess.run([python, "-c", ""], check=False).returncode:
         python = sys.executable
-    said = subprocess.run(
+    result = subprocess.run(
         [python, "-I", "-S", "check.py", "client-spring.properties"],
         cwd=bundle, capture_output=True, text=True, check=False, timeout=HANGS_S,
     )  # fmt: skip
-    assert (said.returncode, said.stderr) == (1, "")
-    assert "nothing listens there" in said.stdout
+    assert (result.returncode, result.stderr) == (1, "")
+    assert "nothing listens there" in result.stdout
 
 
 def use_key(bundle):
@@ -149,7 +149,7 @@ def without_signing_key(bundle):
 
 
 @pytest.mark.parametrize(
-    ("spoil", "said"),
+    ("spoil", "message"),
     [
         (moved, "/nowhere/truststore.pem: No such file or directory\n      put it there"),
         (incomplete, "client.properties: No such file or directory\n      put it there"),
@@ -168,12 +168,12 @@ def without_signing_key(bundle):
         (lambda _: None, "localhost:1: nothing listens there"),
     ],
 )
-def test_local_bundle_problems_are_reported_with_the_fix(bundle, spoil, said):
+def test_local_bundle_problems_are_reported_with_the_fix(bundle, spoil, message):
 
     spoil(bundle)
-    code, told = check(bundle)
+    code, output = check(bundle)
     assert code == 1
-    assert said in told
+    assert message in output
 
 
 def test_encrypted_private_key_is_opened_with_its_password(bundle):
@@ -187,9 +187,11 @@ def test_pkcs12_stores_are_opened_and_a_wrong_password_is_reported(bundle):
     properties = bundle / "client-pkcs12.properties"
     assert "nothing listens there" in check(bundle, str(properties))[1]
     change(properties, "ssl.truststore.password=", "ssl.truststore.password=not-")
-    code, told = check(bundle, str(properties))
+    code, output = check(bundle, str(properties))
     assert code == 1
-    assert "truststore.p12 is not a PEM file, and openssl cannot open it with its password" in told
+    assert (
+        "truststore.p12 is not a PEM file, and openssl cannot open it with its password" in output
+    )
 
 
 def saved(file, encoding):
@@ -209,20 +211,20 @@ def without_comments(bundle):
     properties.write_text("\ufeff" + "".join(line for line in lines if line[0] != "#"))
 
 
-def is_told(said, properties):
+def is_reported(message, properties):
     """Return whether the check reports this problem; an empty string means no problem."""
     try:
         load_client_config(properties)
     except ClientSetupError as problem:
-        return bool(said) and said in " ".join(problem.args)
-    return not said
+        return bool(message) and message in " ".join(problem.args)
+    return not message
 
 
 TRUSTSTORE = "ssl.truststore.location="
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         (written("=", ": "), ""),
         (written("localhost:1", "SSL://localhost:1, [::1]:1,"), ""),
@@ -248,13 +250,13 @@ TRUSTSTORE = "ssl.truststore.location="
         (written("=https", "=none"), "is 'none', which the client does not know"),
     ],
 )
-def test_java_properties_are_parsed_as_by_the_java_client(bundle, change, said):
+def test_java_properties_are_parsed_as_by_the_java_client(bundle, change, message):
     change(bundle)
-    assert is_told(said, bundle / "client.properties")
+    assert is_reported(message, bundle / "client.properties")
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         (written("localhost:1", "ssl://localhost", LIBRDKAFKA), ""),
         (
@@ -267,22 +269,22 @@ def test_java_properties_are_parsed_as_by_the_java_client(bundle, change, said):
         (written("ssl.certificate.location", "#", LIBRDKAFKA), "no certificate in the properties"),
     ],
 )
-def test_librdkafka_properties_are_parsed_as_by_librdkafka_clients(bundle, change, said):
+def test_librdkafka_properties_are_parsed_as_by_librdkafka_clients(bundle, change, message):
     change(bundle)
-    assert is_told(said, bundle / LIBRDKAFKA)
+    assert is_reported(message, bundle / LIBRDKAFKA)
 
 
 def test_expired_client_certificate_is_reported(cluster, tmp_path):
-    code, told = check(made(cluster, tmp_path, at=LONG_AGO))
+    code, output = check(made(cluster, tmp_path, at=LONG_AGO))
     assert code == 1
-    assert "keystore.pem has expired (this machine's time is 20" in told
-    assert "or your corporate CA" in told
+    assert "keystore.pem has expired (this machine's time is 20" in output
+    assert "or your corporate CA" in output
 
 
 def test_client_certificate_from_a_clock_that_is_ahead_is_reported(cluster, tmp_path):
-    code, told = check(made(cluster, tmp_path, at=NOW + datetime.timedelta(hours=3)))
+    code, output = check(made(cluster, tmp_path, at=NOW + datetime.timedelta(hours=3)))
     assert code == 1
-    assert "keystore.pem is not yet valid: it starts at 20" in told and "set the clock" in told
+    assert "keystore.pem is not yet valid: it starts at 20" in output and "set the clock" in output
 
 
 @contextmanager
@@ -304,26 +306,26 @@ def listening(cluster, folder, since=NOW, answers=None):
 
 def test_expired_broker_certificate_is_reported(cluster, tmp_path):
     with listening(cluster, tmp_path, since=LONG_AGO) as port:
-        code, told = check(made(cluster, tmp_path, port))
+        code, output = check(made(cluster, tmp_path, port))
     assert code == 1
-    assert "its certificate is not valid now (this machine's time is 20" in told
+    assert "its certificate is not valid now (this machine's time is 20" in output
 
 
 @pytest.mark.parametrize(
-    ("does", "said"),
+    ("does", "message"),
     [
         (socket.socket.close, "it closes the connection, as a port without TLS does"),
         (lambda client: client.sendall(b"SSH-2.0-OpenSSH\r\n"), "it does not speak TLS"),
         (lambda _: None, "it accepts connections, but does not answer in 1 s"),
     ],
 )
-def test_port_that_does_not_speak_kafka_over_tls_is_reported(cluster, tmp_path, does, said):
+def test_port_that_does_not_speak_kafka_over_tls_is_reported(cluster, tmp_path, does, message):
     with socket.create_server(("127.0.0.1", 0)) as server:
         bundle = made(cluster, tmp_path, server.getsockname()[1])
         change(
             bundle / "check.py",
             "_ANSWERED_S, _AT_ONCE = 5, 15,",
-            f"_ANSWERED_S, _AT_ONCE = 5, {1 if 'in 1 s' in said else HANGS_S},",
+            f"_ANSWERED_S, _AT_ONCE = 5, {1 if 'in 1 s' in message else HANGS_S},",
         )
         program = subprocess.Popen(
             [sys.executable, bundle / "check.py"], stdout=subprocess.PIPE, text=True
@@ -332,9 +334,9 @@ def test_port_that_does_not_speak_kafka_over_tls_is_reported(cluster, tmp_path, 
             # Closing with unread bytes would send a TCP reset.
             client.recv(1 << 16)
             does(client)
-            told = program.communicate(timeout=HANGS_S)[0]
+            output = program.communicate(timeout=HANGS_S)[0]
     assert program.returncode == 1
-    assert said in told
+    assert message in output
 
 
 def test_unreachable_advertised_broker_address_is_reported(cluster, tmp_path):
@@ -344,12 +346,12 @@ def test_unreachable_advertised_broker_address_is_reported(cluster, tmp_path):
         METADATA: cluster_answer(ClusterMetadata({2: "localhost:1"}, 2, [])),
     }
     with listening(cluster, tmp_path, answers=answers) as port:
-        code, told = check(made(cluster, tmp_path, port))
+        code, output = check(made(cluster, tmp_path, port))
     assert code == 1
-    assert f"ok    localhost:{port}\n" in told
+    assert f"ok    localhost:{port}\n" in output
     assert (
         "FAIL  localhost:1, advertised by the brokers: nothing listens there (connection refused)\n"
-        "      ask the cluster" in told
+        "      ask the cluster" in output
     )
 
 
@@ -357,7 +359,7 @@ def test_unreachable_advertised_broker_address_is_reported(cluster, tmp_path):
 def test_invisible_characters_in_properties_are_named(bundle, file):
     path = bundle / file
     text, prefix = path.read_text(), "spring.kafka.properties." if "spring" in file else ""
-    for line, encoding, said in [
+    for line, encoding, message in [
         ("{}security.protocol\xa0=SSL", "utf-8", "U+00A0 (no-break space) in the name of"),
         ("\xa0{}security.protocol=SSL", "cp1252", "U+00A0 (no-break space) in the name of"),
         ("\ufeff{}group.id=a", "utf-8", "U+FEFF"),
@@ -368,11 +370,11 @@ def test_invisible_characters_in_properties_are_named(bundle, file):
         ("{}sasl.password=s3\xa0cret\xe0\n# a\xa0comment", "utf-8", ""),
     ]:
         path.write_text(text + line.format(prefix), encoding)
-        assert is_told(said, path), line
+        assert is_reported(message, path), line
 
 
 @pytest.mark.parametrize(
-    ("command", "java", "said"),
+    ("command", "java", "message"),
     [
         ("pkcs8 -topk8 -v2 aes256", "17.0.15", "PBES2, which needs Java 19"),
         ("pkcs8 -topk8 -v2 aes256", "25.0.3", ""),
@@ -383,7 +385,9 @@ def test_invisible_characters_in_properties_are_named(bundle, file):
         ("ec -aes256", "17.0.15", "is not PKCS#8"),
     ],
 )
-def test_encrypted_key_that_java_cannot_read_is_reported(bundle, monkeypatch, command, java, said):
+def test_encrypted_key_that_java_cannot_read_is_reported(
+    bundle, monkeypatch, command, java, message
+):
     """The expectations are those of Kafka 4.4's client on these versions of Java."""
     (bundle / "bin").mkdir()
     (bundle / "bin/java").write_text(f"#!/bin/sh\necho openjdk {java}")
@@ -393,15 +397,15 @@ def test_encrypted_key_that_java_cannot_read_is_reported(bundle, monkeypatch, co
     key = subprocess.check_output(words, cwd=bundle, text=True)
     (bundle / "keystore.pem").write_text(key + blocks(bundle)[1])
     change(bundle / "client.properties", TRUSTSTORE, f"ssl.key.password=s3cret\n{TRUSTSTORE}")
-    assert is_told(said, bundle / "client.properties")
+    assert is_reported(message, bundle / "client.properties")
 
 
 @pytest.mark.parametrize("kind", ["ed25519", "rsa-pss"])
 def test_key_type_that_only_librdkafka_reads_from_pem_is_reported(bundle, kind):
     words = f"openssl req -x509 -newkey {kind} -nodes -keyout - -subj /CN=orders".split()
     (bundle / "keystore.pem").write_bytes(subprocess.check_output(words))
-    assert is_told("Java clients do not read from PEM", bundle / "client.properties")
-    assert is_told("", bundle / LIBRDKAFKA)
+    assert is_reported("Java clients do not read from PEM", bundle / "client.properties")
+    assert is_reported("", bundle / LIBRDKAFKA)
 
 
 def test_unreachable_broker_may_be_powered_off(bundle, monkeypatch):
@@ -435,7 +439,7 @@ def test_connection_closed_without_an_alert_names_revocation(cluster, tmp_path, 
     with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
         bundle = made(cluster, tmp_path, server.getsockname()[1])
         pool.submit(close_at_the_end_of_the_handshake, server, tls)
-        code, told = check(bundle)
+        code, output = check(bundle)
     words = ["openssl", "x509", "-noout", "-serial", "-in", bundle / "keystore.pem"]
     serial = subprocess.check_output(words, text=True).strip().replace("=", " ")
-    assert code == 1 and f"this certificate ({serial}) is revoked" in told
+    assert code == 1 and f"this certificate ({serial}) is revoked" in output

@@ -30,8 +30,8 @@ def java():
         def read(data, how=b""):
             process.stdin.write(how + base64.b64encode(data) + b"\n")
             process.stdin.flush()
-            said = base64.b64decode(process.stdout.readline()).decode()
-            return said.split("\0") if said else []
+            output = base64.b64decode(process.stdout.readline()).decode()
+            return output.split("\0") if output else []
 
         yield read
 
@@ -43,23 +43,23 @@ def texts(*parts):
 @examples(100)
 @given(texts(*"ab=:#! \t\f\r\n\\ü", r"\u00fc", r"\u00g", "\\\n", "\\t", "a=b\n"))
 def test_properties_parser_matches_java(java, text):
-    told = java(text.encode("latin-1"))
+    parsed = java(text.encode("latin-1"))
     try:
         found = parse_java_properties(text)
     except ValueError:
-        assert told == ["refused"]
+        assert parsed == ["refused"]
         return
     # Java turns a trailing '\\' into the key "", which is no setting.
-    wanted = dict(zip(told[::2], told[1::2], strict=True))
+    wanted = dict(zip(parsed[::2], parsed[1::2], strict=True))
     assert {**found, "": ""} == {**wanted, "": ""}
 
 
 @examples(100)
 @given(texts(*"ab=;\"'/*-.19_$ \t\n\\ü", "//", "/*", "*/", r"\"", r"\101", r"\n", 'a="b"'))
 def test_jaas_tokenizer_matches_java(java, text):
-    told = java(f"{text};".encode(), b"words ")
+    parsed = java(f"{text};".encode(), b"words ")
     found = [(kind, "" if kind == "n" else word) for kind, word in tokenize_jaas(f"{text};")]
-    assert found == list(zip(told[::2], told[1::2], strict=True))
+    assert found == list(zip(parsed[::2], parsed[1::2], strict=True))
 
 
 LOGIN = 'a.ScramLoginModule required username="orders" password="a\\\\b";'

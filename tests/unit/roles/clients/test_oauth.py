@@ -21,9 +21,9 @@ from tests.unit.roles.clients.oauth_support import provider as provider
 @pytest.mark.parametrize("name", ["client.properties", "librdkafka.properties"])
 def test_check_reports_a_valid_token_without_printing_it(cluster, provider, tmp_path, name):
     bundle = filled_in(made(cluster, provider, tmp_path), provider.secret("billing"))
-    code, said = check(bundle, str(bundle / name))
-    assert f"ok    {provider.issuer}/token: a token of billing\n" in said
-    assert (code, "nothing listens there" in said, "eyJ" in said) == (1, True, False)
+    code, output = check(bundle, str(bundle / name))
+    assert f"ok    {provider.issuer}/token: a token of billing\n" in output
+    assert (code, "nothing listens there" in output, "eyJ" in output) == (1, True, False)
 
 
 def test_client_secret_is_not_forwarded_on_a_redirect(monkeypatch):
@@ -58,9 +58,9 @@ def test_each_token_problem_is_reported_as_one_failure(cluster, provider, tmp_pa
         for name, value in CAUSES[cause].items()
     }
     bundle = filled_in(made(cluster, provider, tmp_path), provider.secret("billing"))
-    code, said = check(bundle)
-    assert (code, said.count("FAIL")) == (1, 1)
-    assert cause.format(issuer=issuer) in said.splitlines()[1]
+    code, output = check(bundle)
+    assert (code, output.count("FAIL")) == (1, 1)
+    assert cause.format(issuer=issuer) in output.splitlines()[1]
 
 
 def away(provider, bundle):
@@ -91,9 +91,9 @@ def no_jwt(provider, bundle):
 def test_failure_to_get_a_token_is_reported_with_its_cause(cluster, provider, tmp_path, why):
     bundle = filled_in(made(cluster, provider, tmp_path), "wrong")
     expected = why(provider, bundle)
-    code, said = check(bundle)
-    assert (code, said.count("FAIL")) == (1, 1)
-    assert expected in said.splitlines()[1]
+    code, output = check(bundle)
+    assert (code, output.count("FAIL")) == (1, 1)
+    assert expected in output.splitlines()[1]
 
 
 TELL = """
@@ -117,11 +117,15 @@ def test_user_login_leaves_no_tokens_or_temporary_files_behind(cluster, provider
 
 def test_clients_get_the_users_token_only_during_the_login_session(cluster, provider, tmp_path):
     bundle = made(cluster, provider, tmp_path, **PEOPLE)
-    code, said = check(bundle)
-    assert (code, "nobody is logged in\n      run login.py" in said) == (1, True)
-    told = f"{sys.executable} {bundle}/check.py $KAFKA_LOGIN/"
+    code, output = check(bundle)
+    assert (code, "nobody is logged in\n      run login.py" in output) == (1, True)
+    login_command = f"{sys.executable} {bundle}/check.py $KAFKA_LOGIN/"
     result = log_in(
-        bundle, provider, "sh", "-c", f"{told}client.properties; {told}librdkafka.properties"
+        bundle,
+        provider,
+        "sh",
+        "-c",
+        f"{login_command}client.properties; {login_command}librdkafka.properties",
     )
     assert result.stdout.count("/: a token of Anna@example.com\n") == 2, result
     assert "everybody on this machine" not in result.stdout

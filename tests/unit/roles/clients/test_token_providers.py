@@ -135,8 +135,8 @@ def test_a_token_without_sub_is_refused_as_by_librdkafka(cluster, provider, tmp_
     provider.claims[CLIENT] = {"sub": None}
     bundle = filled_in(issued(cluster, tmp_path, listener), provider.secret(CLIENT))
     assert token_line(bundle, FILES[0]).startswith("ok")
-    said = token_line(bundle, FILES[1])
-    assert "have no sub claim" in said and f"add {SUBJECT_CLAIM}=azp to" in said
+    output = token_line(bundle, FILES[1])
+    assert "have no sub claim" in output and f"add {SUBJECT_CLAIM}=azp to" in output
     with (bundle / FILES[1]).open("a") as file:
         file.write(f"{SUBJECT_CLAIM}=azp\n")
     assert token_line(bundle, FILES[1]).startswith("ok")
@@ -314,7 +314,7 @@ def test_generic_oidc_provider_is_sent_only_the_declared_scopes(cluster, provide
 
 
 @pytest.mark.parametrize(
-    ("missing", "code", "said"),
+    ("missing", "code", "message"),
     [
         ("verification_uri", 1, "device authorization response has no verification_uri"),
         ("access_token", 1, "token response has no access_token"),
@@ -322,14 +322,14 @@ def test_generic_oidc_provider_is_sent_only_the_declared_scopes(cluster, provide
     ],
 )
 def test_missing_field_in_a_provider_response_is_reported_without_a_traceback(
-    cluster, provider, tmp_path, monkeypatch, missing, code, said
+    cluster, provider, tmp_path, monkeypatch, missing, code, message
 ):
     def without(path, form, answer):
         return {name: value for name, value in answer.items() if name != missing}
 
     record(provider, monkeypatch, without)
     result = log_in(made(cluster, provider, tmp_path, **PEOPLE), provider, "--code", "true")
-    assert (result.returncode, said in result.stderr) == (code, True), result
+    assert (result.returncode, message in result.stderr) == (code, True), result
     assert "Traceback" not in result.stderr
 
 
@@ -341,12 +341,12 @@ def test_login_with_a_token_for_another_audience_warns(cluster, provider, tmp_pa
 
 def test_login_reports_a_port_in_use_and_an_unknown_command(cluster, provider, tmp_path):
     bundle = made(cluster, provider, tmp_path, **PEOPLE)
-    for arguments, said in (
+    for arguments, message in (
         (("--port", str(provider.port), "true"), "cannot be used: Address already in use"),
         (("/absent",), "/absent cannot be run: No such file"),
     ):
         result = log_in(bundle, provider, *arguments)
-        assert (result.returncode, said in result.stderr) == (1, True), result
+        assert (result.returncode, message in result.stderr) == (1, True), result
 
 
 def test_a_scram_bundle_names_the_librdkafka_that_kafka_4_needs():

@@ -9,7 +9,7 @@ from strongbox.roles.common._background_tasks import evaluate_tasks
 from strongbox.roles.common.host import _background_tasks
 
 _NOW = 100_000
-_FURTHER = "host-audit-keep@kafka-controller"
+_ADDITIONAL_UNIT = "host-audit-keep@kafka-controller"
 
 
 @pytest.fixture
@@ -18,7 +18,7 @@ def host(monkeypatch, tmp_path):
     files = {("kafka", f"task-{name}"): f"{_NOW} running \n" for name in ("flush", "stores")}
     files |= {
         (unit, "succeeded"): f"{_NOW}.00 7.00\n"
-        for unit in ("host-audit-keep", _FURTHER, "host-metrics-look")
+        for unit in ("host-audit-keep", _ADDITIONAL_UNIT, "host-metrics-look")
     }
     started = dict.fromkeys(("kafka", "host-audit", "host-metrics"), _NOW - 86_400)
     outdated = set()
@@ -27,7 +27,7 @@ def host(monkeypatch, tmp_path):
         return {
             "ActiveState": "active" if unit in started else "inactive",
             "ActiveEnterTimestampMonotonic": str(started.get(unit, 0) * 10**6),
-            "Wants": f"{_FURTHER}.service",
+            "Wants": f"{_ADDITIONAL_UNIT}.service",
             "ExecStart": "{ path=/usr/bin/python3 }",
             **({} if unit in outdated else {"ExecStartPost": "{ path=/bin/sh }"}),
         }
@@ -61,8 +61,8 @@ def test_tasks_that_succeed_pass(host):
          "kafka: the periodic flush has not succeeded for 11 minutes"),
         (("kafka", "task-uses"), f"{_NOW - 660} running disk full",
          "kafka: the record of used ACLs has not succeeded for 11 minutes (disk full)"),
-        ((_FURTHER, "succeeded"), f"{_NOW - 1860}.00 7.00",
-         f"{_FURTHER}: the retention of audit logs has not succeeded for 31 minutes"),
+        ((_ADDITIONAL_UNIT, "succeeded"), f"{_NOW - 1860}.00 7.00",
+         f"{_ADDITIONAL_UNIT}: the retention of audit logs has not succeeded for 31 minutes"),
         (("host-metrics-look", "succeeded"), "",
          "host-metrics-look: the export of certificate expiry has not succeeded for 1440 minutes"),
     ],

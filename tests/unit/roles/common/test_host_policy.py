@@ -50,8 +50,8 @@ def tool(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     (tmp_path / "cat").symlink_to(str(shutil.which("cat", path="/usr/bin:/bin")))
 
-    def made(name, said="", status=0):
-        (tmp_path / name).write_text(f"#!/bin/sh\ncat <<'END'\n{said}END\nexit {status}\n")
+    def made(name, output="", status=0):
+        (tmp_path / name).write_text(f"#!/bin/sh\ncat <<'END'\n{output}END\nexit {status}\n")
         (tmp_path / name).chmod(0o755)
 
     return made

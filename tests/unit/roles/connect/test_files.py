@@ -80,7 +80,7 @@ def test_connect_config_overrides_the_defaults():
 
 
 @pytest.mark.parametrize(
-    ("setting", "said"),
+    ("setting", "message"),
     [
         ("listeners", "manages access to the REST API"),
         ("listeners.https.ssl.client.auth", "manages access to the REST API"),
@@ -98,8 +98,8 @@ def test_connect_config_overrides_the_defaults():
         ("No Name", "not a valid worker property"),
     ],
 )
-def test_overriding_a_managed_worker_setting_is_refused(setting, said):
-    with pytest.raises(SettingsError, match=said):
+def test_overriding_a_managed_worker_setting_is_refused(setting, message):
+    with pytest.raises(SettingsError, match=message):
         host(connect_config={setting: "x"})
 
 
@@ -111,14 +111,14 @@ def test_values_with_newlines_leading_spaces_or_provider_references_are_refused(
 
 def test_a_worker_restarts_only_while_all_others_are_healthy():
     assert find_worker_restart_refusal("connect1", {}) is None
-    told = str(
+    message = str(
         find_worker_restart_refusal("connect1", {"connect2.test:8083": "Worker is starting up."})
     )
-    assert told.startswith(
+    assert message.startswith(
         "connect1: not restarted, as another worker, which would take over its tasks, is not "
         "healthy"
     )
-    assert "connect2.test:8083: Worker is starting up." in told
+    assert "connect2.test:8083: Worker is starting up." in message
 
 
 def declared(**of):
@@ -151,7 +151,7 @@ def test_workers_get_acls_for_their_internal_topics_and_group():
 
 
 @pytest.mark.parametrize(
-    ("of", "said"),
+    ("of", "message"),
     [
         ({"connect1": {"connect_port": 9000}}, "connect_port differs between"),
         ({"all": {"kafka_client_auth": "none"}}, "set kafka_client_auth = 'required'"),
@@ -161,8 +161,8 @@ def test_workers_get_acls_for_their_internal_topics_and_group():
         ({"without": ["brokers"]}, "workers need brokers"),
     ],
 )
-def test_inconsistent_worker_inventory_is_refused(of, said):
-    with pytest.raises(SettingsError, match=said):
+def test_inconsistent_worker_inventory_is_refused(of, message):
+    with pytest.raises(SettingsError, match=message):
         build_cluster(declared(**of))
 
 

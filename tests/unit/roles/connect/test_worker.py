@@ -15,7 +15,7 @@ from tests.unit.roles.connect.worker_support import asked as asked
 
 
 @pytest.mark.parametrize(
-    ("status", "body", "said"),
+    ("status", "body", "message"),
     [
         (200, b'{"status": "healthy"}', ""),
         (503, b'{"status": "starting", "message": "Worker is still starting up."}',
@@ -24,13 +24,13 @@ from tests.unit.roles.connect.worker_support import asked as asked
     ],
 )  # fmt: skip
 def test_health_probe_returns_the_error_from_the_health_endpoint(
-    asked, monkeypatch, status, body, said
+    asked, monkeypatch, status, body, message
 ):
     server, identity = asked
     monkeypatch.setattr(Answers, "said", {"/health": (status, body)})
-    assert worker_probes.get_worker_health_error(server, identity) == said
+    assert worker_probes.get_worker_health_error(server, identity) == message
     assert worker_probes.find_unhealthy_workers([server], identity) == (
-        {server: said} if said else {}
+        {server: message} if message else {}
     )
 
 
@@ -57,9 +57,9 @@ def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
 
 def test_missing_keystore_is_reported_as_the_health_error(asked):
     server, (keystore, *others) = asked
-    said = worker_probes.find_unhealthy_workers([server], [f"{keystore}.gone", *others])
-    assert [*said] == [server]
-    start, _, rest = said[server].partition(" (")
+    problems = worker_probes.find_unhealthy_workers([server], [f"{keystore}.gone", *others])
+    assert [*problems] == [server]
+    start, _, rest = problems[server].partition(" (")
     reason, _, advice = rest.rpartition("): ")
     assert start == f"openssl cannot read {keystore}.gone"
     assert f"{keystore}.gone"[:80] in reason
@@ -94,6 +94,6 @@ def test_the_wait_for_a_worker_succeeds_only_if_it_is_healthy(asked, monkeypatch
     monkeypatch.setattr(Answers, "said", {"/health": (200, b"")})
     call_locally(call)
     monkeypatch.setattr(Answers, "said", {"/health": (503, b"")})
-    said = r"kafka-connect did not come back within \d+ s \(last seen: .+\): see its"
-    with pytest.raises(HostCallError, match=said):
+    pattern = r"kafka-connect did not come back within \d+ s \(last seen: .+\): see its"
+    with pytest.raises(HostCallError, match=pattern):
         call_locally(call)

@@ -72,10 +72,10 @@ def test_rest_client_fails_over_to_another_worker(monkeypatch):
 
 def test_secret_with_json_escapes_is_masked():
     secret = f'{canary()}"\\ä'
-    said = retrying_rest_client.mask_secrets_in(
+    masked = retrying_rest_client.mask_secrets_in(
         {"why": [f"no login with {secret}"], "kept": 1}, [secret, "kept"]
     )
-    assert said == {"why": ["no login with ********"], "kept": 1}
+    assert masked == {"why": ["no login with ********"], "kept": 1}
 
 
 def test_plaintext_secret_is_found_by_property_name_or_known_value():

@@ -79,7 +79,7 @@ def test_jars_are_installed_from_each_archive_format(tmp_path, install, name, co
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "message"),
     [
         (b"<html>", "is not an archive"),
         (JAR[:40], "is damaged"),
@@ -87,8 +87,8 @@ def test_jars_are_installed_from_each_archive_format(tmp_path, install, name, co
     ],
     ids=["page", "cut", "empty"],
 )
-def test_invalid_plugin_archive_is_not_installed(tmp_path, install, content, said):
-    assert said in install("sink.zip", content)
+def test_invalid_plugin_archive_is_not_installed(tmp_path, install, content, message):
+    assert message in install("sink.zip", content)
     assert not [*tmp_path.glob("host/*/*")]
 
 

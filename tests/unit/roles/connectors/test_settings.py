@@ -29,7 +29,7 @@ WORKERS = WorkerContext(
 
 
 @pytest.mark.parametrize(
-    ("more", "said"),
+    ("more", "message"),
     [
         ({"class": "Postgres connector"}, "is not a Java class name"),
         (
@@ -67,14 +67,14 @@ WORKERS = WorkerContext(
         ({"setings": {}}, "did you mean 'settings'?"),
     ],
 )
-def test_invalid_connector_definition_is_refused(more, said):
+def test_invalid_connector_definition_is_refused(more, message):
     with pytest.raises(SettingsError) as refused:
         declared(**more)
-    assert said in str(refused.value)
+    assert message in str(refused.value)
 
 
 @pytest.mark.parametrize(
-    ("settings", "said"),
+    ("settings", "message"),
     [
         ({"connectors": {"connect": SHOP}}, "reserved for the workers"),
         ({"connectors": {"a b": SHOP}}, "cannot be a client's name"),
@@ -92,10 +92,10 @@ def test_invalid_connector_definition_is_refused(more, said):
         ({"connectors_complet": True}, "did you mean 'connectors_complete'?"),
     ],
 )
-def test_invalid_connector_names_and_global_settings_are_refused(settings, said):
+def test_invalid_connector_names_and_global_settings_are_refused(settings, message):
     with pytest.raises(SettingsError) as refused:
         load(**settings)
-    assert said in str(refused.value)
+    assert message in str(refused.value)
 
 
 def test_source_connector_gets_its_own_offsets_topic_certificate_and_secrets(tmp_path):
@@ -135,8 +135,8 @@ def test_encrypted_connector_gets_the_encrypting_converter_and_key_files():
     file = "value.converter.strongbox.age.identity.file"
     item = declared(encrypted=True, secrets={file: {"file": "reader.age", "as_file": True}})
     found = WORKERS.render_connector_config("shop-db", item, 2, {"strongbox.domain": "production"})
-    told = {key: value for key, value in found.items() if key.startswith("value.converter")}
-    assert told == {
+    converter = {key: value for key, value in found.items() if key.startswith("value.converter")}
+    assert converter == {
         "value.converter": "strongbox.messages.EncryptingConverter",
         "value.converter.strongbox.converter": "org.apache.kafka.connect.json.JsonConverter",
         "value.converter.strongbox.domain": "production",
@@ -146,8 +146,8 @@ def test_encrypted_connector_gets_the_encrypting_converter_and_key_files():
 
 def test_allowed_client_overrides_match_the_java_policy():
     java = (Path(__file__).parents[4] / "strongbox/java/connect/OwnIdentity.java").read_text()
-    (said,) = re.findall(r"HARMLESS = Set\.of\(([^)]*)\)", java)
-    assert tuple(re.findall(r'"([^"]+)"', said)) == CLIENT_OVERRIDES
+    (java_list,) = re.findall(r"HARMLESS = Set\.of\(([^)]*)\)", java)
+    assert tuple(re.findall(r'"([^"]+)"', java_list)) == CLIENT_OVERRIDES
 
 
 def test_mirror_expands_to_a_source_and_a_checkpoint_connector(tmp_path):
@@ -169,8 +169,8 @@ def test_mirror_expands_to_a_source_and_a_checkpoint_connector(tmp_path):
     (tmp_path / "client.properties").write_text("security.protocol=SASL_SSL\n")
     with pytest.raises(SettingsError, match="not an mTLS client bundle"):
         mirrors.source_cluster_properties(settings.mirrors["payments"])
-    told = "# A comment\nbootstrap.servers=b1:9092,b2:9092\nsecurity.protocol=SSL\n"
-    (tmp_path / "client.properties").write_text(told)
+    properties = "# A comment\nbootstrap.servers=b1:9092,b2:9092\nsecurity.protocol=SSL\n"
+    (tmp_path / "client.properties").write_text(properties)
     connects = mirrors.source_cluster_properties(settings.mirrors["payments"])
     assert connects["source.cluster.bootstrap.servers"] == "b1:9092,b2:9092"
     assert connects["source.cluster.ssl.truststore.certificates"] == "trusted"
@@ -201,7 +201,7 @@ PLACE = '{"offsets": [{"partition": {"server": "shop"}, "offset": {"lsn": 9}}]}'
 
 
 @pytest.mark.parametrize(
-    ("files", "said"),
+    ("files", "message"),
     [
         ({}, "contains no file named CONNECTOR.json"),
         ({"bills": PLACE}, "bills is not a declared connector"),
@@ -211,10 +211,10 @@ PLACE = '{"offsets": [{"partition": {"server": "shop"}, "offset": {"lsn": 9}}]}'
         ({"shop": PLACE.replace('{"lsn": 9}', "null")}, "contains no valid offsets"),
     ],
 )
-def test_invalid_offsets_import_is_refused(tmp_path, files, said):
+def test_invalid_offsets_import_is_refused(tmp_path, files, message):
     for name, text in files.items():
         (tmp_path / f"{name}.json").write_text(text)
-    with pytest.raises(SettingsError, match=re.escape(said)):
+    with pytest.raises(SettingsError, match=re.escape(message)):
         load_connector_offsets(str(tmp_path), ["shop"])
 
 

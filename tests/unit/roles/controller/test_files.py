@@ -177,11 +177,11 @@ def test_controllers_get_only_the_broker_settings_that_they_enforce():
             },
         }
     )
-    told = parsed(
+    properties = parsed(
         text(replace(host(), **_inherited_broker_settings(cluster)), "controller.properties")
     )
-    assert theirs.items() <= told.items()
-    assert not own.keys() & told.keys()
+    assert theirs.items() <= properties.items()
+    assert not own.keys() & properties.keys()
 
 
 def test_no_folder_is_formatted_while_its_volume_is_missing(tmp_path):

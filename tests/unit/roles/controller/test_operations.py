@@ -36,7 +36,7 @@ CONTROLLERS = {
 WELL = ObservedQuorum(1003, [QuorumReplica(node, "a", 1000) for node in (1001, 1002, 1003)], [])
 
 
-def said(name, quorum=WELL, running=True, data=True, askable=True, **other):
+def observed_controller(name, quorum=WELL, running=True, data=True, askable=True, **other):
     """Return a host's observed state.
 
     :param other: overrides of the digests that its controller was started with.
@@ -81,7 +81,7 @@ def started(name, texts, after_others=False):
 
 
 def test_first_controller_bootstraps_the_quorum_and_the_others_join_it():
-    none = {name: said(name, None, running=False, data=False) for name in NAMES}
+    none = {name: observed_controller(name, None, running=False, data=False) for name in NAMES}
     format_, begin, _wait = started(NAMES[0], none)
     assert "--standalone" in format_ and "systemctl start kafka-controller" in begin
     with pytest.raises(
@@ -89,13 +89,16 @@ def test_first_controller_bootstraps_the_quorum_and_the_others_join_it():
     ):
         started(NAMES[1], none)
     alone = ObservedQuorum(1001, [QuorumReplica(1001, "a", 1000)], [])
-    one = none | {NAMES[0]: said(NAMES[0], alone)}
+    one = none | {NAMES[0]: observed_controller(NAMES[0], alone)}
     format_, *_ = started(NAMES[1], one, after_others=True)
     assert "--no-initial-controllers" in format_
 
 
 def test_empty_controller_majority_is_not_started_while_brokers_have_data():
-    seen = {name: said(name, None, running=False, data=name == NAMES[0]) for name in NAMES}
+    seen = {
+        name: observed_controller(name, None, running=False, data=name == NAMES[0])
+        for name in NAMES
+    }
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         with pytest.raises(OperationError, match="a majority of the controllers has lost its data"):
@@ -106,8 +109,11 @@ def test_empty_controller_majority_is_not_started_while_brokers_have_data():
 def test_start_is_refused_if_most_controllers_lost_their_data_even_while_a_leader_remains(
     enabled, monkeypatch
 ):
-    seen = {name: replace(said(name, running=False, data=False), enabled=enabled) for name in NAMES}
-    seen[NAMES[2]] = said(NAMES[2])
+    seen = {
+        name: replace(observed_controller(name, running=False, data=False), enabled=enabled)
+        for name in NAMES
+    }
+    seen[NAMES[2]] = observed_controller(NAMES[2])
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
@@ -116,8 +122,8 @@ def test_start_is_refused_if_most_controllers_lost_their_data_even_while_a_leade
 
 
 def test_new_controllers_start_while_the_running_one_cannot_be_queried_yet(monkeypatch):
-    seen = {name: said(name, None, running=False, data=False) for name in NAMES}
-    seen[NAMES[0]] = said(NAMES[0], None, askable=False)
+    seen = {name: observed_controller(name, None, running=False, data=False) for name in NAMES}
+    seen[NAMES[0]] = observed_controller(NAMES[0], None, askable=False)
     begun = []
     monkeypatch.setattr(ServiceLifecycle, "start_stopped", lambda *_, **more: begun.append(more))
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
@@ -128,27 +134,29 @@ def test_new_controllers_start_while_the_running_one_cannot_be_queried_yet(monke
 
 
 def test_controller_with_data_is_never_formatted():
-    down = {name: said(name, None, running=False) for name in NAMES}
+    down = {name: observed_controller(name, None, running=False) for name in NAMES}
     assert not [command for command in started(NAMES[0], down) if "format_storage" in command]
 
 
 def test_empty_controller_is_not_started_without_a_caught_up_majority():
     lagging = replace(WELL, voters=[*WELL.voters[:2], QuorumReplica(1003, "a", 9000)])
-    seen = {name: said(name, lagging) for name in NAMES}
-    seen[NAMES[0]] = said(NAMES[0], None, running=False, data=False)
+    seen = {name: observed_controller(name, lagging) for name in NAMES}
+    seen[NAMES[0]] = observed_controller(NAMES[0], None, running=False, data=False)
     with pytest.raises(OperationError, match="not started, as without it, too few caught-up"):
         started(NAMES[0], seen, after_others=True)
 
 
 def test_restart_is_refused_without_an_active_controller():
-    nobody = {name: said(name, None, config="0" * 64) for name in NAMES}
+    nobody = {name: observed_controller(name, None, config="0" * 64) for name in NAMES}
     with Run(of(nobody)) as run, pytest.raises(OperationError, match="no active controller"):
         run.commands(NAMES[0], restart_if_outdated, service=CONTROLLER, hosts=CONTROLLERS)
 
 
 @pytest.mark.parametrize(("kept", "sent"), [(2, False), (None, False), (1, True)])
 def test_cluster_min_isr_is_set_only_when_it_differs_from_the_declared_value(kept, sent):
-    with Run(of({name: said(name, replace(WELL, min_isr=kept)) for name in NAMES})) as run:
+    with Run(
+        of({name: observed_controller(name, replace(WELL, min_isr=kept)) for name in NAMES})
+    ) as run:
         commands = run.commands(NAMES[0], operations.set_min_isr, controllers=CONTROLLERS)
     assert [*map(quorum_change, commands)] == ["apply_cluster_min_isr 2"] * sent
 
@@ -168,7 +176,7 @@ OLDER = replace(WELL, level=19, newest=33, gone=[7, 1002])
 def test_metadata_version_upgrade_is_left_to_the_operator_and_departed_nodes_unregistered(
     known, sent, warned, caplog
 ):
-    with Run(of({name: said(name, known) for name in NAMES})) as run:
+    with Run(of({name: observed_controller(name, known) for name in NAMES})) as run:
         commands = run.commands(
             NAMES[0], operations.unregister_old_controllers, controllers=CONTROLLERS
         )
@@ -186,7 +194,7 @@ def test_adopted_controllers_are_unregistered_if_the_metadata_version_allows_it(
     after = CONTROLLERS | {
         NAMES[0]: replace(node, settings=node.settings.with_old_controller_ids({9, 1002}))
     }
-    with Run(of({name: said(name, known) for name in NAMES})) as run:
+    with Run(of({name: observed_controller(name, known) for name in NAMES})) as run:
         commands = run.commands(NAMES[0], operations.unregister_old_controllers, controllers=after)
     assert [*map(quorum_change, commands)] == sent
     assert ("features upgrade" in caplog.text) == (level < 33)
@@ -203,7 +211,7 @@ def test_old_controllers_must_run_kafka_4_4_before_removal_from_the_voters(of_ou
     """Removing them cannot be rolled back; removing the new controllers needs no check."""
     with_old = replace(WELL, voters=[*WELL.voters, QuorumReplica(9, "a", 1000)])
     quorum = CONTROLLERS[NAMES[0]].quorum
-    with Run(of({NAMES[0]: said(NAMES[0], with_old)})) as run:
+    with Run(of({NAMES[0]: observed_controller(NAMES[0], with_old)})) as run:
         commands = run.commands(
             NAMES[0], operations.remove_voters,
             quorum=quorum, ours=[1001, 1002, 1003], old=[9], of_ours=of_ours,
@@ -224,7 +232,7 @@ def test_site_deploy_rolls_brokers_before_setting_min_isr(monkeypatch):
 
 
 def test_changing_the_id_or_port_of_an_existing_controller_is_refused():
-    other = replace(said(NAMES[0]), node_id=7, port=9097)
+    other = replace(observed_controller(NAMES[0]), node_id=7, port=9097)
     with Run(of({NAMES[0]: other})) as run, run.on(NAMES[0]):
         seen = CONTROLLER.observe_host_state(NAMES[0], CONTROLLERS)
         first, second = deploy._find_unsafe_changes({NAMES[0]: seen}, CONTROLLERS)
@@ -235,15 +243,15 @@ def test_changing_the_id_or_port_of_an_existing_controller_is_refused():
 @pytest.mark.parametrize(("node", "lost"), [(1002, False), (7, True)])
 def test_node_that_does_not_follow_the_metadata_log_is_reported(node, lost):
     asked = replace(CONTROLLERS[NAMES[1]].quorum, node=node)
-    with Run(of({NAMES[1]: said(NAMES[1])})):
+    with Run(of({NAMES[1]: observed_controller(NAMES[1])})):
         found = operations.check_metadata_lag(NAMES[1], "kafka-controller", asked)
     assert bool(found) == lost
 
 
 def test_briefly_lagging_node_is_not_reported(monkeypatch):
     late = replace(WELL, voters=[WELL.voters[0], QuorumReplica(1002, "a", -1), WELL.voters[2]])
-    told = [None, late, WELL]
-    monkeypatch.setattr(operations, "fetch_quorum_status", lambda *_: told.pop(0))
+    replies = [None, late, WELL]
+    monkeypatch.setattr(operations, "fetch_quorum_status", lambda *_: replies.pop(0))
     monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
     monkeypatch.setattr(lifecycle.gevent, "sleep", lambda _: None)
     quorum = replace(CONTROLLERS[NAMES[1]].quorum, node=1002)
@@ -251,7 +259,7 @@ def test_briefly_lagging_node_is_not_reported(monkeypatch):
 
 
 def test_metadata_lag_check_fails_without_an_active_controller():
-    silent = of({NAMES[1]: said(NAMES[1], None)})
+    silent = of({NAMES[1]: observed_controller(NAMES[1], None)})
     with Run(silent), pytest.raises(OperationError, match="no active controller"):
         operations.check_metadata_lag(NAMES[1], "kafka-controller", CONTROLLERS[NAMES[1]].quorum)
 
@@ -261,7 +269,7 @@ def test_active_controller_restarts_last_even_if_leadership_moves(monkeypatch):
     turns, active = [], NAMES[0]
     for _ in NAMES:
         leader = CONTROLLERS[active].settings.id
-        texts = {name: said(name, replace(WELL, leader=leader)) for name in NAMES}
+        texts = {name: observed_controller(name, replace(WELL, leader=leader)) for name in NAMES}
         with Run(of(texts)) as run, run.on(NAMES[0]):
             clear_fact_cache()
             turns.append(CONTROLLER.host_at_restart_position(CONTROLLERS, NAMES, len(turns)))
@@ -271,17 +279,17 @@ def test_active_controller_restarts_last_even_if_leadership_moves(monkeypatch):
 
 
 def test_unresponsive_controller_is_marked_as_not_serving_for_the_restart_order(monkeypatch):
-    told = []
+    candidates = []
     monkeypatch.setattr(
-        lifecycle, "choose_next_servers_to_restart", lambda of: told.extend(of) or NAMES[:1]
+        lifecycle, "choose_next_servers_to_restart", lambda of: candidates.extend(of) or NAMES[:1]
     )
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
-    texts = {name: said(name, replace(WELL, leader=1001)) for name in NAMES}
-    texts[NAMES[2]] = replace(said(NAMES[2], None), silent=True)
+    texts = {name: observed_controller(name, replace(WELL, leader=1001)) for name in NAMES}
+    texts[NAMES[2]] = replace(observed_controller(NAMES[2], None), silent=True)
     with Run(of(texts)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         CONTROLLER.host_at_restart_position(CONTROLLERS, NAMES, 0)
-    assert [item.name for item in told if not item.serves] == [NAMES[2]]
+    assert [item.name for item in candidates if not item.serves] == [NAMES[2]]
 
 
 def test_new_controller_id_that_is_already_a_node_id_is_refused():
@@ -295,7 +303,7 @@ def test_new_controller_id_that_is_already_a_node_id_is_refused():
 def test_rollback_refuses_to_wipe_only_some_of_the_controllers(monkeypatch):
     """They remain from a run that was killed before it had stopped them."""
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
-    texts = {name: said(name) for name in NAMES}
+    texts = {name: observed_controller(name) for name in NAMES}
     with Run(of(texts), limit=[NAMES[0]]) as run, run.on(NAMES[0]):
         clear_fact_cache()
         with pytest.raises(
@@ -307,7 +315,7 @@ def test_rollback_refuses_to_wipe_only_some_of_the_controllers(monkeypatch):
 def test_controller_data_is_wiped_even_without_a_systemd_unit():
     """As on a reinstalled machine that kept its volumes."""
     for unit in (True, False):
-        seen = replace(said(NAMES[0], None, running=False), enabled=unit)
+        seen = replace(observed_controller(NAMES[0], None, running=False), enabled=unit)
         with Run(of({NAMES[0]: seen})) as run:
             node = CONTROLLERS[NAMES[0]]
             *stops, empties = run.commands(NAMES[0], operations.stop_and_wipe_controller, node=node)
@@ -317,7 +325,7 @@ def test_controller_data_is_wiped_even_without_a_systemd_unit():
 def test_controllers_that_may_own_the_metadata_are_not_wiped(monkeypatch):
     """As after the last phase, when all machines were reinstalled and kept their volumes."""
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
-    texts = {name: said(name, None, running=False) for name in NAMES}
+    texts = {name: observed_controller(name, None, running=False) for name in NAMES}
     with Run(of(texts)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         with pytest.raises(OperationError, match="remove the group zookeepers from"):
@@ -329,8 +337,8 @@ def test_a_skipped_controller_counts_as_down_although_it_has_caught_up():
         name: replace(CONTROLLERS[name], declared=[1001, 1002, 1003], skipped={1003: NAMES[2]})
         for name in NAMES[:2]
     }
-    with Run(of({name: said(name) for name in NAMES})) as run, run.on(NAMES[0]):
-        assert "1 would be left, 2 of 3" in str(CONTROLLER.refuses(NAMES[0], present))
+    with Run(of({name: observed_controller(name) for name in NAMES})) as run, run.on(NAMES[0]):
+        assert "1 would be left, 2 of 3" in str(CONTROLLER.explain_unsafe_stop(NAMES[0], present))
 
 
 def test_a_restart_that_needs_a_skipped_controller_is_refused_before_any_change():
@@ -340,24 +348,30 @@ def test_a_restart_that_needs_a_skipped_controller_is_refused_before_any_change(
     }
     with Run({}):
         assert (
-            deploy._find_restarts_needing_skipped({it: said(it) for it in present}, present) == []
+            deploy._find_restarts_needing_skipped(
+                {it: observed_controller(it) for it in present}, present
+            )
+            == []
         )
-        seen = {name: said(name, config="0" * 64) for name in present}
+        seen = {name: observed_controller(name, config="0" * 64) for name in present}
         assert f"the skipped {NAMES[2]}" in deploy._find_unsafe_changes(seen, present)[0]
 
 
 def test_skipped_broker_does_not_block_a_controller_restart_but_defers_raising_min_isr(caplog):
     known = replace(WELL, observers=[QuorumReplica(3, "a", -1)], min_isr=1)
     skipping = {name: replace(node, skipped={3: "kafka3"}) for name, node in CONTROLLERS.items()}
-    with Run(of({name: said(name, known) for name in NAMES})) as run, run.on(NAMES[0]):
-        assert CONTROLLER.refuses(NAMES[0], CONTROLLERS)
-        assert not CONTROLLER.refuses(NAMES[0], skipping)
+    with (
+        Run(of({name: observed_controller(name, known) for name in NAMES})) as run,
+        run.on(NAMES[0]),
+    ):
+        assert CONTROLLER.explain_unsafe_stop(NAMES[0], CONTROLLERS)
+        assert not CONTROLLER.explain_unsafe_stop(NAMES[0], skipping)
         run.state.check_for_changes = False
         assert run.commands(NAMES[0], operations.set_min_isr, controllers=skipping) == []
     assert "is not raised to 2 while a broker is skipped" in caplog.text
 
 
-EMPTY = {name: said(name, None, running=False, data=False) for name in NAMES}
+EMPTY = {name: observed_controller(name, None, running=False, data=False) for name in NAMES}
 WITH_OLD = replace(WELL, voters=[*WELL.voters, QuorumReplica(9, "ab", 1000)])
 ADOPTING = {
     name: replace(node, quorum=replace(node.quorum, with_others=True))
@@ -366,14 +380,17 @@ ADOPTING = {
 
 
 def refusal(known, hosts):
-    with Run(of({name: said(name, known) for name in NAMES})) as run, run.on(NAMES[0]):
-        return str(CONTROLLER.refuses(NAMES[0], hosts) or "")
+    with (
+        Run(of({name: observed_controller(name, known) for name in NAMES})) as run,
+        run.on(NAMES[0]),
+    ):
+        return str(CONTROLLER.explain_unsafe_stop(NAMES[0], hosts) or "")
 
 
 def test_lagging_broker_blocks_a_restart_but_not_the_start_of_an_empty_controller():
     known = replace(WELL, observers=[QuorumReplica(3, "a", -1)])
     assert "restart broker 3" in refusal(known, CONTROLLERS)
-    seen = {name: said(name, known) for name in NAMES} | {NAMES[0]: EMPTY[NAMES[0]]}
+    seen = {name: observed_controller(name, known) for name in NAMES} | {NAMES[0]: EMPTY[NAMES[0]]}
     assert "--no-initial-controllers" in started(NAMES[0], seen, after_others=True)[0]
 
 
@@ -404,7 +421,7 @@ def test_no_cluster_is_bootstrapped_while_other_controllers_may_have_one():
 
 
 def test_controller_is_stopped_before_it_is_wiped_and_an_empty_one_is_left_alone():
-    running = replace(said(NAMES[0]), enabled=False)
+    running = replace(observed_controller(NAMES[0]), enabled=False)
     for seen, programs in ((running, ["systemctl", "find"]), (EMPTY[NAMES[0]], [])):
         with Run(of({NAMES[0]: seen})) as run:
             commands = run.commands(
@@ -415,7 +432,7 @@ def test_controller_is_stopped_before_it_is_wiped_and_an_empty_one_is_left_alone
 
 def test_old_voters_are_removed_only_if_they_are_known_and_all_new_ones_vote():
     def remove(ours=(1001, 1002, 1003), old=(9,), of_ours=False):
-        with Run(of({NAMES[0]: said(NAMES[0], WITH_OLD)})) as run:
+        with Run(of({NAMES[0]: observed_controller(NAMES[0], WITH_OLD)})) as run:
             return run.commands(
                 NAMES[0],
                 operations.remove_voters,

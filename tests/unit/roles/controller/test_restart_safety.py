@@ -66,12 +66,12 @@ def test_restart_that_would_lose_the_quorum_is_refused(known, expected):
 
 def test_undeclared_voters_get_advice_to_remove_them_one_at_a_time():
     five = quorum(*(replica(1001 + number) for number in range(1, 5)))
-    said = advise_on_undeclared_voters(five, IDS)
-    assert said.startswith(
+    advice = advise_on_undeclared_voters(five, IDS)
+    assert advice.startswith(
         "put 1004, 1005 back into the inventory or, to remove it, stop controller 1004 "
     )
-    assert "--controller-id 1004 --controller-directory-id q6urq6urq6urq6urq6urqw" in said
-    assert "--unregister" not in said  # it fails halfway in a cluster from before 4.4
+    assert "--controller-id 1004 --controller-directory-id q6urq6urq6urq6urq6urqw" in advice
+    assert "--unregister" not in advice  # it fails halfway in a cluster from before 4.4
     assert "--controller-id 1005 " in advise_on_undeclared_voters(
         ObservedQuorum(1001, [*WELL.voters, replica(1005)], []), IDS
     )

@@ -49,8 +49,8 @@ class Site:
         """The key backups that Anna can unwrap."""
         return KeyBackupStore("custody", self.custody(*self.settings["custody_recipients"]))
 
-    def refused(self, said, *arguments):
+    def refused(self, message, *arguments):
         result = self.run(*arguments)
         assert result.exit_code == 1
-        assert said in result.output
+        assert message in result.output
         return result.output

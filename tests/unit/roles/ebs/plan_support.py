@@ -13,7 +13,7 @@ DISK = EbsDisk(
 )  # fmt: skip
 
 
-def told(plan, *arguments):
+def plan_or_refusal(plan, *arguments):
     """Return the plan, or the refusal."""
     try:
         return plan(*arguments)

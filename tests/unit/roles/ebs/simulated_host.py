@@ -50,14 +50,14 @@ def listed(tags):
 
 class SimulatedHost:
     """
-    :ivar said: what the runs have logged.
+    :ivar messages: what the runs have logged.
     :ivar kill_at: the run is killed after this many further commands and changes in AWS.
     """
 
     def __init__(self, cloud, monkeypatch, root, hostname="kafka1.test"):
         self.cloud, self.ec2, self.root = cloud, cloud.admin("ec2"), root
         self.instance = cloud.launch()["InstanceId"]
-        self.said, self.kill_at, self.aws = [], None, None
+        self.messages, self.kill_at, self.aws = [], None, None
         settings = EbsSettings(
             instance=self.instance, region=REGION, volumes={"main": EbsVolume(size_gib=8)},
             key_users=(cloud.provisioner.arn,), tags={"cost": "42"},
@@ -72,13 +72,13 @@ class SimulatedHost:
             (root / folder).mkdir(parents=True)
         host = SimpleNamespace(
             name=NAME,
-            log=lambda line, *_: self.said.append(line),
-            noop=self.said.append,
+            log=lambda line, *_: self.messages.append(line),
+            noop=self.messages.append,
         )
 
         def report_changes(changes):
-            if operations.should_print_changes():  # otherwise, `said` has only what was done
-                self.said.extend(map(str, changes))
+            if operations.should_print_changes():  # otherwise, `messages` has only what was done
+                self.messages.extend(map(str, changes))
 
         for module, name, value in (
             (facts, "ROOT", str(root)),
@@ -86,7 +86,7 @@ class SimulatedHost:
             (operations, "host", host),
             (operations, "_report_changes", report_changes),
             (operations, "report_change", lambda change: report_changes([change])),
-            (operations, "add_next_step", self.said.append),
+            (operations, "add_next_step", self.messages.append),
             (operations, "state", SimpleNamespace(is_executing=True)),
             (operations, "should_print_changes", lambda: False),
             (operations, "once_per_run", lambda _key, compute: compute()),

@@ -50,7 +50,7 @@ def test_enabling_encryption_by_default_keeps_the_accounts_default_key(
     broker.provision()
     assert gets_a_volume(cloud, other)
     assert broker.ec2.get_ebs_default_kms_key_id()["KmsKeyId"] == before
-    assert RESET not in "".join(broker.said)
+    assert RESET not in "".join(broker.messages)
 
 
 @pytest.mark.parametrize("is_still_set", [False, True])
@@ -63,12 +63,12 @@ def test_cluster_key_set_as_account_default_by_an_earlier_release_is_reported(
     assert not gets_a_volume(cloud, other)
     broker.declare(encryption_by_default=is_still_set)
     broker.provision()
-    assert RESET in "".join(broker.said)
+    assert RESET in "".join(broker.messages)
 
     broker.ec2.reset_ebs_default_kms_key_id()
-    broker.said.clear()
+    broker.messages.clear()
     broker.provision()
-    assert RESET not in "".join(broker.said)
+    assert RESET not in "".join(broker.messages)
     assert gets_a_volume(cloud, other)
 
 
@@ -98,7 +98,7 @@ def test_foreign_key_policy_statements_are_kept_while_others_use_the_key(
     broker.ensure_key()
     assert other.arn in policy_of(cloud, key)
     assert cloud.roles["security"].arn in policy_of(cloud, key)
-    assert "statements that strongbox did not write. They are kept" in "".join(broker.said)
+    assert "statements that strongbox did not write. They are kept" in "".join(broker.messages)
 
 
 def test_unneeded_foreign_key_policy_statement_is_removed(cloud, broker, other):

@@ -127,13 +127,13 @@ def volume(**change):
 
 
 @pytest.mark.parametrize(
-    ("state", "said"),
+    ("state", "message"),
     [("Disabled", "is disabled"), ("PendingDeletion", "is pending deletion")],
 )
-def test_disabled_or_pending_deletion_kms_key_is_refused(stubs, state, said):
+def test_disabled_or_pending_deletion_kms_key_is_refused(stubs, state, message):
     stubs.identity()
     stubs.key(state)
-    with pytest.raises(EbsRefusedError, match=said):
+    with pytest.raises(EbsRefusedError, match=message):
         reconcile.inspect_kms_key(stubs.aws(), NODE)
 
 
@@ -283,14 +283,14 @@ def test_repeated_create_volume_request_uses_the_same_client_token(stubs, monkey
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ({"KmsKeyId": ""}, "under an unknown key, not under"),
         ({"KmsKeyId": ARN.replace("1111-1111", "2222-2222")}, "not under"),
         ({"Encrypted": False, "KmsKeyId": ""}, "not encrypted"),
     ],
 )
-def test_new_volume_that_is_unencrypted_or_under_another_key_is_refused(stubs, change, said):
+def test_new_volume_that_is_unencrypted_or_under_another_key_is_refused(stubs, change, message):
     zone, name = {"AvailabilityZone": f"{REGION}a"}, NODE.settings.instance
     instance = {"InstanceId": name, "State": {"Name": "running"}, "Placement": zone}
     tags = [{"Key": key, "Value": value} for key, value in PLACE.tags().items()]
@@ -301,7 +301,7 @@ def test_new_volume_that_is_unencrypted_or_under_another_key_is_refused(stubs, c
         if there is not made:
             stubs.answer("ec2", "create_volume", {"VolumeId": "vol-00000001"})
             stubs.answer("ec2", "describe_volumes", made)
-    with pytest.raises(EbsRefusedError, match=f"vol-00000001 is .*{said}.*it is not used"):
+    with pytest.raises(EbsRefusedError, match=f"vol-00000001 is .*{message}.*it is not used"):
         reconcile.create_and_attach_volume(stubs.aws(), NODE, "main", ARN, lambda _line: None)
 
 
@@ -443,7 +443,7 @@ def test_brief_network_outage_does_not_end_a_long_wait(passed):
 
 
 @pytest.mark.parametrize(
-    ("service", "operation", "code", "said"),
+    ("service", "operation", "code", "expected_message"),
     [
         ("ec2", "create_volume", "UnauthorizedOperation", "was denied: allow this action"),
         ("ec2", "create_volume", "VolumeLimitExceeded", "a quota is used up"),
@@ -472,10 +472,10 @@ def test_brief_network_outage_does_not_end_a_long_wait(passed):
         ("kms", "create_key", "UnrecognizedClientException", "the credentials are not accepted"),
     ],
 )
-def test_aws_errors_are_explained_in_one_line(service, operation, code, said):
+def test_aws_errors_are_explained_in_one_line(service, operation, code, expected_message):
     answer = {"Error": {"Code": code, "Message": "Said so.\nCANARY-second-line"}}
     message = explain_aws_error(f"{service} {operation}", ClientError(answer, operation))
-    assert said in message
+    assert expected_message in message
     assert operation in message
     assert "\n" not in message
     assert "CANARY" not in message
@@ -506,8 +506,8 @@ def test_dry_run_client_does_not_block_a_later_real_client():
 
 
 def test_missing_credentials_and_connection_errors_are_explained():
-    said = explain_aws_error("ec2 describe_volumes", NoCredentialsError())
-    assert said == (
+    message = explain_aws_error("ec2 describe_volumes", NoCredentialsError())
+    assert message == (
         "AWS: ec2 describe_volumes: no credentials were found: set AWS_PROFILE, or run on an "
         "instance with an IAM role"
     )

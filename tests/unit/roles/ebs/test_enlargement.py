@@ -41,7 +41,7 @@ def test_enlargement_ends_when_the_host_sees_the_new_size(seed, monkeypatch, tmp
     enlarge(broker, 20)
     assert size_on_host(broker, volume) == 20
     assert cloud.timeline.current["modification"][volume]["ModificationState"] == "optimizing"
-    assert "deploys/site.py" in broker.said[-1]
+    assert "deploys/site.py" in broker.messages[-1]
     broker.provision()
     assert (cloud.changes, cloud.denied) == (["ModifyVolume"], [])
 
@@ -109,7 +109,9 @@ def test_run_fails_if_the_host_never_sees_the_enlarged_volume_size(
 def test_volume_larger_than_declared_is_used_with_a_hint(cloud, broker, volume, monkeypatch):
     monkeypatch.setattr("strongbox.roles.ebs.operations.should_print_changes", lambda: True)
     enlarge(broker, 7)
-    assert any("it has 8 GiB, and never shrinks: raise size_gib" in line for line in broker.said)
+    assert any(
+        "it has 8 GiB, and never shrinks: raise size_gib" in line for line in broker.messages
+    )
     assert cloud.changes == []
 
 

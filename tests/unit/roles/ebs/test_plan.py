@@ -31,7 +31,7 @@ from strongbox.roles.ebs.plan import (
 )
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
 from tests.support.execution.thorough import examples
-from tests.unit.roles.ebs.plan_support import ACCOUNT, ARN, DISK, INSTANCE, ROLE, told
+from tests.unit.roles.ebs.plan_support import ACCOUNT, ARN, DISK, INSTANCE, ROLE, plan_or_refusal
 
 OTHER_ARN = ARN.replace("1111-1111", "2222-2222")
 PLACE = VolumeRef("payments", "kafka1.test", "main")
@@ -47,7 +47,7 @@ GOOD = KmsKeyState(ARN, rotation_days=365, policy=POLICY)
 
 def plan(*tagged, key=ARN, instance=INSTANCE):
     instances = {INSTANCE.id: instance} if instance else {}
-    return told(find_usable_volume, PLACE, SETTINGS, key, instances, {PLACE: tagged})
+    return plan_or_refusal(find_usable_volume, PLACE, SETTINGS, key, instances, {PLACE: tagged})
 
 
 def wanted(**settings):
@@ -74,7 +74,7 @@ def test_existing_volume_that_is_not_attached_yet_is_reused(change):
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ({"encrypted": False, "key": ""}, "is not encrypted"),
         ({"key": OTHER_ARN}, f"is encrypted under {OTHER_ARN}, not under {ARN}"),
@@ -95,10 +95,10 @@ def test_existing_volume_that_is_not_attached_yet_is_reused(change):
         ),
     ],
 )
-def test_mismatching_volume_is_refused_in_one_line_with_its_id(change, said):
+def test_mismatching_volume_is_refused_in_one_line_with_its_id(change, message):
     found = plan(replace(DISK, **change))
     assert isinstance(found, EbsRefusedError)
-    assert said in str(found)
+    assert message in str(found)
     assert DISK.id in str(found)
     assert "\n" not in str(found)
 
@@ -173,7 +173,7 @@ def test_drifted_key_rotation_or_policy_is_corrected(change, steps):
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ({"state": "Disabled"}, "is disabled"),
         ({"state": "PendingDeletion"}, "is pending deletion"),
@@ -184,26 +184,30 @@ def test_drifted_key_rotation_or_policy_is_corrected(change, steps):
         ({"ours": False, "rotation_days": None}, "does not rotate"),
     ],
 )
-def test_unusable_kms_key_is_refused(change, said):
-    found = told(plan_kms_key, *KEY, ObservedKmsKeys(replace(GOOD, **change)))
+def test_unusable_kms_key_is_refused(change, message):
+    found = plan_or_refusal(plan_kms_key, *KEY, ObservedKmsKeys(replace(GOOD, **change)))
     assert isinstance(found, EbsRefusedError)
-    assert said in str(found)
+    assert message in str(found)
 
 
 def test_ambiguous_or_conflicting_kms_key_is_refused():
     other = replace(GOOD, arn=OTHER_ARN)
     pinned = wanted(kms_key=ARN)
-    assert "refers to" in str(told(plan_kms_key, *pinned, ObservedKmsKeys(other, by_pin=GOOD)))
+    assert "refers to" in str(
+        plan_or_refusal(plan_kms_key, *pinned, ObservedKmsKeys(other, by_pin=GOOD))
+    )
     assert plan_kms_key(*pinned, ObservedKmsKeys(None, by_pin=GOOD)) == [KmsKeyStep.ALIAS]
     assert plan_kms_key(*pinned, ObservedKmsKeys(None, by_pin=replace(GOOD, ours=False))) == []
-    assert "2 keys have this" in str(told(plan_kms_key, *KEY, ObservedKmsKeys(None, (GOOD, other))))
+    assert "2 keys have this" in str(
+        plan_or_refusal(plan_kms_key, *KEY, ObservedKmsKeys(None, (GOOD, other)))
+    )
 
 
 def test_empty_ebs_key_users_is_refused():
     nobody = wanted(key_users=())
-    assert "ebs_key_users" in str(told(plan_kms_key, *nobody, ObservedKmsKeys(None)))
+    assert "ebs_key_users" in str(plan_or_refusal(plan_kms_key, *nobody, ObservedKmsKeys(None)))
     assert "ebs_key_users" in str(
-        told(plan_kms_key, *nobody, ObservedKmsKeys(replace(GOOD, policy={})))
+        plan_or_refusal(plan_kms_key, *nobody, ObservedKmsKeys(replace(GOOD, policy={})))
     )
 
 
@@ -214,7 +218,9 @@ def test_all_refusals_are_collected_into_one_error():
         return number // 2
 
     assert plan_each_collecting_errors([2, 4], halve) == {2: 1, 4: 2}
-    assert str(told(plan_each_collecting_errors, [1, 2, 3], halve)) == "1 is odd\n3 is odd"
+    assert (
+        str(plan_or_refusal(plan_each_collecting_errors, [1, 2, 3], halve)) == "1 is odd\n3 is odd"
+    )
 
 
 def test_encryption_by_default_is_enabled_only_when_declared():
@@ -268,11 +274,17 @@ def test_nvme_device_of_an_ebs_volume_is_found_by_its_serial():
     right = NvmeDisk("nvme2n1", "vol0123456789abcdef0", EBS)
     others = [NvmeDisk("nvme0n1", "vol0fedcba9876543210", EBS), NvmeDisk("nvme1n1", "AWS12", STORE)]
     assert find_nvme_device(PLACE, DISK.id, [*others, right]) == "nvme2n1"
-    assert "no NVMe disk with the serial" in str(told(find_nvme_device, PLACE, DISK.id, others))
+    assert "no NVMe disk with the serial" in str(
+        plan_or_refusal(find_nvme_device, PLACE, DISK.id, others)
+    )
     twice = [right, replace(right, name="nvme3n1")]
-    assert "nvme2n1, nvme3n1 all have" in str(told(find_nvme_device, PLACE, DISK.id, twice))
+    assert "nvme2n1, nvme3n1 all have" in str(
+        plan_or_refusal(find_nvme_device, PLACE, DISK.id, twice)
+    )
     disguised = replace(right, model=STORE)
-    assert "not an EBS volume" in str(told(find_nvme_device, PLACE, DISK.id, [disguised]))
+    assert "not an EBS volume" in str(
+        plan_or_refusal(find_nvme_device, PLACE, DISK.id, [disguised])
+    )
 
 
 def test_device_paths_names_and_the_volume_record_have_the_expected_format():

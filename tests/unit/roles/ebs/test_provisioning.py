@@ -76,10 +76,10 @@ def test_key_from_a_run_killed_before_its_alias_is_reused(cloud, broker):
 def test_changed_key_administrators_update_the_key_policy(cloud, broker):
     key, administrator = broker.ensure_key(), cloud.roles["security"].arn
     cloud.settle()
-    broker.said.clear()
+    broker.messages.clear()
     broker.declare(key_administrators=(administrator,))
     broker.ensure_key()
-    assert broker.said == [KmsKeyStep.POLICY.value]
+    assert broker.messages == [KmsKeyStep.POLICY.value]
     assert administrator in cloud.admin("kms").get_key_policy(KeyId=key)["Policy"]
 
 
@@ -355,7 +355,7 @@ def test_volume_node_tag_is_updated_only_while_the_broker_runs_on_the_volume(clo
     (broker.root / "running").touch()
     cloud.provisioner.policy.append(deny("ec2:CreateTags"))
     broker.provision()
-    assert f"{volume} could not be tagged" in "".join(broker.said)
+    assert f"{volume} could not be tagged" in "".join(broker.messages)
     cloud.provisioner.policy.pop()
     broker.provision()
     assert tags_of(broker.truth()[volume])[NODE] == "kafka-1"

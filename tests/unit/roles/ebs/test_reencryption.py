@@ -149,7 +149,7 @@ def test_reencryption_works_without_the_delete_volume_permission(cloud, broker):
     cloud.provisioner.policy = printed_policy(without=["ec2:DeleteVolume"])
     broker.reencrypt()
     new = assert_moved(broker, key, old)
-    assert "ebs_delete_old will delete it" in "".join(broker.said)
+    assert "ebs_delete_old will delete it" in "".join(broker.messages)
     cloud.provisioner.policy = printed_policy()
     broker.delete_old(old)
     assert [*broker.truth()] == [new]

@@ -151,18 +151,18 @@ def test_audit_and_metrics_units_have_stopped_before_the_volume_is_unmounted(hos
 
 
 @pytest.mark.parametrize(
-    ("answers", "said"),
+    ("answers", "message"),
     [
         ({"RUNS": "yes"}, "kafka is running; nothing was unmounted"),
         ({"MOUNTED": "/dev/nvme0n1"}, f"has the serial AWS22AAAA, expected {OLD}"),
         ({"MOUNTED": "/dev/mapper/strongbox-main"}, "is not an NVMe disk"),
     ],
 )
-def test_unmount_is_refused_while_kafka_runs_or_for_the_wrong_device(host, answers, said):
+def test_unmount_is_refused_while_kafka_runs_or_for_the_wrong_device(host, answers, message):
     host.answers |= {"MOUNTED": "/dev/nvme1n1", **answers}
     result = unmount(host)
     assert result.returncode == 1
-    assert said in result.stderr
+    assert message in result.stderr
     assert "umount" not in host.calls
 
 
@@ -240,7 +240,7 @@ def test_rename_script_refuses_a_copy_of_tag_that_is_no_volume_id(host, tag):
 
 
 @pytest.mark.parametrize(
-    ("answers", "serial", "said"),
+    ("answers", "serial", "message"),
     [
         ({"RUNS": "yes"}, NEW, "kafka is running"),
         ({"MOUNTED": "/dev/nvme1n1"}, NEW, "/dev/nvme1n1 is mounted there already"),
@@ -249,11 +249,11 @@ def test_rename_script_refuses_a_copy_of_tag_that_is_no_volume_id(host, tag):
     ],
 )
 def test_mount_is_refused_while_kafka_runs_or_for_a_wrong_mount_or_file_system(
-    host, answers, serial, said
+    host, answers, serial, message
 ):
     host.disk("nvme2n1", serial)
     host.answers |= answers
     result = mount(host)
     assert result.returncode == 1
-    assert said in result.stderr
+    assert message in result.stderr
     assert "mount" not in host.calls

@@ -85,7 +85,7 @@ def test_host_names_and_numbers_are_derived_from_instance_tags():
 
 
 @pytest.mark.parametrize(
-    ("instances", "said"),
+    ("instances", "message"),
     [
         ([], "no instance has the tag strongbox:cluster=payments"),
         ([tagged("i-1", role="kafka")], "i-1: its tags strongbox:role='kafka'"),
@@ -95,10 +95,10 @@ def test_host_names_and_numbers_are_derived_from_instance_tags():
         ([tagged("i-1"), tagged("i-2", number="01")], "i-1 and i-2 are both kafka1"),
     ],
 )
-def test_missing_or_invalid_instance_tags_are_refused(instances, said):
+def test_missing_or_invalid_instance_tags_are_refused(instances, message):
     with pytest.raises(AwsError) as caught:
         ec2_host_discovery.hosts_from_instances("payments", instances)
-    assert said in str(caught.value)
+    assert message in str(caught.value)
 
 
 def test_active_volume_is_the_copy_once_the_original_is_replaced():

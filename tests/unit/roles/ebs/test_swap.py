@@ -20,7 +20,7 @@ from strongbox.roles.ebs.reencryption_plan import (
     plan_reencryption_steps,
 )
 from tests.support.execution.thorough import examples
-from tests.unit.roles.ebs.plan_support import told
+from tests.unit.roles.ebs.plan_support import plan_or_refusal
 from tests.unit.roles.ebs.swap_support import ARN, NEW, OLD, PLACE, World, disk, run
 
 
@@ -75,18 +75,18 @@ def test_snapshot_is_refused_if_the_volume_was_reattached_afterwards():
         world.request(step)
         world.finish(step)
     world.set(OLD, state="in-use", attached_to=("i-1",), attachment="attached")
-    said = str(told(next_reencryption_step, world.look()))
-    assert "was attached again after it was copied, so snap-1 may lack" in said
+    message = str(plan_or_refusal(next_reencryption_step, world.look()))
+    assert "was attached again after it was copied, so snap-1 may lack" in message
 
 
 def changed(**change):
     world = World()
     world.set(OLD, **change)
-    return told(world.look)
+    return plan_or_refusal(world.look)
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ({"state": "error"}, "is in state error"),
         ({"attached_to": ("i-2",)}, "that is not this host's instance"),
@@ -94,10 +94,10 @@ def changed(**change):
         ({"size_gib": 101}, "the new volume cannot be smaller"),
     ],
 )
-def test_old_volume_in_a_wrong_state_zone_or_instance_is_refused(change, said):
-    found = told(next_reencryption_step, changed(**change))
+def test_old_volume_in_a_wrong_state_zone_or_instance_is_refused(change, message):
+    found = plan_or_refusal(next_reencryption_step, changed(**change))
     assert isinstance(found, EbsRefusedError)
-    assert said in str(found)
+    assert message in str(found)
 
 
 def test_encrypted_volume_needs_no_step_and_ambiguous_tags_are_refused():
@@ -105,14 +105,14 @@ def test_encrypted_volume_needs_no_step_and_ambiguous_tags_are_refused():
     assert "has an unknown value" in str(changed(stage=None))
     world = World()
     world.disks["vol-0003"] = disk("vol-0003")
-    assert "all have this volume's tags" in str(told(world.look))
+    assert "all have this volume's tags" in str(plan_or_refusal(world.look))
 
 
 def test_ebs_reencryption_is_refused_for_an_open_luks_volume():
     world = World(mounted=OTHER)
     now = world.look()
     assert str(
-        told(next_reencryption_step, replace(now, host=replace(now.host, running=False)))
+        plan_or_refusal(next_reencryption_step, replace(now, host=replace(now.host, running=False)))
     ) == (
         f"{PLACE}: the device at its mount point is not an EBS volume (it may be an open LUKS "
         "volume): only a file system directly on an EBS volume can be re-encrypted"
@@ -137,12 +137,12 @@ def test_volume_copy_encrypted_under_another_kms_key_is_refused():
     run(world, [])
     world.set(NEW, key="other", stage=ReencryptionStage.COPY)
     world.set(OLD, stage=ReencryptionStage.CURRENT)
-    assert "is not encrypted under" in str(told(next_reencryption_step, world.look()))
+    assert "is not encrypted under" in str(plan_or_refusal(next_reencryption_step, world.look()))
 
 
 def delete(world, name):
     disks, snapshots = {PLACE: list(world.disks.values())}, {PLACE: world.snapshots}
-    return told(plan_old_volume_deletion, name, ARN, ["i-1"], disks, snapshots)
+    return plan_or_refusal(plan_old_volume_deletion, name, ARN, ["i-1"], disks, snapshots)
 
 
 def test_only_replaced_and_detached_volumes_may_be_deleted():

@@ -70,12 +70,12 @@ def seen():
     }  # fmt: skip
 
 
-def state_reply(said):
+def state_reply(state):
     """Return the reply of a host without a broker, from a variation of `seen`."""
-    digests = said["started_with"]
+    digests = state["started_with"]
     more = {"started_with": digests if "error" in digests else [*digests.items()]}
-    return {"kafka": None, "zookeeper": None, "topic_overrides": []} | said | more
+    return {"kafka": None, "zookeeper": None, "topic_overrides": []} | state | more
 
 
-def host_state(said):
-    return decode_reply(inspect_host, replies.answer(state_reply(said))[0])
+def host_state(state):
+    return decode_reply(inspect_host, replies.answer(state_reply(state))[0])

@@ -35,15 +35,15 @@ from tests.unit.roles.evidence.checks_support import (
 )
 
 
-def answers(said):
+def answers(state):
     found = evaluate.evaluate_all_checks(
-        {"kafka1": declared()}, {"kafka1": HostInspection(host=host_state(said))}, NOW
+        {"kafka1": declared()}, {"kafka1": HostInspection(host=host_state(state))}, NOW
     )
     return [item for item in found if not item.check.id.startswith("wire.")]
 
 
-def outcomes(said, outcome):
-    return {item.check.id for item in answers(said) if item.outcome is outcome}
+def outcomes(state, outcome):
+    return {item.check.id for item in answers(state) if item.outcome is outcome}
 
 
 def test_all_checks_pass_on_a_correctly_configured_host():
@@ -56,33 +56,33 @@ def test_all_checks_pass_on_a_correctly_configured_host():
 
 def odd(kind, tree="/srv/x/kafka"):
     found = {kind: {"count": 1, "paths": [f"{tree}/a"]}}
-    return lambda said: said["below"][tree].update(odd=found)
+    return lambda state: state["below"][tree].update(odd=found)
 
 
 def argument(text):
-    return lambda said: said["process"]["arguments"].insert(-1, text)
+    return lambda state: state["process"]["arguments"].insert(-1, text)
 
 
 def at(*keys, to):
-    def change(said):
+    def change(state):
         *path, last = keys
         for key in path:
-            said = said[key]
-        said[last] = to
+            state = state[key]
+        state[last] = to
 
     return change
 
 
 def lies(path, **changed):
-    def change(said):
-        said["paths"][path] = replace(said["paths"][path], **changed)
+    def change(state):
+        state["paths"][path] = replace(state["paths"][path], **changed)
 
     return change
 
 
 def socket(address, port, user):
     item = {"protocol": "tcp", "address": address, "port": port, "user": user}
-    return lambda said: said["sockets"].append(item)
+    return lambda state: state["sockets"].append(item)
 
 
 OPTIONS = {"service.options"}
@@ -156,21 +156,21 @@ OPTIONS = {"service.options"}
     ],
 )  # fmt: skip
 def test_each_deviation_fails_exactly_its_checks(change, found):
-    said = copy.deepcopy(seen())
-    change(said)
-    assert outcomes(said, CheckOutcome.FINDING) == found
-    assert outcomes(said, CheckOutcome.UNKNOWN) == set()
+    state = copy.deepcopy(seen())
+    change(state)
+    assert outcomes(state, CheckOutcome.FINDING) == found
+    assert outcomes(state, CheckOutcome.UNKNOWN) == set()
 
 
 @pytest.mark.parametrize("part", sorted(seen()))
 def test_unreadable_host_state_makes_its_checks_unknown(part):
     """Checks that do not need this part are unaffected."""
-    said = seen()
-    said[part] = {"error": "PermissionError: no"}
-    unknown = outcomes(said, CheckOutcome.UNKNOWN)
+    state = seen()
+    state[part] = {"error": "PermissionError: no"}
+    unknown = outcomes(state, CheckOutcome.UNKNOWN)
     assert unknown
-    assert outcomes(said, CheckOutcome.FINDING) == set()
-    assert len(unknown) < len(answers(said))
+    assert outcomes(state, CheckOutcome.FINDING) == set()
+    assert len(unknown) < len(answers(state))
 
 
 def test_data_folders_must_be_private_and_key_folders_closed_to_others():
@@ -196,9 +196,9 @@ def test_zookeeper_acl_check_passes_only_if_just_the_brokers_may_write(nodes, ou
     host = declared(broker=broker, identities=dict.fromkeys(("cluster", "zookeeper"), IDENTITY))
     asked = make_host_state_query(host).zookeeper
     assert "/kafka/kafka-acl" in asked.trees
-    said = seen() | {"zookeeper": {"acls": nodes, "more": False}, "kafka": []}
+    state = seen() | {"zookeeper": {"acls": nodes, "more": False}, "kafka": []}
     found = evaluate.evaluate_all_checks(
-        {"kafka1": host}, {"kafka1": HostInspection(host=host_state(said))}, NOW
+        {"kafka1": host}, {"kafka1": HostInspection(host=host_state(state))}, NOW
     )
     assert [item.outcome for item in found if item.check.id == "zookeeper.acls"] == [outcome]
 
@@ -219,8 +219,8 @@ def test_zookeeper_acl_check_passes_only_if_just_the_brokers_may_write(nodes, ou
 def test_dynamic_broker_config_that_differs_from_the_declared_one_is_a_finding(
     monkeypatch, name, value, is_wrong
 ):
-    told = [kafka_api.ConfigEntry(name, value, min(kafka_api.DYNAMIC))]
-    monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: told)
+    entries = [kafka_api.ConfigEntry(name, value, min(kafka_api.DYNAMIC))]
+    monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: entries)
     properties = {"metric.reporters": "strongbox.Metrics", "ssl.key.password": "x"}
     properties["listener.name.users.scram-sha-512.sasl.jaas.config"] = "x"
     declared = MagicMock(broker=MagicMock(id=3, properties=properties))
@@ -235,12 +235,12 @@ def test_dynamic_broker_config_that_differs_from_the_declared_one_is_a_finding(
 
 def test_connect_workers_are_checked_against_their_own_cve_list():
     """Brokers mitigate their CVEs through their start class, which workers do not use."""
-    said = seen()
-    said["process"]["arguments"].remove("strongbox.Start")
-    said["process"]["arguments"].append(cve_advisories.NO_OAUTH_URLS)
-    del said["versions"]["zookeeper"]
+    state = seen()
+    state["process"]["arguments"].remove("strongbox.Start")
+    state["process"]["arguments"].append(cve_advisories.NO_OAUTH_URLS)
+    del state["versions"]["zookeeper"]
     broker, worker = (
-        check_known_cves.judge(declared(unit=unit, identities={}), host_state(said))
+        check_known_cves.judge(declared(unit=unit, identities={}), host_state(state))
         for unit in ("kafka", "kafka-connect")
     )
     assert broker.wrong
@@ -268,9 +268,9 @@ def test_worker_cves_depend_on_version_and_jvm_arguments(version, arguments, cve
 
 
 def test_a_kafka_of_unknown_version_does_not_pass_as_free_of_cves():
-    said = seen()
-    del said["versions"]["kafka"]
-    assert outcomes(said, CheckOutcome.OFF) == {"service.faults", "service.libraries"}
+    state = seen()
+    del state["versions"]["kafka"]
+    assert outcomes(state, CheckOutcome.OFF) == {"service.faults", "service.libraries"}
 
 
 def test_file_checks_are_unknown_for_a_data_directory_that_was_not_found():
@@ -288,21 +288,21 @@ def test_software_check_uses_the_recorded_checksums_and_is_unknown_without_them(
         folders[0]: "/etc/strongbox/dist-0a-x-3.8.6.sha256",
         folders[1]: "/etc/strongbox/plugins-2c-a.sha256",
     }
-    said = seen()
-    said["installed"]["/opt/strongbox/dist/0a"]["recorded"] = False
-    assert outcomes(said, CheckOutcome.UNKNOWN) == {"files.software"}
+    state = seen()
+    state["installed"]["/opt/strongbox/dist/0a"]["recorded"] = False
+    assert outcomes(state, CheckOutcome.UNKNOWN) == {"files.software"}
 
 
 def test_private_files_check_is_unknown_if_folders_were_not_scanned():
-    said = seen()
-    said["below"] = {"/run/strongbox-kafka": {"count": 1, "odd": {}}}
-    assert "files.private" in outcomes(said, CheckOutcome.UNKNOWN)
+    state = seen()
+    state["below"] = {"/run/strongbox-kafka": {"count": 1, "odd": {}}}
+    assert "files.private" in outcomes(state, CheckOutcome.UNKNOWN)
 
 
 def test_undeclared_jvm_argument_is_a_finding_that_hides_its_value():
-    said = seen()
-    said["process"]["arguments"].append("-Dpassword=CANARY")
-    (found,) = [item for item in answers(said) if item.outcome is CheckOutcome.FINDING]
+    state = seen()
+    state["process"]["arguments"].append("-Dpassword=CANARY")
+    (found,) = [item for item in answers(state) if item.outcome is CheckOutcome.FINDING]
     assert "-Dpassword" in found.evidence[0]
     assert "CANARY" not in found.evidence[0]
 
@@ -372,8 +372,8 @@ def test_check_ids_are_unique_and_cite_known_requirements():
 def test_undeclared_dynamic_config_is_a_finding_only_if_the_config_is_complete(
     monkeypatch, is_complete
 ):
-    told = [kafka_api.ConfigEntry("log.retention.ms", "7200000", max(kafka_api.DYNAMIC))]
-    monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: told)
+    entries = [kafka_api.ConfigEntry("log.retention.ms", "7200000", max(kafka_api.DYNAMIC))]
+    monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: entries)
     declared = MagicMock(broker=MagicMock(id=3, properties={}, is_config_complete=is_complete))
     judged = broker_checks.check_no_security_overrides.judge(declared, {})
     assert ["and is not declared" in line for line in judged.wrong] == [True] * is_complete

@@ -287,17 +287,20 @@ def test_reload_of_keystores_is_awaited_until_it_has_a_result(tmp_path, monkeypa
 
 
 def test_keystores_count_as_loaded_only_when_the_process_confirms_it(tmp_path, monkeypatch):
-    store, said = tmp_path / "x.pem", [""]
+    store, runtime_file = tmp_path / "x.pem", [""]
     store.write_text("new")
-    monkeypatch.setattr(collect_state, "read_runtime_file", lambda _unit, _name: said[0])
+    monkeypatch.setattr(collect_state, "read_runtime_file", lambda _unit, _name: runtime_file[0])
     command = f"sha256sum {store} | sha256sum | cut -c1-64"
     there = subprocess.run(["sh", "-c", command], capture_output=True, text=True).stdout.strip()
-    told = []
+    explanations = []
     for text in ("", f"renewed {'0' * 64}\nrefused {there} damaged\n", f"renewed {there}\n"):
-        said[0] = text
-        told.append(collect_state.explain_unloaded_keystores("kafka", [str(store)]))
-    assert told == [["the process gives no reason: see `strongbox help certificate-rotation`"],
-                    ["damaged"], []]  # fmt: skip
+        runtime_file[0] = text
+        explanations.append(collect_state.explain_unloaded_keystores("kafka", [str(store)]))
+    assert explanations == [
+        ["the process gives no reason: see `strongbox help certificate-rotation`"],
+        ["damaged"],
+        [],
+    ]
     store.write_text("newer, and the process has not seen it")
     assert collect_state.explain_unloaded_keystores("kafka", [str(store)])
     assert collect_state.explain_unloaded_keystores("zookeeper", []) == []
@@ -310,11 +313,11 @@ def test_unreadable_part_does_not_hide_the_rest_of_the_host_state(folder):
         trees={str(folder): rule(), str(folder / "log"): rule(), "/none": rule()},
         installed={"/none": "/none"}, command=[], kafka=None, zookeeper=None,
     )  # fmt: skip
-    said = call_locally(host_call(collect_state.inspect_host, query))
-    assert said.below == {str(folder): TreeScan(4, {})}
-    assert said.guard == GuardResult(1, "refused")
-    assert said.paths["/etc/passwd"].kind is PathKind.FILE
-    assert isinstance(said.versions, Unreadable)
+    state = call_locally(host_call(collect_state.inspect_host, query))
+    assert state.below == {str(folder): TreeScan(4, {})}
+    assert state.guard == GuardResult(1, "refused")
+    assert state.paths["/etc/passwd"].kind is PathKind.FILE
+    assert isinstance(state.versions, Unreadable)
 
 
 def inspect_running(monkeypatch, pid, user="root", software="/absent"):

@@ -68,25 +68,27 @@ def test_every_security_weakening_setting_is_marked_as_such():
         "volumes_unlock_sealed_by",
         "zookeeper_quorum_reverse_dns",
     }
-    said = {
+    described = {
         role.full_key(name)
         for role in ROLES
         for name, field in role.model_fields.items()
         if (field.description or "").startswith("Weaker")
     }
-    assert said <= weaker
+    assert described <= weaker
 
 
 @pytest.mark.parametrize(
-    ("said", "since"),
+    ("reply", "since"),
     [
         ("2026-03-01", "2026-03-01"),
         (ProbeError("python3 is gone"), "an unknown day"),
         (None, "an unk"),
     ],
 )
-def test_plaintext_port_risk_is_reported_even_if_the_join_date_is_unknown(monkeypatch, said, since):
-    of = Mock(get_fact=Mock(return_value=said))
+def test_plaintext_port_risk_is_reported_even_if_the_join_date_is_unknown(
+    monkeypatch, reply, since
+):
+    of = Mock(get_fact=Mock(return_value=reply))
     monkeypatch.setattr(verification_inputs, "inventory", Mock(get_host=Mock(return_value=of)))
     here = Mock(broker=None, controller=Mock(quorum=Mock(plain="OLD", listeners={"OLD": 9093})))
     (line,) = verification_inputs._describe_takeover_risks("controller1", here)
@@ -143,8 +145,8 @@ def test_weaker_setting_is_a_finding_after_its_acceptance_expires():
 
 def test_acceptance_of_an_unknown_setting_is_refused_with_a_suggestion():
     data = {"evidence_accepted": {"volumes_unencryptd": {"reason": "x"}}}
-    said = _evidence_accepted_problems(EvidenceSettings.load(data))
-    assert said == [
+    problems = _evidence_accepted_problems(EvidenceSettings.load(data))
+    assert problems == [
         "evidence_accepted: there is no setting 'volumes_unencryptd': did you mean "
         "'volumes_unencrypted'?"
     ]

@@ -41,10 +41,10 @@ def kept(day, answers, left_out=(), weaker=(), accepted=None, check="files.mode"
     :param answers: the outcome by host, as a key of `OF`.
     """
     time = datetime.datetime.combine(FIRST, datetime.time(6), datetime.UTC)
-    said = tuple(
+    stored = tuple(
         StoredAnswer(host, OF[sign], (f"{sign} on {host}",)) for host, sign in answers.items()
     )
-    claims = (StoredCheck(check, "Every mode is right", said),) if said else ()
+    claims = (StoredCheck(check, "Every mode is right", stored),) if stored else ()
     return StoredReport(
         "payments", time + datetime.timedelta(days=day), tuple(answers) or ("a",),
         {text: ("a",) for text in weaker}, claims, tuple(left_out), accepted or {}, f"day{day}",
@@ -226,11 +226,11 @@ def test_partial_report_of_an_early_release_counts_as_unknown_for_the_omitted_ho
 
 def test_weaker_setting_is_one_period_even_if_its_value_changes():
     text = "kafka_x = {}: permits more"
-    told = {"kafka_x": {"reason": "for a test", "until": "2030-02-01"}}
+    accepted = {"kafka_x": {"reason": "for a test", "until": "2030-02-01"}}
     found = history(
         kept(0, {"a": "+"}), kept(1, {"a": "+"}, weaker=[text.format(1)]),
         kept(2, {"b": "+"}, left_out=["a"]),
-        kept(3, {"a": "+"}, weaker=[text.format(2)], accepted=told), kept(4, {"a": "+"}),
+        kept(3, {"a": "+"}, weaker=[text.format(2)], accepted=accepted), kept(4, {"a": "+"}),
         kept(5, {"a": "+"}, weaker=["kafka_joins: port 9092 is open"]),
     )  # fmt: skip
     joins, choice = found.weaker_setting_periods
@@ -328,9 +328,9 @@ def evidence(*options):
 
 
 def test_command_writes_a_history_page_that_links_to_each_report(folder):
-    told = evidence("--to", "2026-12-31")
-    assert told.exit_code == 1, told.output  # wire.open is unknown in each of these reports
-    assert "service.runs" in told.output
+    result = evidence("--to", "2026-12-31")
+    assert result.exit_code == 1, result.output  # wire.open is unknown in each of these reports
+    assert "service.runs" in result.output
     page = (folder / "evidence/payments/history.html").read_text()
     assert 'href="2026-12-20T180000Z/report.html"' in page
     assert "<script" not in page
@@ -346,8 +346,8 @@ def test_the_exit_code_is_0_only_if_the_latest_report_is_complete(folder, left_o
     (newest / "report.json").write_text(text)
     digest = hashlib.sha256(text.encode()).hexdigest()
     (newest / "SHA256SUMS").write_text(f"{digest}  report.json\n")
-    told = evidence("--to", "2026-12-31")
-    assert (told.exit_code, "latest result incomplete" in told.output) == (code, bool(code))
+    result = evidence("--to", "2026-12-31")
+    assert (result.exit_code, "latest result incomplete" in result.output) == (code, bool(code))
     assert digest in (newest.parent / "history.html").read_text()
 
 
@@ -360,11 +360,11 @@ def test_modified_or_invalid_report_is_excluded_and_reported(folder):
     other.mkdir()
     (other / "report.json").write_text("{}")
     (other / "SHA256SUMS").write_text(f"{hashlib.sha256(b'{}').hexdigest()}  report.json\n")
-    told = evidence("--to", "2026-12-31")
-    assert told.exit_code == 1
-    assert "2026-12-20T180000Z: report.json was modified" in told.output
-    assert "2026-12-23T060000Z: No such file" in told.output
-    assert "2026-12-24T060000Z: report.json is not a valid report: cluster" in told.output
+    result = evidence("--to", "2026-12-31")
+    assert result.exit_code == 1
+    assert "2026-12-20T180000Z: report.json was modified" in result.output
+    assert "2026-12-23T060000Z: No such file" in result.output
+    assert "2026-12-24T060000Z: report.json is not a valid report: cluster" in result.output
     assert "2026-12-20T180000Z" in (place / "history.html").read_text()
 
 
@@ -377,9 +377,9 @@ def test_modified_or_invalid_report_is_excluded_and_reported(folder):
     ],
 )
 def test_empty_period_or_invalid_option_fails_with_a_message(folder, options, refusal):
-    told = evidence(*options)
-    assert told.exit_code == 1
-    assert refusal in told.output
+    result = evidence(*options)
+    assert result.exit_code == 1
+    assert refusal in result.output
 
 
 def test_latest_evidence_comes_from_the_last_conclusive_report():

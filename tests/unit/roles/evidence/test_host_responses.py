@@ -27,13 +27,13 @@ ASKED, STATE = [answer()], state_reply(seen())
 
 def report(monkeypatch, look, ask):
     """Return the report when kafka2 gives these replies, and kafka1 correct ones."""
-    said = {
+    replies = {
         "kafka1": {"inspect_host": STATE, "scan_peer_ports": ASKED},
         "kafka2": {"inspect_host": look, "scan_peer_ports": ask},
     }
 
     def get_host(name):
-        return local_host(lambda call: said[name].get(call.function.__name__))
+        return local_host(lambda call: replies[name].get(call.function.__name__))
 
     monkeypatch.setattr(deploy, "inventory", Mock(get_host=get_host))
     looked = {name: deploy._inspect_host(name, HOSTS) for name in HOSTS}
@@ -46,9 +46,9 @@ def report(monkeypatch, look, ask):
 def test_checks_are_unknown_on_a_host_without_python(monkeypatch):
     """Its role probes return planning placeholders, which must not count as evidence."""
     claim = Check("host.swap", "x", ())
-    hosts = {"kafka1": replace(declared(), questions=[RoleCheck(claim, list, "no swap")])}
-    said = CommandOutput([OutputLine("stdout", NEW_HOST)])
-    of = Mock(run_shell_command=Mock(return_value=(True, said)))
+    hosts = {"kafka1": replace(declared(), role_checks=[RoleCheck(claim, list, "no swap")])}
+    output = CommandOutput([OutputLine("stdout", NEW_HOST)])
+    of = Mock(run_shell_command=Mock(return_value=(True, output)))
     monkeypatch.setattr(deploy, "inventory", Mock(get_host=Mock(return_value=of)))
     for looked in (deploy._inspect_host("kafka1", hosts), HostInspection(problem="it is down")):
         found = evaluate.evaluate_all_checks(hosts, {"kafka1": looked}, NOW)
@@ -95,9 +95,9 @@ def test_malformed_response_makes_only_that_hosts_checks_unknown(monkeypatch, lo
     assert not unknown(found, "kafka1")
 
 
-@pytest.mark.parametrize("said", [{"met": {"let_in": False, "why": ""}}, {"met": {}}])
-def test_malformed_scan_result_is_unknown_not_a_finding_for_the_scanned_host(monkeypatch, said):
-    found = report(monkeypatch, STATE, [said])
+@pytest.mark.parametrize("scan", [{"met": {"let_in": False, "why": ""}}, {"met": {}}])
+def test_malformed_scan_result_is_unknown_not_a_finding_for_the_scanned_host(monkeypatch, scan):
+    found = report(monkeypatch, STATE, [scan])
     assert not unknown(found, "kafka1")
     (item,) = [it for it in found.answers if (it.host, it.check.id) == ("kafka1", "wire.expiry")]
     assert item.outcome is CheckOutcome.UNKNOWN
@@ -147,7 +147,7 @@ def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
     monkeypatch, tmp_path
 ):
     hosts = {name: declared(name, metrics="/x") for name in ("kafka1", "kafka2")}
-    told = {}
+    replies = {}
     monkeypatch.setattr(
         deploy, "_inspect_host_cached", lambda *_: HostInspection(problem="the probe failed")
     )
@@ -156,9 +156,9 @@ def test_a_host_whose_probe_failed_does_not_keep_the_metrics_of_its_last_pass(
     monkeypatch.setattr(
         deploy,
         "_write_verification_metrics",
-        lambda host, answers, *_: told.update({host.name: answers}),
+        lambda host, answers, *_: replies.update({host.name: answers}),
     )
     deploy._evaluate_and_report("payments", hosts, {"kafka2": "down"}, str(tmp_path))
-    assert [*told] == ["kafka1"]
-    enabled = [item for item in told["kafka1"] if item.check.id != "service.libraries"]
+    assert [*replies] == ["kafka1"]
+    enabled = [item for item in replies["kafka1"] if item.check.id != "service.libraries"]
     assert {item.outcome for item in enabled} == {CheckOutcome.UNKNOWN}

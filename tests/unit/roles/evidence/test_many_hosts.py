@@ -9,6 +9,6 @@ from tests.support.hosts.call_replies import call_locally
 def test_port_scan_call_handles_400_targets():
     """Linux refuses a command of more than 128 KiB."""
     targets = [ScanTarget("x" * 500, "127.0.0.1", 1, "kafka", "", True, False, False)] * 400
-    said = call_locally(host_call(scan_peer_ports, {}, targets))
-    assert len(said) == 400
-    assert all(answer.absent for answer in said)
+    scans = call_locally(host_call(scan_peer_ports, {}, targets))
+    assert len(scans) == 400
+    assert all(answer.absent for answer in scans)

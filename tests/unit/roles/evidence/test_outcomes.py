@@ -109,7 +109,7 @@ def test_role_checks_do_not_pass_on_missing_or_empty_host_data(tmp_path, monkeyp
         answer
         for declared in hosts_with_every_check(tmp_path)
         for name, item in declared.items()
-        for claim in item.questions
+        for claim in item.role_checks
         if claim.check is not verification_inputs.check_accepted_risks.check  # it reads no host
         for answer in evaluate.evaluate_check(claim.check, name, claim.evaluate)
     ]
@@ -119,12 +119,12 @@ def test_role_checks_do_not_pass_on_missing_or_empty_host_data(tmp_path, monkeyp
 
 
 @pytest.mark.parametrize(
-    "said",
+    "reply",
     [{}, {"packets": 0, "canary": 0, "complete": True, "holding": [], "dumps": [], "read": 0,
           "journal": True, "disks": {}, "ebs": {}, "inside": 0}],
 )  # fmt: skip
-def test_checks_of_strongbox_prove_are_unknown_on_empty_host_data(tmp_path, monkeypatch, said):
-    host = local_host(lambda call: None if call.function is can_attach_to_broker else said)
+def test_checks_of_strongbox_prove_are_unknown_on_empty_host_data(tmp_path, monkeypatch, reply):
+    host = local_host(lambda call: None if call.function is can_attach_to_broker else reply)
     monkeypatch.setattr(canary_crash_proof, "inventory", Mock(get_host=lambda _: host))
     answers = [
         *canary_crash_proof._search_host_for_leaks(
@@ -161,7 +161,7 @@ def best_report(declared, monkeypatch):
             host=host_state(seen()),
             answers=[
                 answer
-                for claim in map(passing, item.questions)
+                for claim in map(passing, item.role_checks)
                 for answer in evaluate.evaluate_check(claim.check, name, claim.evaluate)
             ],
         )

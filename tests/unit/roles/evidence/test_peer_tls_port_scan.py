@@ -254,8 +254,8 @@ def test_any_plaintext_reply_counts_as_plaintext_access(identities):
 
 def test_http_400_from_an_https_port_counts_as_refusing_plaintext(identities):
     """As servers written in Go do."""
-    said = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
-    with speechless(lambda peer: peer.sendall(said)) as target:
+    response = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+    with speechless(lambda peer: peer.sendall(response)) as target:
         assert (
             peer_tls_port_scan.attempt_plaintext_access(replace(target, protocol="https")).let_in
             is False
@@ -290,9 +290,9 @@ def test_broker_responses_are_returned_in_order_or_unreadable_if_one_is_missing(
     sent = [b"one", b"three", b"more"][:count]
     asked = BrokerQuery("localhost", server.getsockname()[1], identities["cluster"], "", sent)
     with server:
-        said = collect_state.read_or_explain(lambda: collect_state.exchange_broker_frames(asked))
+        result = collect_state.read_or_explain(lambda: collect_state.exchange_broker_frames(asked))
         thread.join(HANGS_S)
-    assert said == sent if count == 2 else isinstance(said, Unreadable)
+    assert result == sent if count == 2 else isinstance(result, Unreadable)
 
 
 def test_port_scan_works_through_a_host_call(identities):

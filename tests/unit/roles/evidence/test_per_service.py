@@ -20,8 +20,10 @@ def evaluate_shared(change=lambda _: None, broker=None):
     controller["process"]["user"] = UNIT
     controller["unit"]["FragmentPath"] = f"/etc/systemd/system/{UNIT}.service"
     change(controller)
-    expected = declared(further=[declared(unit=UNIT, user=UNIT)])
-    observed = HostInspection(host_state(broker or seen()), further={UNIT: host_state(controller)})
+    expected = declared(other_services=[declared(unit=UNIT, user=UNIT)])
+    observed = HostInspection(
+        host_state(broker or seen()), other_service_states={UNIT: host_state(controller)}
+    )
     answers = evaluate.evaluate_all_checks({"kafka1": expected}, {"kafka1": observed}, NOW)
     answers = [item for item in answers if not item.check.id.startswith("wire.")]
     assert len({item.check for item in answers}) == len(answers)

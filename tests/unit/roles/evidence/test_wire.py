@@ -27,32 +27,32 @@ SLOW = {"let_in": None, "why": "_ssl.c:989: The handshake operation timed out"}
 
 
 def met(**more):
-    return lambda said: said["met"].update(more)
+    return lambda scan: scan["met"].update(more)
 
 
-def said_of(**more):
-    return lambda said: said.update(more)
+def set_fields(**more):
+    return lambda scan: scan.update(more)
 
 
 def test_certificate_must_contain_the_advertised_host_name():
     listener = replace(LISTENER, reached="kafka.bank.test:443")
     assert outcomes(answer(), listener=listener) == {"wire.name": {CheckOutcome.FINDING}}
-    said = answer()
+    scan = answer()
     spec = certificate_profiles.broker_client_listener(
         CLUSTER, "kafka1.test", (), ("kafka.bank.test",)
     )
-    said["met"]["certificate"] = certificate(spec)
-    assert outcomes(said, said, replace(listener, authority="clients")) == {}
+    scan["met"]["certificate"] = certificate(spec)
+    assert outcomes(scan, scan, replace(listener, authority="clients")) == {}
 
 
 def test_certificate_must_contain_the_listeners_server_name_if_set():
     listener = replace(LISTENER, server_name=certificate_profiles.EXPORTER_NAME)
-    said = answer()
-    said["met"]["certificate"] = certificate(
+    scan = answer()
+    scan["met"]["certificate"] = certificate(
         certificate_profiles.node_exporter_cert_spec(CLUSTER, "kafka1.test")
     )
-    assert outcomes(said, said, listener) == {}
-    assert [*outcomes(said, said)] == [*outcomes(answer(), listener=listener)] == ["wire.name"]
+    assert outcomes(scan, scan, listener) == {}
+    assert [*outcomes(scan, scan)] == [*outcomes(answer(), listener=listener)] == ["wire.name"]
 
 
 @pytest.mark.parametrize(
@@ -112,21 +112,21 @@ def test_hybrid_key_exchange_group_is_reported_as_offered_in_the_cipher_evidence
 def test_all_checks_pass_for_a_correctly_configured_port():
     assert outcomes(answer()) == {}
     # Go chooses this cipher on a processor without AES instructions.
-    said = answer()
-    said["met"]["cipher"] = "TLS_CHACHA20_POLY1305_SHA256"
-    assert outcomes(said) == {}
+    scan = answer()
+    scan["met"]["cipher"] = "TLS_CHACHA20_POLY1305_SHA256"
+    assert outcomes(scan) == {}
 
 
 @pytest.mark.parametrize(
     ("change", "check"),
     [
-        (said_of(plain=ANSWERED), "wire.plaintext"),
-        (said_of(old="TLSv1.2"), "wire.version"),
+        (set_fields(plain=ANSWERED), "wire.plaintext"),
+        (set_fields(old="TLSv1.2"), "wire.version"),
         (met(version="TLSv1.2"), "wire.version"),
-        (said_of(weak="TLSv1.2"), "wire.cipher"),
+        (set_fields(weak="TLSv1.2"), "wire.cipher"),
         (met(cipher="AES256-SHA"), "wire.cipher"),
         (met(**ANSWERED), "wire.certificate"),
-        (said_of(other={"authority": "zookeeper"} | ANSWERED), "wire.authority"),
+        (set_fields(other={"authority": "zookeeper"} | ANSWERED), "wire.authority"),
         (
             met(
                 certificate=certificate(
@@ -162,13 +162,13 @@ def test_all_checks_pass_for_a_correctly_configured_port():
     ],
 )
 def test_violation_seen_by_one_scanning_host_is_a_finding(change, check):
-    said = copy.deepcopy(answer())
-    change(said)
-    assert outcomes(said) == {check: {CheckOutcome.FINDING}}
+    scan = copy.deepcopy(answer())
+    change(scan)
+    assert outcomes(scan) == {check: {CheckOutcome.FINDING}}
     # A host that got no reply neither hides the finding nor is hidden by it.
     quiet = {"met": SILENT, "plain": SILENT, "old": None, "weak": None, "sent_hellos": True,
              "other": {"authority": "zookeeper"} | SILENT}  # fmt: skip
-    assert outcomes(said, quiet)[check] == {CheckOutcome.FINDING, CheckOutcome.UNKNOWN}
+    assert outcomes(scan, quiet)[check] == {CheckOutcome.FINDING, CheckOutcome.UNKNOWN}
 
 
 def test_sasl_port_that_accepts_unauthenticated_clients_is_a_finding():
@@ -190,23 +190,23 @@ def test_unreachable_port_is_a_finding_only_if_no_host_can_reach_it():
     ("change", "check"),
     [
         (met(**SILENT), "wire.certificate"),
-        (said_of(other={"authority": "zookeeper"} | SLOW), "wire.authority"),
-        (said_of(plain=SILENT), "wire.plaintext"),
-        (said_of(old=None), "wire.version"),
-        (said_of(weak=None), "wire.cipher"),
+        (set_fields(other={"authority": "zookeeper"} | SLOW), "wire.authority"),
+        (set_fields(plain=SILENT), "wire.plaintext"),
+        (set_fields(old=None), "wire.version"),
+        (set_fields(weak=None), "wire.cipher"),
     ],
 )
 def test_silent_port_makes_the_check_unknown(change, check):
-    said = copy.deepcopy(answer())
-    change(said)
-    assert outcomes(said) == {check: {CheckOutcome.UNKNOWN}}
+    scan = copy.deepcopy(answer())
+    change(scan)
+    assert outcomes(scan) == {check: {CheckOutcome.UNKNOWN}}
 
 
 def test_certificate_and_cipher_checks_are_unknown_without_a_handshake():
     """As on a port without TLS."""
-    said = answer() | {"plain": ANSWERED}
-    said["met"] = {"version": "", "let_in": None, "why": "WRONG_VERSION_NUMBER"}
-    assert outcomes(said, said) == {
+    scan = answer() | {"plain": ANSWERED}
+    scan["met"] = {"version": "", "let_in": None, "why": "WRONG_VERSION_NUMBER"}
+    assert outcomes(scan, scan) == {
         "wire.plaintext": {CheckOutcome.FINDING},
         "wire.version": {CheckOutcome.FINDING},
     } | {
@@ -216,20 +216,20 @@ def test_certificate_and_cipher_checks_are_unknown_without_a_handshake():
 
 
 def test_checks_are_unknown_for_probes_that_were_not_tried():
-    said = answer()
+    scan = answer()
     for name in ("plain", "other", "sent_hellos", "old", "weak"):
-        said.pop(name)
-    assert outcomes(said, said) == {
+        scan.pop(name)
+    assert outcomes(scan, scan) == {
         f"wire.{name}": {CheckOutcome.UNKNOWN}
         for name in ("plaintext", "authority", "version", "cipher")
     }
 
 
 def test_port_declared_without_client_auth_may_accept_a_foreign_certificate():
-    said = answer() | {"other": {"authority": "zookeeper"} | ANSWERED}
-    said["met"] |= ANSWERED
+    scan = answer() | {"other": {"authority": "zookeeper"} | ANSWERED}
+    scan["met"] |= ANSWERED
     open_to_all = Listener(9093, "kafka", "cluster", certificate=False)
-    assert outcomes(said, said, open_to_all) == {}
+    assert outcomes(scan, scan, open_to_all) == {}
 
 
 def test_issuer_check_is_unknown_without_the_ca_certificates():

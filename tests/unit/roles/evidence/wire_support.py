@@ -40,9 +40,9 @@ def answer():
     }  # fmt: skip
 
 
-def scans(*said):
+def scans(*scans):
     """Return the result of a host's reply that has these scans."""
-    return decode_reply(scan_peer_ports, call_replies.answer(said)[0])
+    return decode_reply(scan_peer_ports, call_replies.answer(scans)[0])
 
 
 def hosts(listener=LISTENER):
@@ -57,8 +57,8 @@ def hosts(listener=LISTENER):
 def outcomes(first, second=None, listener=LISTENER):
     """Return the outcomes of the checks that do not pass, given the scans of zk1 and zk2."""
     looked = {
-        name: HostInspection(wire=scans(said))
-        for name, said in (("zk1", first), ("zk2", second or answer()))
+        name: HostInspection(wire=scans(scan))
+        for name, scan in (("zk1", first), ("zk2", second or answer()))
     }
     found = {}
     for item in evaluate.evaluate_all_checks(hosts(listener), looked, NOW):

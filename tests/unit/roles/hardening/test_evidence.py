@@ -55,7 +55,7 @@ def test_hardened_host_has_no_findings(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("changed", "claim", "said"),
+    ("changed", "claim", "message"),
     [
         ({"sysctl": but(kernel__core_pattern="core")}, "host.core-pattern",
          "kernel.core_pattern is core, not |/bin/false"),
@@ -77,8 +77,8 @@ def test_hardened_host_has_no_findings(monkeypatch):
          "swap on /swapfile is not encrypted with a random key"),
     ],
 )  # fmt: skip
-def test_each_kernel_deviation_is_reported_by_its_check(monkeypatch, changed, claim, said):
-    assert judged(monkeypatch, replace(RIGHT, **changed)) == {claim: [said]}
+def test_each_kernel_deviation_is_reported_by_its_check(monkeypatch, changed, claim, message):
+    assert judged(monkeypatch, replace(RIGHT, **changed)) == {claim: [message]}
 
 
 def test_swap_key_of_unknown_source_makes_the_check_unknown(monkeypatch):
@@ -90,13 +90,13 @@ def test_swap_key_of_unknown_source_makes_the_check_unknown(monkeypatch):
 
 def test_sysctl_missing_from_the_kernel_is_a_finding(monkeypatch):
     there = {name: value for name, value in RIGHT.sysctl.items() if "yama" not in name}
-    said = ["kernel.yama.ptrace_scope is unknown to this kernel, not 2"]
-    assert judged(monkeypatch, replace(RIGHT, sysctl=there)) == {"host.ptrace": said}
+    messages = ["kernel.yama.ptrace_scope is unknown to this kernel, not 2"]
+    assert judged(monkeypatch, replace(RIGHT, sysctl=there)) == {"host.ptrace": messages}
 
 
 def test_systemd_coredump_storage_override_is_a_finding(monkeypatch):
-    (said,) = judged(monkeypatch, RIGHT, NO_DUMPS | {"Storage": "external"})["host.system"]
-    assert said.startswith("systemd-coredump uses Storage=external, not none")
+    (message,) = judged(monkeypatch, RIGHT, NO_DUMPS | {"Storage": "external"})["host.system"]
+    assert message.startswith("systemd-coredump uses Storage=external, not none")
 
 
 def test_kernel_unprotected_leaves_only_the_swap_check(monkeypatch):
@@ -136,8 +136,11 @@ def test_chrony_time_source_is_compared_with_the_declared_servers(
 
 
 def test_time_server_configured_by_ip_address_is_listed_once(monkeypatch, tmp_path):
-    said = {"systemctl": "active", "timedatectl": "ServerName=192.0.2.1\nServerAddress=192.0.2.1"}
-    for name, text in said.items():
+    outputs = {
+        "systemctl": "active",
+        "timedatectl": "ServerName=192.0.2.1\nServerAddress=192.0.2.1",
+    }
+    for name, text in outputs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\necho '{text}'\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))

@@ -187,14 +187,14 @@ def test_software_writable_by_others_is_locked_down_and_verified(tmp_path, monke
     folder.chmod(0o777)
     os.chown(folder / "a.jar", 65534, 0)
     assert loose() == [str(folder), str(folder / "a.jar")]
-    said = close()
-    assert (said.returncode, said.stderr, loose()) == (0, "", [])
+    result = close()
+    assert (result.returncode, result.stderr, loose()) == (0, "", [])
     folder.chmod(0o777)
     (folder / "planted.jar").write_text("y")
     for _ in range(2):  # it keeps failing until an operator fixes it
-        said = close()
-        assert (said.returncode, loose()) == (1, [str(folder), str(other)])
-        assert f"{folder} was writable by other users and has been modified" in said.stderr
+        result = close()
+        assert (result.returncode, loose()) == (1, [str(folder), str(other)])
+        assert f"{folder} was writable by other users and has been modified" in result.stderr
     assert folder.stat().st_mode & 0o777 == 0o755
     (folder / "planted.jar").unlink()
     assert (close().returncode, loose()) == (0, [])

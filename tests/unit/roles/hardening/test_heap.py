@@ -43,7 +43,7 @@ def test_heap_dump_is_allowed_for_a_running_service_on_an_encrypted_volume():
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ({"exposed": "strongbox guard: it is a plain folder"}, "not be encrypted: strongbox guard"),
         ({"pid": 0, "process_kib": 0}, "kafka is not running"),
@@ -51,8 +51,8 @@ def test_heap_dump_is_allowed_for_a_running_service_on_an_encrypted_volume():
         ({"free_kib": 2047}, "a full volume stops the service"),
     ],
 )
-def test_heap_dump_is_refused_if_unencrypted_not_running_or_otherwise_unsafe(change, said):
-    with pytest.raises(OperatorError, match=re.escape(said)):
+def test_heap_dump_is_refused_if_unencrypted_not_running_or_otherwise_unsafe(change, message):
+    with pytest.raises(OperatorError, match=re.escape(message)):
         check_heap_dump_possible(NODE, replace(RIGHT, **change))
 
 
@@ -94,11 +94,11 @@ def test_debugger_installed_for_a_dump_is_removed_after_a_failed_attempt(tmp_pat
         for name in there:
             (tools / name).write_text("#!/bin/sh\nexit 1\n")
             (tools / name).chmod(0o755)
-        said = subprocess.run(
+        result = subprocess.run(
             ["/bin/sh", "-c", script, "heap-dump", *words],
             env={"PATH": str(tools)}, capture_output=True, text=True, check=False,
         )  # fmt: skip
-        assert "cannot be read" in said.stderr
+        assert "cannot be read" in result.stderr
         return "purge gdb-minimal" in Path(f"{remover}.service").read_text()
 
     assert removed()
@@ -130,7 +130,7 @@ def test_debugger_installed_for_a_dump_is_removed_after_a_failed_attempt(tmp_pat
 
 def test_service_on_a_shared_host_is_selected_by_its_unit():
     controller = replace(NODE, unit="kafka-controller")
-    shared = replace(NODE, further=[controller])
+    shared = replace(NODE, other_services=[controller])
     assert heap_dump_destination.find_heap_dump_service(shared, "") is shared
     assert heap_dump_destination.find_heap_dump_service(shared, "kafka-controller") is controller
     with pytest.raises(OperatorError, match=r"runs no 'zookeeper': name .*test/kafka-controller"):

@@ -20,7 +20,7 @@ def command():
 
 
 @pytest.mark.parametrize(
-    ("path", "used", "said", "turned_off"),
+    ("path", "used", "message", "turned_off"),
     [
         ("/swap", 892, "", ["-- /swap"]),
         ("/not/in/use", 892, "", []),
@@ -28,7 +28,7 @@ def command():
     ],
 )
 def test_swap_is_turned_off_only_if_in_use_and_it_fits_into_memory(
-    tmp_path, path, used, said, turned_off
+    tmp_path, path, used, message, turned_off
 ):
     swaps, called = tmp_path / "swaps", tmp_path / "called"
     swaps.write_text(f"Filename Type Size Used Priority\n/swap file 307196 {used} -1\n")
@@ -36,6 +36,6 @@ def test_swap_is_turned_off_only_if_in_use_and_it_fits_into_memory(
     made = command().replace("/proc/swaps", str(swaps)).replace("/PATH", path)
     script = f'swapoff() {{ echo "$*" >>{called}; }}\n{made}'
     result = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
-    assert said in result.stderr
-    assert result.returncode == (1 if said else 0), result.stderr
+    assert message in result.stderr
+    assert result.returncode == (1 if message else 0), result.stderr
     assert called.read_text().splitlines() == turned_off

@@ -60,8 +60,8 @@ def test_default_debian_host_gets_sysctls_swapoff_and_masked_targets():
 @pytest.mark.parametrize("key", list(get_desired_sysctls(DEFAULTS)))
 def test_sysctl_missing_from_the_kernel_is_an_unfixable_problem(key):
     there = {name: value for name, value in RIGHT.sysctl.items() if name != key}
-    (said,) = find_unfixable_kernel_problems(DEFAULTS, replace(RIGHT, sysctl=there))
-    assert f"this kernel has no {key}" in said
+    (problem,) = find_unfixable_kernel_problems(DEFAULTS, replace(RIGHT, sysctl=there))
+    assert f"this kernel has no {key}" in problem
 
 
 def test_stricter_ptrace_scope_and_higher_max_map_count_are_kept():
@@ -76,15 +76,15 @@ def test_stricter_ptrace_scope_and_higher_max_map_count_are_kept():
 
 def test_swap_that_does_not_fit_into_memory_is_reported():
     seen = replace(RIGHT, swaps=(SwapArea("/dev/sda5", 3 << 20), SwapArea("/swapfile", 1 << 20)))
-    (said,) = find_unfixable_kernel_problems(DEFAULTS, seen)
-    assert "4096 MiB of swap are in use and only 4 MiB of memory are free" in said
+    (problem,) = find_unfixable_kernel_problems(DEFAULTS, seen)
+    assert "4096 MiB of swap are in use and only 4 MiB of memory are free" in problem
     assert find_unfixable_kernel_problems(DEFAULTS, replace(seen, available_kib=4 << 20)) == []
 
 
 def test_crash_kernel_is_refused_unless_kdump_is_allowed():
     seen = replace(RIGHT, crash_kernel=True)
-    (said,) = find_unfixable_kernel_problems(DEFAULTS, seen)
-    assert "disable --now kdump-tools, or set hardening_kdump_allowed" in said
+    (problem,) = find_unfixable_kernel_problems(DEFAULTS, seen)
+    assert "disable --now kdump-tools, or set hardening_kdump_allowed" in problem
     assert "disable --now kdump, or" in find_unfixable_kernel_problems(DEFAULTS, seen, "kdump")[0]
     assert find_unfixable_kernel_problems(HardeningSettings(kdump_allowed=True), seen) == []
 
@@ -102,9 +102,9 @@ def test_crash_kernel_is_refused_unless_kdump_is_allowed():
 )
 def test_only_swap_with_a_random_key_counts_as_encrypted(swap, random, refused):
     seen = replace(RIGHT, swaps=(swap,), random=frozenset(random), masked=frozenset(SLEEP_TARGETS))
-    assert [swap.path in said for said in find_unfixable_kernel_problems(ENCRYPTED, seen)] == [
-        True
-    ] * refused
+    assert [
+        swap.path in problem for problem in find_unfixable_kernel_problems(ENCRYPTED, seen)
+    ] == [True] * refused
     if not refused:
         assert not plan_kernel_hardening(ENCRYPTED, seen)
 
@@ -112,8 +112,8 @@ def test_only_swap_with_a_random_key_counts_as_encrypted(swap, random, refused):
 def test_unencrypted_swap_in_fstab_is_refused():
     lines = ("/dev/mapper/swap none swap sw 0 0", "/dev/sdb1 none swap sw 0 0")
     seen = replace(RIGHT, fstab=lines, random=frozenset({"swap"}))
-    (said,) = find_unfixable_kernel_problems(ENCRYPTED, seen)
-    assert "/dev/sdb1" in said
+    (problem,) = find_unfixable_kernel_problems(ENCRYPTED, seen)
+    assert "/dev/sdb1" in problem
 
 
 def test_switching_to_encrypted_swap_unmasks_the_swap_target():

@@ -14,7 +14,7 @@ NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found 
 
 
 @pytest.mark.parametrize(
-    ("said", "why"),
+    ("messages", "why"),
     [
         ([], ""),
         (NOISE, ""),
@@ -34,8 +34,8 @@ NOISE = ["[0.004s][info][gc] Using G1", "log4j:WARN No appenders could be found 
         ),
     ],
 )
-def test_kafka_config_error_is_summarized_in_one_line(said, why):
-    assert summarize_config_error("\n".join([*said, ""])) == why
+def test_kafka_config_error_is_summarized_in_one_line(messages, why):
+    assert summarize_config_error("\n".join([*messages, ""])) == why
 
 
 def test_config_check_fails_on_an_incomplete_reply():

@@ -133,6 +133,6 @@ def test_responsiveness_probe_accepts_any_broker_certificate(stores):
 
 def test_cluster_join_date_is_the_mtime_of_meta_properties(machine):
     data = machine.data()
-    said = subprocess.check_output(["stat", "-c", "%y", data / "meta.properties"], text=True)
-    assert broker_probe.read_cluster_join_date(str(data)) == said.split()[0]
+    output = subprocess.check_output(["stat", "-c", "%y", data / "meta.properties"], text=True)
+    assert broker_probe.read_cluster_join_date(str(data)) == output.split()[0]
     assert broker_probe.read_cluster_join_date("/none") == ""

@@ -34,7 +34,7 @@ CLIENT, INTERNAL = "listener.name.client.ssl.", "listener.name.internal.ssl."
 ZOOKEEPERS = "zk1.example.test:2182,zk2.example.test:2182,zk3.example.test:2182/kafka"
 
 
-TOLD = b"""
+EXPECTED = b"""
 # Every listener is TLS.
 listeners=INTERNAL://:9093,CLIENT://:9094
 listener.security.protocol.map=INTERNAL:SSL,CLIENT:SSL
@@ -61,7 +61,7 @@ zookeeper.connection.timeout.ms=120000
 
 def test_default_config_enforces_tls_and_authorization():
     config = properties(host())
-    assert host_files.properties(TOLD).items() <= config.items()
+    assert host_files.properties(EXPECTED).items() <= config.items()
     assert "security.inter.broker.protocol" not in config
 
 
@@ -74,7 +74,7 @@ SETTINGS = {
     "kafka_min_insync_replicas": 3,
     "kafka_config": {"broker.rack": "a\\b", "zookeeper.connection.timeout.ms": 20000},
 }
-TOLD_BY_SETTINGS = rb"""
+EXPECTED_BY_SETTINGS = rb"""
 listener.name.client.ssl.client.auth=none
 listener.name.internal.ssl.client.auth=required
 super.users=User:broker@cluster;User:admin@operators;User:ops@operators
@@ -91,8 +91,8 @@ zookeeper.connection.timeout.ms=20000
 
 
 def test_settings_are_rendered_into_server_properties():
-    told = host_files.properties(TOLD_BY_SETTINGS)
-    assert told.items() <= properties(host(**SETTINGS)).items()
+    expected = host_files.properties(EXPECTED_BY_SETTINGS)
+    assert expected.items() <= properties(host(**SETTINGS)).items()
 
 
 def test_internal_listener_uses_tls_1_3_and_the_cluster_truststore():
@@ -201,14 +201,14 @@ def test_oidc_listener_accepts_tokens_of_one_issuer():
     assert config[f"{prefix}ssl.client.auth"] == "none"
     assert config[f"{prefix}principal.builder.class"] == "strongbox.TokenNames"
     assert config[f"{prefix}sasl.enabled.mechanisms"] == "OAUTHBEARER"
-    told = {
+    oauth_options = {
         name.removeprefix(f"{prefix}oauthbearer.sasl."): value
         for name, value in config.items()
         if name.startswith(f"{prefix}oauthbearer")
     }
-    assert told["oauthbearer.expected.issuer"] == PROVIDER["issuer"]
-    assert told["oauthbearer.expected.audience"] == "kafka"
-    assert "-----BEGIN CERTIFICATE-----" in told["jaas.config"]
+    assert oauth_options["oauthbearer.expected.issuer"] == PROVIDER["issuer"]
+    assert oauth_options["oauthbearer.expected.audience"] == "kafka"
+    assert "-----BEGIN CERTIFICATE-----" in oauth_options["jaas.config"]
     # Kafka 4 fetches signing keys only from URLs listed here.
     unit = file(of, "kafka.service").content.decode()
     assert f"sasl.oauthbearer.allowed.urls={PROVIDER['keys']} " in unit
@@ -423,8 +423,8 @@ def test_cli_without_arguments_lists_the_tools(cli):
     [("alice", "alice"), ("EXAMPLE\\Alice B.", "EXAMPLE_Alice_B."), ("", "kafka")],
 )
 def test_cli_puts_the_sudo_user_into_the_client_id(cli, person, name):
-    said = cli.run("topics", "--list", SUDO_USER=person).stderr
-    assert said.endswith(f"\nclient.id=cli-{name}\n")
+    output = cli.run("topics", "--list", SUDO_USER=person).stderr
+    assert output.endswith(f"\nclient.id=cli-{name}\n")
 
 
 @pytest.mark.parametrize(
@@ -514,12 +514,12 @@ def test_broker_joining_a_zookeeper_cluster_also_gets_its_plaintext_listeners():
         host(kafka_broker_id=101, kafka_joins=joins),
         ensemble=ZookeeperAccess(["old1:2181"], "/old", None),
     )
-    told = properties(joined)
-    assert host_files.properties(IN_PLAIN.encode()).items() <= told.items()
-    assert told["zookeeper.connect"] == "old1:2181/old"
-    assert told["inter.broker.protocol.version"] == "2.8"
-    assert told["auto.create.topics.enable"] == "true"
-    assert told["listener.security.protocol.map"].endswith("PLAINTEXT:PLAINTEXT,MORE:PLAINTEXT")
+    rendered = properties(joined)
+    assert host_files.properties(IN_PLAIN.encode()).items() <= rendered.items()
+    assert rendered["zookeeper.connect"] == "old1:2181/old"
+    assert rendered["inter.broker.protocol.version"] == "2.8"
+    assert rendered["auto.create.topics.enable"] == "true"
+    assert rendered["listener.security.protocol.map"].endswith("PLAINTEXT:PLAINTEXT,MORE:PLAINTEXT")
     assert properties(joined, "cli.properties")["security.protocol"] == "PLAINTEXT"
 
 
@@ -528,16 +528,16 @@ def test_broker_joining_a_kraft_cluster_uses_its_plaintext_controller_listener()
     quorum = QuorumAccess(["old1:9093"], PEM.internal, 101, voters="1@old1:9093",
                     listeners={"CONTROLLER": 9093}, plain="CONTROLLER")  # fmt: skip
     joined = host(kafka_broker_id=101, kafka_joins=joins)
-    told = properties(replace(joined, quorum=quorum, ensemble=None))
-    assert host_files.properties(IN_PLAIN.encode())["listeners"] == told["listeners"]
-    assert told["controller.quorum.voters"] == "1@old1:9093"
-    assert told["listener.security.protocol.map"].endswith(",CONTROLLER:PLAINTEXT")
-    assert not [name for name in told if name.startswith("listener.name.controller")]
-    assert "controller.quorum.bootstrap.servers" not in told
+    rendered = properties(replace(joined, quorum=quorum, ensemble=None))
+    assert host_files.properties(IN_PLAIN.encode())["listeners"] == rendered["listeners"]
+    assert rendered["controller.quorum.voters"] == "1@old1:9093"
+    assert rendered["listener.security.protocol.map"].endswith(",CONTROLLER:PLAINTEXT")
+    assert not [name for name in rendered if name.startswith("listener.name.controller")]
+    assert "controller.quorum.bootstrap.servers" not in rendered
 
 
 @pytest.mark.parametrize(
-    ("settings", "said"),
+    ("settings", "message"),
     [
         ({"kafka_broker_id": 1}, "kafka_broker_id is 1, which is already a node ID in the old"),
         (
@@ -560,9 +560,9 @@ def test_broker_joining_a_kraft_cluster_uses_its_plaintext_controller_listener()
         ({"kafka_joins": JOINS | {"controllers": "old1"}}, "'old1' is not a comma-separated list"),
     ],
 )
-def test_conflicting_kafka_joins_settings_are_refused(settings, said):
+def test_conflicting_kafka_joins_settings_are_refused(settings, message):
     joins = JOINS | {"controllers": "9@old1:9093"}
-    with pytest.raises(SettingsError, match=re.escape(said)):
+    with pytest.raises(SettingsError, match=re.escape(message)):
         host(**{"kafka_broker_id": 101, "kafka_joins": joins} | settings)
 
 

@@ -339,10 +339,10 @@ def test_empty_broker_starts_at_once_if_it_is_in_no_isr(
 def test_empty_broker_starts_only_after_leaving_all_isrs(
     nodes: dict[str, BrokerHost], leaves: bool
 ) -> None:
-    told = answers({NAMES[0]: empty(nodes[NAMES[0]])})
-    told[NAMES[0]]["wait_until_out_of_isrs"] = answer(leaves)
+    replies = answers({NAMES[0]: empty(nodes[NAMES[0]])})
+    replies[NAMES[0]]["wait_until_out_of_isrs"] = answer(leaves)
     arguments = {"service": KAFKA, "hosts": nodes, "after_others": True}
-    with Run(told) as run:
+    with Run(replies) as run:
         if leaves:
             begin, _ = run.commands(NAMES[0], ensure_service_started, **arguments)
             assert "systemctl start" in begin
@@ -366,10 +366,10 @@ def test_empty_broker_is_refused_if_partition_state_is_unavailable(
     nodes: dict[str, BrokerHost],
 ) -> None:
     seen = {NAMES[0]: empty(nodes[NAMES[0]])}
-    told = answers(seen)
-    told[NAMES[0]][ASKED] = problem("kafka1:9093: timed out")
+    replies = answers(seen)
+    replies[NAMES[0]][ASKED] = problem("kafka1:9093: timed out")
     with (
-        Run(told) as run,
+        Run(replies) as run,
         pytest.raises(OperationError, match=r"not started, .* kafka1:9093: timed out"),
     ):
         run.commands(
@@ -380,15 +380,15 @@ def test_empty_broker_is_refused_if_partition_state_is_unavailable(
 def test_restart_refusal_says_why_partition_state_is_unavailable(
     nodes: dict[str, BrokerHost],
 ) -> None:
-    told = answers({NAMES[0]: outdated(nodes[NAMES[0]])})
-    for said, why in (
+    replies = answers({NAMES[0]: outdated(nodes[NAMES[0]])})
+    for reply, why in (
         (problem("kafka1:9093: timed out"), "kafka1:9093: timed out"),
         ("", "the reply is incomplete"),
         ("--end--", "the reply is incomplete"),
         ("new", "python3 is not installed"),
     ):
-        told[NAMES[0]][ASKED] = said
-        with Run(told) as run, pytest.raises(OperationError) as raised:
+        replies[NAMES[0]][ASKED] = reply
+        with Run(replies) as run, pytest.raises(OperationError) as raised:
             run.commands(NAMES[0], restart_if_outdated, service=KAFKA, hosts=nodes)
         message = str(raised.value)
         assert message.startswith("@fake/kafka1: not restarted, as no broker could report")
@@ -496,15 +496,15 @@ def test_next_broker_to_restart_is_chosen_among_the_given_hosts(
 def test_stopped_broker_is_marked_as_not_serving_for_the_restart_order(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    told: list[TurnCandidate[str]] = []
+    candidates: list[TurnCandidate[str]] = []
     monkeypatch.setattr(
-        lifecycle, "choose_next_servers_to_restart", lambda of: told.extend(of) or NAMES[:1]
+        lifecycle, "choose_next_servers_to_restart", lambda of: candidates.extend(of) or NAMES[:1]
     )
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     seen = {name: observed(node, running=name != NAMES[2]) for name, node in nodes.items()}
     with Run(answers(seen, described()), executing=False) as run, run.on(NAMES[0]):
         KAFKA.host_at_restart_position(nodes, NAMES, 0)
-    assert [item.name for item in told if not item.serves] == [NAMES[2]]
+    assert [item.name for item in candidates if not item.serves] == [NAMES[2]]
 
 
 def test_restart_precheck_covers_only_brokers_within_the_limit(
@@ -526,7 +526,7 @@ def test_restart_precheck_uses_the_report_passed_by_the_deploy(
     operations.check_restarts_possible(NAMES[:1], ClusterReport([two], 1), nodes)
     with pytest.raises(OperationError, match=r"@fake/kafka2: not restarted, as 1 partition"):
         operations.check_restarts_possible(
-            outdated_brokers=NAMES, told=ClusterReport([two], 1), brokers=nodes
+            names=NAMES, asked=ClusterReport([two], 1), brokers=nodes
         )
 
 
@@ -616,12 +616,15 @@ def test_partition_state_is_queried_from_another_host_if_one_is_rejected(
     nodes: dict[str, BrokerHost], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     in_step = PartitionStatus("t", 0, 2, (1, 2, 3), frozenset({1, 2, 3}))
-    told = {NAMES[0]: ClusterReport(None, problem="refused"), NAMES[1]: ClusterReport([in_step], 1)}
+    reports = {
+        NAMES[0]: ClusterReport(None, problem="refused"),
+        NAMES[1]: ClusterReport([in_step], 1),
+    }
     monkeypatch.setattr(
-        operations, "fetch_cluster_partition_state", lambda name, _brokers: told[name]
+        operations, "fetch_cluster_partition_state", lambda name, _brokers: reports[name]
     )
     operations.require_safe_to_stop(NAMES[0], nodes)
-    told = dict.fromkeys(NAMES, ClusterReport(None, problem="refused"))
+    reports = dict.fromkeys(NAMES, ClusterReport(None, problem="refused"))
     with pytest.raises(OperationError, match="no broker could report"):
         operations.require_safe_to_stop(NAMES[0], nodes)
 
@@ -631,16 +634,16 @@ def test_stop_check_waits_briefly_for_replicas_to_catch_up(
 ) -> None:
     """Brokers learn with a delay that the previously restarted one is in sync again."""
     lagging = PartitionStatus("t", 0, 2, (1, 2, 3), frozenset({1, 2}))
-    told = [
+    reports = [
         ClusterReport([lagging], 1),
         ClusterReport([replace(lagging, isr=frozenset({1, 2, 3}))], 1),
     ]
     monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
     monkeypatch.setattr(
-        operations, "fetch_cluster_partition_state", lambda _name, _brokers: told.pop(0)
+        operations, "fetch_cluster_partition_state", lambda _name, _brokers: reports.pop(0)
     )
     operations.require_safe_to_stop(NAMES[0], nodes)
-    assert told == []
+    assert reports == []
 
 
 def test_nearly_full_disk_is_reported_with_its_largest_topics(nodes: dict[str, BrokerHost]) -> None:
@@ -651,8 +654,8 @@ def test_nearly_full_disk_is_reported_with_its_largest_topics(nodes: dict[str, B
     seen[NAMES[1]]["find_largest_topics"] = ""  # the query failed
     with Run(seen) as run, run.on(NAMES[0]):
         clear_fact_cache()
-        told = [KAFKA.list_nearly_full_volumes(name, nodes) for name in NAMES]
-    assert told == [
+        nearly_full = [KAFKA.list_nearly_full_volumes(name, nodes) for name in NAMES]
+    assert nearly_full == [
         ["/srv/data is 93% full, and its largest topics are 3 GiB of orders (retention 7 days): "
          "see `strongbox "
          "help outages`"],

@@ -64,8 +64,8 @@ def at_once(command):
     """Run the host code in this process, and without its pauses."""
     words = shlex.split(command)
     text, *arguments = words[words.index("-c") + 1 :]
-    said, code = io.StringIO(), None
-    with pytest.MonkeyPatch.context() as patch, redirect_stdout(said):
+    output, code = io.StringIO(), None
+    with pytest.MonkeyPatch.context() as patch, redirect_stdout(output):
         patch.setattr(sys, "argv", ["-c", *arguments])
         patch.setattr(time, "sleep", lambda _: None)
         try:
@@ -74,7 +74,7 @@ def at_once(command):
             code = end.code
     return SimpleNamespace(
         returncode=int(bool(code)),
-        stdout=said.getvalue(),
+        stdout=output.getvalue(),
         stderr=code if isinstance(code, str) else "",
     )
 
@@ -184,24 +184,24 @@ def test_isr_condition_is_met_only_when_the_broker_is_in_or_out_as_required(
 ):
     known = replace(CLUSTER_OF_TWO, partitions=[PartitionState("orders", 0, 2, [1, 2], isr)])
     with broker(stores, {METADATA: cluster_answer(known)}) as port:
-        said = ask(stores, [port], until)
-    assert said is succeeds
+        report = ask(stores, [port], until)
+    assert report is succeeds
 
 
 @pytest.mark.parametrize("until", ["in", "out"])
 @pytest.mark.parametrize("early", [NOBODY, UNTOLD], ids=["no broker", "no partition"])
 def test_isr_condition_is_not_met_while_no_broker_has_metadata(stores, until, early):
     with broker(stores, early) as port:
-        said = ask(stores, [port], until)
-    assert said is False
+        report = ask(stores, [port], until)
+    assert report is False
 
 
 def test_in_sync_state_must_be_confirmed_by_the_broker_itself(stores):
     """Other brokers may not have noticed yet that it was down."""
     known = ClusterMetadata(BOTH, 2, [PartitionState("orders", 0, 2, [1, 2], [1, 2])])
     with broker(stores, NOBODY) as own, broker(stores, {METADATA: cluster_answer(known)}) as other:
-        said = ask(stores, [own, other], "in")
-    assert said is False
+        report = ask(stores, [own, other], "in")
+    assert report is False
 
 
 def following(*brokers):
@@ -229,20 +229,20 @@ def test_broker_with_stale_metadata_is_ignored(stores, until):
                 QUORUM: following(2),
             }
         controllers = QuorumAccess([f"localhost:{fresh}"], stores.internal, 1)
-        said = ask(stores, [stale, fresh], until, controllers)
+        report = ask(stores, [stale, fresh], until, controllers)
     if until:
-        assert said is False
+        assert report is False
     else:
-        assert said.topics[0].partitions[0].isr == [1, 2]
+        assert report.topics[0].partitions[0].isr == [1, 2]
 
 
 def test_query_fails_if_no_broker_has_current_metadata(monkeypatch):
     monkeypatch.setattr(partition_state, "_PAUSE_S", 0)
-    told = {
+    replies = {
         partition_state.fetch_cluster_metadata: CLUSTER_OF_TWO,
         partition_state.fetch_quorum: kafka_api.parse_quorum(following()),
     }
-    monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: told[of])
+    monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: replies[of])
     with pytest.raises(OSError, match="no reachable broker has caught up"):
         partition_state.select_caught_up_brokers(
             ServerConnection(tuple(BOTH.values())), ("controller:9096",)
@@ -252,11 +252,11 @@ def test_query_fails_if_no_broker_has_current_metadata(monkeypatch):
 def test_combined_broker_and_controller_counts_as_caught_up(monkeypatch):
     """It is a voter, so it is not listed among the observers."""
     both = replace(CLUSTER_OF_TWO, brokers={1001: "old:9092"})
-    told = {
+    replies = {
         partition_state.fetch_cluster_metadata: both,
         partition_state.fetch_quorum: kafka_api.parse_quorum(ACTIVE),
     }
-    monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: told[of])
+    monkeypatch.setattr(partition_state, "query_any_server", lambda _, of: replies[of])
     asked = ServerConnection(("new:9092", "old:9092"))
     assert partition_state.select_caught_up_brokers(asked, ("old:9093",)).servers == ("old:9092",)
 

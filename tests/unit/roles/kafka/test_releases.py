@@ -99,7 +99,7 @@ def test_apaches_archive_is_identified_under_any_name():
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("given", "expected"),
     [
         (apache("3.9.0"), [OPEN]),
         (archive("kafka_2.13-3.9.0.jar", source="dist/kafka_2.13-3.9.2.tgz"), [OPEN]),
@@ -110,8 +110,8 @@ def test_apaches_archive_is_identified_under_any_name():
         (archive(source=f"{URL}/kafka.tgz"), []),
     ],
 )
-def test_unmitigated_cves_of_an_archive_are_reported(given, told):
-    assert find_open_kafka_cves(given) == told
+def test_unmitigated_cves_of_an_archive_are_reported(given, expected):
+    assert find_open_kafka_cves(given) == expected
 
 
 @pytest.mark.parametrize(

@@ -212,7 +212,7 @@ def test_empty_broker_error_names_the_partitions_and_the_fix() -> None:
 
 
 @pytest.mark.parametrize(
-    ("settings", "said"),
+    ("settings", "message"),
     [
         ({}, ""),
         ({"cleanup.policy": "compact", "retention.ms": "1"}, " (compacted)"),
@@ -222,9 +222,10 @@ def test_empty_broker_error_names_the_partitions_and_the_fix() -> None:
          " (retention 0.5 days and at most 1 GiB per partition)"),
     ],
 )  # fmt: skip
-def test_topic_size_is_formatted_with_its_retention(settings: dict[str, str], said: str) -> None:
+def test_topic_size_is_formatted_with_its_retention(settings: dict[str, str], message: str) -> None:
     assert (
-        format_topic_size_and_retention("orders", 5 << 29, settings) == f"2.5 GiB of orders{said}"
+        format_topic_size_and_retention("orders", 5 << 29, settings)
+        == f"2.5 GiB of orders{message}"
     )
 
 

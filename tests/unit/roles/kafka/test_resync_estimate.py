@@ -42,17 +42,19 @@ def test_resync_size_is_estimated_from_the_partition_leaders(stores, tmp_path, m
         servers = (f"localhost:{down}", f"localhost:{port}")
         connection = ServerConnection(servers, **keystore_credential_paths(stores.internal))
         folders = [str(tmp_path), str(tmp_path / "b")]  # both are on one disk
-        told = resync_disk_space.estimate_resync(connection, 1, folders)
-    assert told == resync_disk_space.ResyncEstimate(3 * 4096, {"orders": 1 << 40})
+        result = resync_disk_space.estimate_resync(connection, 1, folders)
+    assert result == resync_disk_space.ResyncEstimate(3 * 4096, {"orders": 1 << 40})
 
 
-def begin(told, **seen):
+def begin(reply, **seen):
     nodes = brokers()
     state = answer(observed(nodes[NAMES[0]], **seen))
     with Run(
         {
             NAMES[0]: {
-                "estimate_resync": problem(told["problem"]) if "problem" in told else answer(told),
+                "estimate_resync": problem(reply["problem"])
+                if "problem" in reply
+                else answer(reply),
                 "broker_probe.probe_broker": state,
             }
         }
@@ -69,7 +71,7 @@ def test_broker_is_not_started_if_the_resync_would_fill_its_disk():
 
 
 @pytest.mark.parametrize(
-    ("told", "seen"),
+    ("reply", "seen"),
     [
         ({"free": GIB, "topics": {"orders": GIB}}, {"running": False}),
         ({"free": 0, "topics": {}}, {"running": False}),
@@ -78,5 +80,5 @@ def test_broker_is_not_started_if_the_resync_would_fill_its_disk():
         ({"free": 0, "topics": {"orders": GIB}}, {"enabled": False}),
     ],
 )
-def test_start_proceeds_if_the_resync_fits_is_unknown_or_the_broker_runs(told, seen):
-    assert len(begin(told, **seen)) == 2
+def test_start_proceeds_if_the_resync_fits_is_unknown_or_the_broker_runs(reply, seen):
+    assert len(begin(reply, **seen)) == 2

@@ -114,10 +114,10 @@ def test_signing_key_is_private_and_stored_only_in_the_writers_bundle(site):
 def test_reader_bundle_can_be_created_before_the_writers_and_updated_later(site):
     """The command reports the missing signing key, and how to add it later."""
     remedy = "`strongbox messages settings -i cluster.py billing`"
-    said = site.client("billing")
-    assert "payments has no signing key yet" in said and remedy in said
-    said = site.client("payments")
-    assert "the signing key is new" in said and remedy in said
+    output = site.client("billing")
+    assert "payments has no signing key yet" in output and remedy in output
+    output = site.client("payments")
+    assert "the signing key is new" in output and remedy in output
     assert site.replace_settings("billing") == ""
     value = site.writer("payments").encrypt(b"12 EUR", "orders")
     assert site.reader("billing").decrypt(value, "orders") == b"12 EUR"
@@ -140,8 +140,8 @@ def test_readers_accept_an_old_signing_key_and_the_new_one(site):
     site.client("billing")
     old = site.writer("payments").encrypt(b"old", "orders")
     shutil.rmtree(site.folder / "clients" / "payments")
-    said = site.client("--renew", "payments")
-    assert "the signing key is new: before payments uses it" in said
+    output = site.client("--renew", "payments")
+    assert "the signing key is new: before payments uses it" in output
     new = site.writer("payments").encrypt(b"new", "orders")
     with pytest.raises(Refused, match="that verifies the record's signature"):
         site.reader("billing").decrypt(new, "orders")
@@ -193,8 +193,8 @@ def test_messages_settings_command_reuses_the_location_of_the_bundle(site):
     refused = site.run("messages", "settings", *INVENTORY, "payments")
     assert refused.exit_code == 1
     assert "no bundle in clients/payments: pass --location with its path" in refused.output
-    told = site.run("messages", "settings", *INVENTORY, "payments", "--location", "/etc/payments")
-    assert told.stdout == before
+    result = site.run("messages", "settings", *INVENTORY, "payments", "--location", "/etc/payments")
+    assert result.stdout == before
 
 
 def test_messages_settings_command_finds_the_output_folder_of_the_bundle(site):

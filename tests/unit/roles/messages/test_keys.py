@@ -107,22 +107,22 @@ def test_disabling_a_custody_key_or_an_invalid_key_id_is_refused(site, monkeypat
     arn = "arn:aws:kms:eu-central-1:123456789012:key/1"
     site.write(custody_kms_old_keys=[arn])
 
-    def said(key):
+    def refusal_for(key):
         result = site.run("messages", "disable", *INVENTORY, "--client", CLIENT, key)
         assert result.exit_code == 1
         return result.output
 
-    assert f"aws-kms:{arn} is also used by custody_kms_old_keys" in said(f"aws-kms:{arn}")
+    assert f"aws-kms:{arn} is also used by custody_kms_old_keys" in refusal_for(f"aws-kms:{arn}")
     site.write(
         custody_vault_address="https://vault.test:8200/",
         custody_vault_namespace="team",
         custody_vault_key="transit/kafka",
         messages_vault_address="https://vault.test:8200",
     )
-    assert "vault:team/transit/kafka is also used by custody_vault_key" in said(
+    assert "vault:team/transit/kafka is also used by custody_vault_key" in refusal_for(
         "vault:team/transit/kafka"
     )
-    assert "must be aws-kms:ARN, with the ARN of the key, not of an alias" in said(
+    assert "must be aws-kms:ARN, with the ARN of the key, not of an alias" in refusal_for(
         "aws-kms:alias/orders"
     )
     monkeypatch.setenv("AWS_PROFILE", "misspelt")

@@ -16,7 +16,7 @@ HOST = files.MetricsHost(9100, "kafka-connect", "/srv/connect", (), 0.3, Metrics
 
 
 @pytest.fixture
-def told(tmp_path, monkeypatch):
+def exporter_state(tmp_path, monkeypatch):
     """Return the exporter's state, given these systemd unit properties."""
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     file = tmp_path / "host-metrics.service"
@@ -25,27 +25,27 @@ def told(tmp_path, monkeypatch):
 
     def tell(port, pid, state="active", since="@1800000000"):
         lines = f"ActiveState={state}\nUnitFileState=enabled\nMainPID={pid}\n"
-        (tmp_path / "said").write_text(f"{lines}ActiveEnterTimestamp={since}\n")
-        (tmp_path / "systemctl").write_text(f"#!/bin/sh\ncat {tmp_path}/said\n")
+        (tmp_path / "properties").write_text(f"{lines}ActiveEnterTimestamp={since}\n")
+        (tmp_path / "systemctl").write_text(f"#!/bin/sh\ncat {tmp_path}/properties\n")
         (tmp_path / "systemctl").chmod(0o755)
         return probe_exporter("host-metrics", str(file), port)
 
     return tell
 
 
-def test_exporter_is_current_if_it_listens_and_started_after_its_unit_was_written(told):
+def test_exporter_is_current_if_it_listens_and_started_after_its_unit_was_written(exporter_state):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         words = [sys.executable, "-c", "input()", f"--web.listen-address=:{port}"]
         with subprocess.Popen(words, stdin=subprocess.PIPE) as own:
-            assert told(port, own.pid) == ExporterState(True, True, taken=False)
-            assert told(port, own.pid, since="@1799999999") == ExporterState(
+            assert exporter_state(port, own.pid) == ExporterState(True, True, taken=False)
+            assert exporter_state(port, own.pid, since="@1799999999") == ExporterState(
                 True, False, taken=False
             )
             own.stdin.close()
-        assert told(port, os.getpid()) == ExporterState(True, True, taken=True)
-        assert told(port, 0, state="inactive") == ExporterState(True, False, taken=True)
-    assert told(port, 0, state="inactive") == ExporterState(True, False, taken=False)
+        assert exporter_state(port, os.getpid()) == ExporterState(True, True, taken=True)
+        assert exporter_state(port, 0, state="inactive") == ExporterState(True, False, taken=True)
+    assert exporter_state(port, 0, state="inactive") == ExporterState(True, False, taken=False)
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,9 @@ def test_exporter_is_current_if_it_listens_and_started_after_its_unit_was_writte
         ("<+03>-3", "Sun 2026-10-25 03:44:59 +03", False),
     ],
 )
-def test_exporter_start_time_is_parsed_in_the_hosts_time_zone(told, tmp_path, zone, since, current):
+def test_exporter_start_time_is_parsed_in_the_hosts_time_zone(
+    exporter_state, tmp_path, zone, since, current
+):
     written = 1_792_889_100  # 00:45 UTC, in the night when Europe's summer time ends
     os.utime(tmp_path / "host-metrics.service", (written, written))
     try:
@@ -67,7 +69,7 @@ def test_exporter_start_time_is_parsed_in_the_hosts_time_zone(told, tmp_path, zo
         ):
             patch.setenv("TZ", zone)
             time.tzset()
-            assert told(server.getsockname()[1], 0, since=since).current == current
+            assert exporter_state(server.getsockname()[1], 0, since=since).current == current
     finally:
         time.tzset()
 

@@ -155,14 +155,14 @@ def test_exporter_and_dbus_packages_are_installed_when_missing(
         fact = question.fact()
         command = fact.command(**question.arguments).get_raw_value()
         path = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-        said = subprocess.run(["sh", "-c", command], env=path, capture_output=True, text=True)
-        return fact.process(said.stdout.splitlines())
+        result = subprocess.run(["sh", "-c", command], env=path, capture_output=True, text=True)
+        return fact.process(result.stdout.splitlines())
 
     monkeypatch.setattr(operations, "read_cached_or_recheck", answer)
     monkeypatch.setattr(operations, "host", MagicMock())
     monkeypatch.setattr(operations, "report_change", lambda _: None)
-    said = [str(item.get_raw_value()) for item in operations.ensure_exporter_installed._inner()]
-    assert (f" -- {installed} " in " ".join(said)) if installed else not said
+    commands = [str(item.get_raw_value()) for item in operations.ensure_exporter_installed._inner()]
+    assert (f" -- {installed} " in " ".join(commands)) if installed else not commands
 
 
 def test_exporter_can_be_installed_from_an_archive_with_a_digest(tmp_path):
@@ -216,7 +216,7 @@ def test_certificate_validity_is_exported_as_metrics(tmp_path, kind):
     spec = certificate_profiles.node_exporter_cert_spec(CLUSTER, "kafka1")
     issuer = authorities.get_host_cert_issuer(spec.authority, now)
     made = keyring.issue_certificate(spec, issuer, YEAR, now)
-    tls, told = tmp_path / "tls", tmp_path / "certificates.prom"
+    tls, metrics_file = tmp_path / "tls", tmp_path / "certificates.prom"
     tls.mkdir()
     paths = keystores.build_store_paths(str(tls / "internal"), kind)
     if kind is StoreType.PEM:
@@ -226,10 +226,10 @@ def test_certificate_validity_is_exported_as_metrics(tmp_path, kind):
         Path(paths.keystore).write_bytes(keystores.encode_pkcs12_keystore(made, "a password"))
     Path(paths.truststore).write_bytes(b"is not looked at")
     program = Path(files.__file__).parent / "host/cert_expiry_metrics.py"
-    subprocess.run([sys.executable, "-I", program, "0.5", told, tls], check=True)
+    subprocess.run([sys.executable, "-I", program, "0.5", metrics_file, tls], check=True)
     begin, end = made.certificate.not_valid_before_utc, made.certificate.not_valid_after_utc
     times = {"not_after": end, "renewal": begin + (end - begin) / 2}
-    assert told.read_text().splitlines() == [
+    assert metrics_file.read_text().splitlines() == [
         f'strongbox_certificate_{name}_timestamp_seconds{{name="internal"}} {time.timestamp():.0f}'
         for name, time in times.items()
     ]
@@ -242,9 +242,12 @@ def test_certificate_validity_is_exported_as_metrics(tmp_path, kind):
         subprocess.check_call(
             keystores.pem_to_pkcs12_command(paths.password, source, paths.keystore)
         )
-    before, end = {*told.read_text().splitlines()}, int(chain[1].not_valid_after_utc.timestamp())
-    subprocess.run([sys.executable, "-I", program, "0.5", told, tls], check=True)
-    assert {*told.read_text().splitlines()} == before | {
+    before, end = (
+        {*metrics_file.read_text().splitlines()},
+        int(chain[1].not_valid_after_utc.timestamp()),
+    )
+    subprocess.run([sys.executable, "-I", program, "0.5", metrics_file, tls], check=True)
+    assert {*metrics_file.read_text().splitlines()} == before | {
         f'strongbox_certificate_{name}_timestamp_seconds{{name="internal chain"}} {time}'
         for name, time in (("not_after", end), ("renewal", end - 90 * 86400))
     }

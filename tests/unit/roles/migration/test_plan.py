@@ -81,7 +81,7 @@ def test_leftovers_of_an_earlier_migration_are_cleaned_up_first():
 
 
 @pytest.mark.parametrize(
-    ("now", "said"),
+    ("now", "message"),
     [
         (at(MigrationPhase.HYBRID, copied=False), "not copied"),
         (at(MigrationPhase.HYBRID, decides=False), "not copied"),
@@ -96,8 +96,8 @@ def test_leftovers_of_an_earlier_migration_are_cleaned_up_first():
         (replace(at(MigrationPhase.CONTROLLERS), serves=False), "--under-min-isr-partitions"),
     ],
 )
-def test_next_phase_is_refused_while_its_preconditions_are_unmet(now, said):
-    assert said in str(next_migration_phase(now, False, "payments"))
+def test_next_phase_is_refused_while_its_preconditions_are_unmet(now, message):
+    assert message in str(next_migration_phase(now, False, "payments"))
 
 
 def test_finalizing_requires_the_cluster_name():
@@ -174,12 +174,12 @@ def test_node_phase_is_derived_from_its_properties_file(lines, found, tmp_path):
 
 def reported(now, monkeypatch, back=False):
     """Return the first line that a migration run prints."""
-    said = []
+    messages = []
     for module in (deploy, lifecycle):
-        monkeypatch.setattr(module, "logger", SimpleNamespace(info=said.append), raising=False)
+        monkeypatch.setattr(module, "logger", SimpleNamespace(info=messages.append), raising=False)
     monkeypatch.setattr(lifecycle, "once_per_run", lambda _, compute: compute())
     deploy.choose_migration_phase(lambda: now, SimpleNamespace(back=back, finalise=""))
-    return said[0]
+    return messages[0]
 
 
 def test_killed_migration_phase_is_reported_as_incomplete(monkeypatch):

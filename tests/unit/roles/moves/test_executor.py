@@ -193,15 +193,21 @@ def test_failure_to_read_topic_configs_stops_the_reassignment(
     kafka = Kafka(monkeypatch)
     seen = admin_client.fetch_assignment(kafka.relay)
 
-    def said(error: int, *kept: str) -> bytes:
+    def describe_configs_response(error: int, *kept: str) -> bytes:
         settings = [
             ("retention.ms", value, False, 4, False, [("log.retention.ms", value, 4)])
             for value in kept
         ]
-        told = [(error, "timed out", kafka_api.TOPIC, "orders", settings)]
-        return answered(kafka_api._DESCRIBE_CONFIGS, told)
+        results = [(error, "timed out", kafka_api.TOPIC, "orders", settings)]
+        return answered(kafka_api._DESCRIBE_CONFIGS, results)
 
-    answers = iter([said(0, "1000"), said(0, "2000"), said(7)])
+    answers = iter(
+        [
+            describe_configs_response(0, "1000"),
+            describe_configs_response(0, "2000"),
+            describe_configs_response(7),
+        ]
+    )
     kafka.answers[CONFIGS] = lambda: next(answers)
     with pytest.raises(ProtocolError, match="timed out"):
         admin_client.find_topic_configs_to_preserve(kafka.relay, seen, ["orders"])
@@ -220,13 +226,13 @@ def test_inherited_settings_are_preserved_except_the_decompressed_record_size_li
     kafka = Kafka(monkeypatch)
     seen = admin_client.fetch_assignment(kafka.relay)
 
-    def said(value: str) -> bytes:
+    def describe_configs_response(value: str) -> bytes:
         settings = [(name, value, False, 4, False, [(name, value, 4)])]
-        told = [(0, "", kafka_api.TOPIC, "orders", settings)]
-        return answered(kafka_api._DESCRIBE_CONFIGS, told)
+        results = [(0, "", kafka_api.TOPIC, "orders", settings)]
+        return answered(kafka_api._DESCRIBE_CONFIGS, results)
 
-    answers = iter([said("1000")])
-    kafka.answers[CONFIGS] = lambda: next(answers, said("2000"))
+    answers = iter([describe_configs_response("1000")])
+    kafka.answers[CONFIGS] = lambda: next(answers, describe_configs_response("2000"))
     assert admin_client.find_topic_configs_to_preserve(kafka.relay, seen, ["orders"]) == overrides
 
 

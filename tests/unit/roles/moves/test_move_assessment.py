@@ -48,7 +48,7 @@ def seen(**other: Any) -> MoveAssessment:
 
 
 @pytest.mark.parametrize(
-    ("found", "wanted", "said"),
+    ("found", "wanted", "message"),
     [
         (FOUND, DesiredPlacement(NAMES), None),
         (seen(addresses=THREE), DesiredPlacement(NAMES), "kafka4: Kafka is not running"),
@@ -123,10 +123,10 @@ def seen(**other: Any) -> MoveAssessment:
     ],
 )
 def test_reassignment_problems_such_as_a_stopped_broker_are_reported(
-    found: MoveAssessment, wanted: DesiredPlacement, said: str | None
+    found: MoveAssessment, wanted: DesiredPlacement, message: str | None
 ) -> None:
     lines = find_reassignment_problems(replace(found, wanted=wanted))
-    assert lines == [] if said is None else said in "\n".join(lines)
+    assert lines == [] if message is None else message in "\n".join(lines)
 
 
 def test_plan_summary_lists_partition_count_and_size() -> None:

@@ -37,7 +37,7 @@ def test_pending_update_is_dated_by_the_first_report_that_lists_it():
 
 
 @pytest.mark.parametrize(
-    ("found", "said", "wrong"),
+    ("found", "pending", "wrong"),
     [
         (PendingUpdates(), (), False),
         (PendingUpdates(["vim"]), (f"missing since {day(30)}: vim",), False),
@@ -50,9 +50,9 @@ def test_pending_update_is_dated_by_the_first_report_that_lists_it():
         ),
     ],
 )
-def test_update_pending_longer_than_allowed_is_a_finding(monkeypatch, found, said, wrong):
+def test_update_pending_longer_than_allowed_is_a_finding(monkeypatch, found, pending, wrong):
     monkeypatch.setattr(OverdueUpdatesCheck, "get_pending_updates", lambda _: found)
-    of = OverdueUpdatesCheck("kafka1", "/usr/bin/java", "kafka", 30, lambda: said)
+    of = OverdueUpdatesCheck("kafka1", "/usr/bin/java", "kafka", 30, lambda: pending)
     assert bool(of.find_overdue_updates()) is wrong
 
 

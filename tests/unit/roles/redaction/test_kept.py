@@ -101,8 +101,8 @@ def forecast(folder, monkeypatch, days, log_files=10):
 
 
 def test_forecast_names_the_number_of_files_before_the_first_rotation(folder, monkeypatch):
-    said = forecast(folder, monkeypatch, [128] * 5)
-    assert "hold 80 days, not 365: set redaction_log_files = 55," in said
+    output = forecast(folder, monkeypatch, [128] * 5)
+    assert "hold 80 days, not 365: set redaction_log_files = 55," in output
     assert not forecast(folder, monkeypatch, [128] * 5, log_files=55)
 
 

@@ -127,8 +127,8 @@ def test_an_appender_that_does_not_redact_is_refused_without_waiting(logs, log4j
 
     (logs.parent / "run/started-with").write_text(f"appender-a {DIGEST}\n")
     config.write_text(f"{log.appender('a', '/x')}\n{log.appender('b', '/y').replace(ours, plain)}")
-    said = prove(logs, os.getpid(), script=script).communicate(timeout=HANGS_S)[1]
-    assert f"the appender b in {config} does not redact" in said
+    output = prove(logs, os.getpid(), script=script).communicate(timeout=HANGS_S)[1]
+    assert f"the appender b in {config} does not redact" in output
 
 
 def test_start_failure_names_a_full_disk(logs):
@@ -142,8 +142,8 @@ def test_start_failure_names_a_full_disk(logs):
     (logs.parent / "run/started-with").touch()
     service = subprocess.Popen(["true"])
     service.wait()
-    said = prove(logs, service.pid, path=f"{logs.parent}:/usr/bin:/bin").communicate()[1]
-    assert said.endswith("redacts its log: /srv is full, see `strongbox help operations`\n")
+    output = prove(logs, service.pid, path=f"{logs.parent}:/usr/bin:/bin").communicate()[1]
+    assert output.endswith("redacts its log: /srv is full, see `strongbox help operations`\n")
 
 
 def _minds_the_end(pid):
@@ -170,8 +170,8 @@ def test_start_fails_if_the_service_exits_or_times_out_before_confirming(logs, e
         if ended
         else "it had not set up its log when the start timed out or was cancelled"
     )
-    said = f"stopped, as it has not shown that it redacts its log: {why}\n"
-    assert waiting.communicate(timeout=HANGS_S)[1] == said
+    output = f"stopped, as it has not shown that it redacts its log: {why}\n"
+    assert waiting.communicate(timeout=HANGS_S)[1] == output
     assert waiting.returncode == 1
     service.kill()
     service.wait()

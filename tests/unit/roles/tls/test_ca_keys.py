@@ -478,7 +478,7 @@ def test_cli_commands_need_no_passphrase_with_a_key_service(site, tmp_path, hsm,
     monkeypatch.setattr(
         cluster_cas, "read_ca_passphrase", lambda _: pytest.fail("the passphrase was read")
     )
-    for command, said in {
+    for command, message in {
         "ca init": "clients-g1: key strongbox_payments_clients-g1_",
         "ca show": "cluster-g1: key strongbox_payments_cluster-g1_",
         "ca policy": "C_Sign",
@@ -489,4 +489,4 @@ def test_cli_commands_need_no_passphrase_with_a_key_service(site, tmp_path, hsm,
         "ca sign": "nothing to do",
     }.items():
         result = site.run(*command.split(), *INVENTORY)
-        assert result.exit_code == 0 and said in result.output, result.output
+        assert result.exit_code == 0 and message in result.output, result.output

@@ -152,7 +152,7 @@ def test_openssl_request_is_read(key, tmp_path, script):
 
 
 @pytest.mark.parametrize(
-    ("script", "said"),
+    ("script", "message"),
     [
         ("true", "holds no CSR"),
         ("head -c 2000000 /dev/zero", "too large"),
@@ -180,7 +180,7 @@ def test_openssl_request_is_read(key, tmp_path, script):
         (f"{with_curve('P-256')} -pkeyopt ec_param_enc:explicit", "P-256"),
     ],
 )
-def test_anything_else_gets_one_line(key, tmp_path, script, said):
-    with pytest.raises(ClientCsrError, match=said) as refused:
+def test_anything_else_gets_one_line(key, tmp_path, script, message):
+    with pytest.raises(ClientCsrError, match=message) as refused:
         load_client_public_key(make(key, tmp_path, script))
     assert "\n" not in str(refused.value)

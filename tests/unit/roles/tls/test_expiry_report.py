@@ -149,7 +149,7 @@ def test_ca_is_due_when_it_would_shorten_leaf_lifetimes():
 def test_expiring_external_ca_is_reported_with_advice_on_its_successor():
     company = signing_ca.root("Bank root", NOW, days=1000)
 
-    def told(days, *others):
+    def report_after(days, *others):
         entry, *_ = expiry_report.report_trusted_external_cas(
             "company.pem", [company.certificate, *others], TlsSettings(), NOW + days * DAY
         )
@@ -159,11 +159,15 @@ def test_expiring_external_ca_is_reported_with_advice_on_its_successor():
         )
         return entry.problem, entry.remedy
 
-    assert told(600) == ("", "")
-    assert told(900)[0] == "renewal is due"
-    assert told(900)[1].startswith("put its successor into company.pem beside it, then pyinfra")
-    assert told(1001)[1].startswith("replace it by its successor in company.pem, then pyinfra")
-    assert told(1001, signing_ca.root("Bank root 2", NOW).certificate) == (
+    assert report_after(600) == ("", "")
+    assert report_after(900)[0] == "renewal is due"
+    assert report_after(900)[1].startswith(
+        "put its successor into company.pem beside it, then pyinfra"
+    )
+    assert report_after(1001)[1].startswith(
+        "replace it by its successor in company.pem, then pyinfra"
+    )
+    assert report_after(1001, signing_ca.root("Bank root 2", NOW).certificate) == (
         "expired",
         "remove it from company.pem, then pyinfra INVENTORY deploys/site.py",
     )

@@ -39,7 +39,7 @@ def clock_is(monkeypatch, ahead_s):
 
 
 @pytest.mark.parametrize(
-    ("ahead_s", "said"),
+    ("ahead_s", "message"),
     [
         (0, ""),
         (-20, ""),
@@ -47,13 +47,13 @@ def clock_is(monkeypatch, ahead_s):
         (-120, "kafka1: its clock is 0:02:00 behind this machine's"),
     ],
 )
-def test_small_clock_offset_gives_a_warning(monkeypatch, ahead_s, said):
+def test_small_clock_offset_gives_a_warning(monkeypatch, ahead_s, message):
     warnings = []
     monkeypatch.setattr(logger, "warning", warnings.append)
     clock_is(monkeypatch, ahead_s)
     assert keystore_planning._read_stores_and_check_clock(HOST) == ObservedHostStores({}, {}, [])
-    assert [line.partition(":")[0] for line in warnings] == (["kafka1"] if said else [])
-    assert said in "".join(warnings)
+    assert [line.partition(":")[0] for line in warnings] == (["kafka1"] if message else [])
+    assert message in "".join(warnings)
 
 
 @pytest.mark.parametrize("ahead_s", [7200, -7200])
@@ -160,10 +160,10 @@ def test_wrong_format_files_and_unused_stores_are_removed():
     kind = host.get_store_type("/tls/client")
     named = {"bases": ["/tls/client"], "store_type": kind, "unused": ["/tls/old"]}
     with Run({}) as run:
-        told = run.commands(
+        commands = run.commands(
             NAMES[0], deploy.remove_obsolete_keystores, certificates=host, before=before
         )
-        assert told == run.commands(NAMES[0], operations.remove_wrong_format_stores, **named)
+        assert commands == run.commands(NAMES[0], operations.remove_wrong_format_stores, **named)
     wanted = keystores.build_store_paths("/tls/client", kind)
-    assert len(told) == 2 and "/tls/old" in told[1]
-    assert wanted.keystore not in told[0] and wanted.truststore not in told[0]
+    assert len(commands) == 2 and "/tls/old" in commands[1]
+    assert wanted.keystore not in commands[0] and wanted.truststore not in commands[0]

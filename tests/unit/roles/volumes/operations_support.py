@@ -48,7 +48,9 @@ class Keys:
         return self.key
 
 
-def told(seen: ObservedDisk, blocks: Mapping[str, list[str]] | None = None) -> ObservedVolumes:
+def host_reply(
+    seen: ObservedDisk, blocks: Mapping[str, list[str]] | None = None
+) -> ObservedVolumes:
     """Return the reply of a host that has this disk."""
     return ObservedVolumes({"main": seen}, blocks=blocks or {})
 
@@ -60,7 +62,7 @@ class Run:
         self, seen: ObservedDisk | ObservedVolumes, executing: bool = True, keys: Keys | None = None
     ) -> None:
         self.keys = keys or Keys()
-        self.seen = told(seen) if isinstance(seen, ObservedDisk) else seen
+        self.seen = host_reply(seen) if isinstance(seen, ObservedDisk) else seen
         self.executing = executing
 
     def __enter__(self) -> Run:

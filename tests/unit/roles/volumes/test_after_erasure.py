@@ -21,7 +21,7 @@ UNITS = ["host-audit", "kafka", "kafka-controller"]
 
 def declare(**more):
     settings = VolumesSettings(layout=LAYOUT, unlock="boot", **more)
-    return replace(Run(EMPTY).volumes(settings), further_units=["kafka-controller"])
+    return replace(Run(EMPTY).volumes(settings), other_units=["kafka-controller"])
 
 
 @pytest.mark.parametrize(

@@ -211,7 +211,7 @@ class Machine:
             self.path(path).touch()
         tools = root / "bin"
         tools.mkdir()
-        (tools / "systemctl").write_text(f'#!/bin/sh\necho "$@" >>{root}/told\n')
+        (tools / "systemctl").write_text(f'#!/bin/sh\necho "$@" >>{root}/calls\n')
         (tools / "systemctl").chmod(0o755)
 
     def path(self, path: str) -> Path:
@@ -227,8 +227,8 @@ class Machine:
         )  # fmt: skip
 
     @property
-    def told(self) -> list[str]:
-        file = self.root / "told"
+    def systemctl_calls(self) -> list[str]:
+        file = self.root / "calls"
         return file.read_text().splitlines() if file.exists() else []
 
 
@@ -247,7 +247,7 @@ def test_unlock_service_is_not_removed_while_crypttab_uses_it(
         "would stay closed after a reboot, so the boot unlock service was not removed"
         in result.stderr
     )
-    assert machine.told == []
+    assert machine.systemctl_calls == []
     assert all(machine.path(path).exists() for path in files.OWN_PATHS)
 
 
@@ -261,7 +261,7 @@ def test_unlock_service_is_removed_when_crypttab_does_not_use_it(
     result = machine.run(operations._REMOVE)
     assert result.returncode == 0, result.stderr
     assert not any(machine.path(path).exists() for path in files.OWN_PATHS)
-    assert machine.told == [
+    assert machine.systemctl_calls == [
         "disable --now --quiet strongbox-key.socket",
         "stop strongbox-key@*.service",
         "daemon-reload",

@@ -81,16 +81,16 @@ def failing(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("says", "ends", "said"),
+    ("says", "ends", "message"),
     [
         (WRONG_KEY, WrongKeyError, "does not open keyslot 0"),
         (3, CallError, "testing its key failed"),
     ],
 )
 def test_wrong_key_error_is_raised_only_for_cryptsetups_wrong_key_exit_code(
-    failing, says, ends, said
+    failing, says, ends, message
 ):
-    with pytest.raises(CallError, match=said) as ended:
+    with pytest.raises(CallError, match=message) as ended:
         require_key_opens(failing(says), b"k" * 64, 0)
     assert ended.type is ends
 

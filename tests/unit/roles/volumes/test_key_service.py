@@ -77,7 +77,7 @@ def test_delivered_key_opens_the_luks_volume(host: Host, aws: FakeAws) -> None:
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
         ("token", "token 2 has a machine key (epoch 2) that is retired or"),
         ("cipher", "its data cipher is 'cipher_null-ecb'"),
@@ -87,7 +87,7 @@ def test_delivered_key_opens_the_luks_volume(host: Host, aws: FakeAws) -> None:
     ],
 )
 def test_no_key_is_unwrapped_for_a_header_that_is_not_authentic(
-    host: Host, aws: FakeAws, change: str, said: str
+    host: Host, aws: FakeAws, change: str, message: str
 ) -> None:
     host.token(wrap(aws))
     if change != "cipher before the first pin":
@@ -104,7 +104,7 @@ def test_no_key_is_unwrapped_for_a_header_that_is_not_authentic(
     calls = len(aws.calls)
     asked = host.ask()
     assert asked.key() == b""
-    assert said in asked.ended(1)
+    assert message in asked.ended(1)
     assert len(aws.calls) == calls
 
 
@@ -126,7 +126,7 @@ def test_transient_kms_failures_are_retried_until_the_key_is_delivered(
     asked = host.ask()
     assert asked.key() == CANARY
     log = asked.ended(0)
-    assert [log.count(said) for said in passes.values()] == [1] * 8, "one line for one reason"
+    assert [log.count(message) for message in passes.values()] == [1] * 8, "one line for one reason"
     assert "unwrapped after 16 failed attempts" in log
 
 
@@ -145,15 +145,15 @@ def test_retry_reason_is_logged_once_per_change(host: Host, aws: FakeAws) -> Non
     ]
 
 
-def said(asked: Asked) -> str:
+def read_log_line(asked: Asked) -> str:
     line = asked.process.stderr.readline()
     # Without root, RLIMIT_MEMLOCK may be too low for the service.
-    return said(asked) if os.geteuid() and "memory is not locked" in line else line
+    return read_log_line(asked) if os.geteuid() and "memory is not locked" in line else line
 
 
 def gives_nothing(asked: Asked) -> str:
     """Return why no key is delivered; the service keeps retrying."""
-    reason = said(asked)
+    reason = read_log_line(asked)
     asked.process.terminate()
     assert asked.key() == b""
     asked.ended(-signal.SIGTERM)
@@ -169,7 +169,7 @@ def test_vault_unwraps_once_the_hosts_approle_has_its_policy(
     bao.call(rights, policy='path "none" { capabilities = ["deny"] }')
     identity.write_text(secret)
     asked = host.ask()
-    assert "the token's policies do not allow this" in said(asked)
+    assert "the token's policies do not allow this" in read_log_line(asked)
     bao.call(rights, policy=given)
     assert asked.key() == CANARY
     asked.ended(0)
@@ -183,7 +183,7 @@ def test_wrong_secret_id_does_not_lock_out_the_approle(
     identity.write_text("wrong")
     volumes = [host.ask() for _ in range(5)]
     for asked in volumes:
-        assert "its secret ID is wrong, expired or used up" in said(asked)
+        assert "its secret ID is wrong, expired or used up" in read_log_line(asked)
     identity.write_text(f"\ufeff{secret}\r\n")
     for asked in volumes:
         assert asked.key() == CANARY
@@ -198,8 +198,8 @@ def test_sealed_or_unreachable_vault_is_logged_and_retried(
         installed(host, monkeypatch, of_vault(server)).write_text(role(server))
         server.call("sys/seal", "POST")
         asked = host.ask()
-        assert "Vault is sealed" in said(asked)
-    assert "Vault does not answer" in said(asked)
+        assert "Vault is sealed" in read_log_line(asked)
+    assert "Vault does not answer" in read_log_line(asked)
     asked.client.close()
     assert "no longer waits for the key" in asked.ended(0)
 
@@ -279,14 +279,14 @@ def test_unlock_waits_while_imds_or_kms_is_unavailable(host: Host, aws: FakeAws)
     host.token(wrap(aws))
     aws.set(kms="refused", imds="refused")
     asked = host.ask()
-    line = said(asked)
+    line = read_log_line(asked)
     assert "the instance metadata service does not answer (Connection refused)" in line
     aws.set(imds="5xx")
-    assert "the instance metadata service is busy (HTTP 503)" in said(asked)
+    assert "the instance metadata service is busy (HTTP 503)" in read_log_line(asked)
     aws.set(imds="no role")
-    assert "this instance has no IAM role" in said(asked)
+    assert "this instance has no IAM role" in read_log_line(asked)
     aws.set(imds="ok")
-    assert "KMS does not answer (Connection refused)" in said(asked)
+    assert "KMS does not answer (Connection refused)" in read_log_line(asked)
     aws.set(kms="ok")
     assert asked.key() == CANARY
     asked.ended(0)
@@ -376,14 +376,14 @@ def test_unlock_waits_for_the_disk_to_appear(host: Host, aws: FakeAws) -> None:
     host.token(wrap(aws))
     away = host.disk.rename(host.folder / "away")
     asked = host.ask()
-    assert f"{host.disk} does not exist" in said(asked)
+    assert f"{host.disk} does not exist" in read_log_line(asked)
     away.rename(host.disk)
     assert asked.key() == CANARY
     asked.ended(0)
 
 
 @pytest.mark.parametrize(
-    ("peer", "said"),
+    ("peer", "message"),
     [
         ("", "names no volume"),
         ("\0abc/cryptsetup/strongbox-data1", "has no volume of that name"),
@@ -394,14 +394,14 @@ def test_unlock_waits_for_the_disk_to_appear(host: Host, aws: FakeAws) -> None:
     ],
 )
 def test_peer_that_names_no_known_volume_gets_no_key(
-    host: Host, aws: FakeAws, peer: str, said: str
+    host: Host, aws: FakeAws, peer: str, message: str
 ) -> None:
     host.token(wrap(aws))
     before = len(aws.calls)
     # Abstract socket addresses are machine-wide, and two test runs may be active.
     asked = host.ask(peer.replace("abc", os.urandom(8).hex()))
     assert asked.key() == b""
-    assert said in asked.ended(1)
+    assert message in asked.ended(1)
     assert len(aws.calls) == before
 
 
@@ -418,7 +418,7 @@ def test_program_refuses_to_run_outside_systemd(host: Host) -> None:
 
 
 @pytest.mark.parametrize(
-    ("changed", "said"),
+    ("changed", "message"),
     [
         ({"volumes": None}, "is damaged: run deploys/site.py"),
         ({"volumes": {"strongbox-main": UUID}}, "is damaged: run deploys/site.py"),
@@ -426,12 +426,12 @@ def test_program_refuses_to_run_outside_systemd(host: Host) -> None:
     ],
 )
 def test_damaged_unlock_config_is_refused_and_no_key_is_delivered(
-    host: Host, changed: dict[str, Any], said: str
+    host: Host, changed: dict[str, Any], message: str
 ) -> None:
     host.configure(**changed)
     asked = host.ask()
     assert asked.key() == b""
-    assert said in asked.ended(1)
+    assert message in asked.ended(1)
 
 
 def test_a_configuration_that_others_could_read_is_refused(host: Host) -> None:
@@ -520,7 +520,7 @@ def test_endpoint_in_an_old_config_applies_only_to_the_first_keys_region() -> No
 def test_insecure_or_damaged_custody_settings_are_reported(host: Host, aws: FakeAws) -> None:
     host.token(wrap(aws))
     custody = json.loads(host.config.read_text())["custody"]
-    for settings, said_then in (
+    for settings, expected_line in (
         (
             {"kms_keys": [KEY], "kms_endpoint": "http://kms.example.test"},
             "would be sent unencrypted",
@@ -529,7 +529,7 @@ def test_insecure_or_damaged_custody_settings_are_reported(host: Host, aws: Fake
     ):
         host.configure(custody=custody | {"settings": settings})
         asked = host.ask()
-        assert said_then in said(asked)
+        assert expected_line in read_log_line(asked)
         asked.process.terminate()
         asked.process.wait()
 

@@ -86,14 +86,14 @@ def steps(volume, found, before=None):
 
 def test_fresh_keys_are_planned_for_a_disk_that_will_be_formatted(volume: SimulatedVolume) -> None:
     lost = replace(volume.header(), first=None, second=None, claimed=frozenset())
-    for found, said in (
+    for found, message in (
         (replace(lost, signature="xfs"), "damaged or missing"),
         (replace(lost, signature="LVM2_member"), "damaged or missing"),
         (replace(volume.header(), claimed=frozenset({FOREIGN_UUID})), "it is another disk"),
     ):
         assert steps(volume, found, VolumeAction.FORMAT) == FRESH
         # At execution time, the actual header counts.
-        with pytest.raises(OperatorError, match=said):
+        with pytest.raises(OperatorError, match=message):
             steps(volume, found)
 
 

@@ -80,19 +80,19 @@ def test_malformed_metadata_from_a_host_is_not_authentic(volume, header, text):
 @pytest.mark.parametrize("cuts", [1, 2, 3])
 def test_read_with_a_truncated_reply_is_tried_three_times(volume, header, cuts):
     runners = iter([*[replying('{"answer": {"$bytes": "H4sI')] * cuts, volume.run])
-    life = replace(volume.life(), runner=lambda call: next(runners)(call))
+    executor = replace(volume.life(), runner=lambda call: next(runners)(call))
     if cuts < 3:
-        assert life.fetch_header_backup(header) == volume.image()
+        assert executor.fetch_header_backup(header) == volume.image()
     else:
         with pytest.raises(OperatorError, match=r"local: the reply is incomplete.*run again"):
-            life.fetch_header_backup(header)
+            executor.fetch_header_backup(header)
 
 
 def test_token_removal_with_a_truncated_reply_is_not_retried(volume, header):
     runners = iter([replying("")])
-    life = replace(volume.life(), runner=lambda call: next(runners)(call))
+    executor = replace(volume.life(), runner=lambda call: next(runners)(call))
     with pytest.raises(OperatorError, match="incomplete; remove_token may not have finished"):
-        life.remove_luks_token(header, 0)
+        executor.remove_luks_token(header, 0)
 
 
 def test_header_read_is_not_retried_after_an_error_from_the_host(volume):
@@ -148,12 +148,12 @@ def test_one_damaged_header_copy_is_repaired_and_two_need_a_restore(
     lost = replace(header, first=None, second=None, claimed=frozenset(), signature="")
     assert decide(volume.keys, lost, volume.records) is HeaderRemedy.RESTORE
     assert decide(volume.keys, header, volume.records) is HeaderRemedy.RESTORE
-    for bad, said in (
+    for bad, message in (
         (replace(lost, signature="xfs"), "holds xfs now"),
         (replace(header, claimed=frozenset({"0000"})), "it is another disk"),
         (replace(lost, there=False), "does not exist"),
     ):
-        with pytest.raises(OperatorError, match=said):
+        with pytest.raises(OperatorError, match=message):
             decide(volume.keys, bad, volume.records)
     volume.records.delete_volume_backups(volume.keys.make_encryption_context("header"))
     with pytest.raises(OperatorError, match="no header backup"):
@@ -206,12 +206,12 @@ def test_erase_target_must_match_exactly_one_disk_by_serial_or_uuid(
     assert crypto_erase.find_volume_to_erase("sim", found) == volume.keys
     assert crypto_erase.find_volume_to_erase("sim2", found) == other
     assert crypto_erase.find_volume_to_erase(other.uuid, found) == other
-    for confirm, said in (
+    for confirm, message in (
         ("", "nothing is erased"),
         ("x", "not the disk of"),
         ("main", "not the disk of"),
     ):
-        with pytest.raises(OperatorError, match=said):
+        with pytest.raises(OperatorError, match=message):
             crypto_erase.find_volume_to_erase(confirm, found)
     # The declared volume is not on the disk, or not certainly.
     for doubtful in (
@@ -228,12 +228,12 @@ def test_erase_target_must_match_exactly_one_disk_by_serial_or_uuid(
 
 
 def test_open_or_foreign_disk_is_not_erased(volume: SimulatedVolume, header: LuksHeader) -> None:
-    for bad, said in (
+    for bad, message in (
         (replace(header, holders=("dm-0",)), "is open"),
         (replace(header, signature="ext4"), "holds ext4"),
         (replace(header, claimed=frozenset({"0000"})), "it is another disk"),
     ):
-        with pytest.raises(OperatorError, match=said):
+        with pytest.raises(OperatorError, match=message):
             crypto_erase.check_safe_to_erase(volume.keys, bad)
     crypto_erase.check_safe_to_erase(volume.keys, header)
     assert not crypto_erase.is_volume_erased(volume.keys, header, volume.records)

@@ -23,7 +23,14 @@ from strongbox.roles.volumes.operations import (
 )
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import Token
-from tests.unit.roles.volumes.operations_support import NAME, SETTINGS, WRAPPED, Keys, Run, told
+from tests.unit.roles.volumes.operations_support import (
+    NAME,
+    SETTINGS,
+    WRAPPED,
+    Keys,
+    Run,
+    host_reply,
+)
 from tests.unit.volumes_support import CLOSED, EMPTY, MOUNTED, SERIAL
 
 UUID = luks_uuid("payments", "kafka1.example", "main")
@@ -200,7 +207,7 @@ def test_fstab_and_crypttab_lines_follow_the_unlock_mode() -> None:
         commands = run.commands(volumes=run.volumes(settings))
     assert scripts(commands) == [BLOCK, BLOCK]
     assert [arguments(command)[0] for command in commands] == ["/etc/fstab", "/etc/crypttab"]
-    with Run(told(MOUNTED, {FSTAB: ["old line"]})) as run:
+    with Run(host_reply(MOUNTED, {FSTAB: ["old line"]})) as run:
         (command,) = run.commands()
     assert arguments(command) == (FSTAB, [])
 
@@ -211,7 +218,7 @@ def test_boot_lines_of_a_replaced_disk_are_removed_before_formatting() -> None:
         boot = run.volumes(SETTINGS.model_copy(update={"unlock": "boot"}))
         lines = files.render_fstab_lines(boot), files.render_crypttab_lines(boot, {"main": False})
     blocks = {FSTAB: [lines[0][0], other], CRYPTTAB: [lines[1][0]]}
-    with Run(told(EMPTY, blocks)) as run:
+    with Run(host_reply(EMPTY, blocks)) as run:
         _disable, *commands = run.commands(volumes=boot)
     assert scripts(commands) == [BLOCK, BLOCK, *SETUP, BLOCK, BLOCK]
     assert [arguments(command) for command in (*commands[:2], *commands[-2:])] == [

@@ -14,7 +14,7 @@ def config(of, name="zoo.cfg"):
     return properties(written(render_zookeeper_files(of), name).content)
 
 
-TOLD = b"""
+EXPECTED = b"""
 # There is no port without TLS, and none for an administrator.
 secureClientPort=2182
 admin.enableServer=false
@@ -35,7 +35,7 @@ sslQuorumReloadCertFiles=true
 
 def test_server_config_has_only_the_tls_client_port():
     found = config(host())
-    assert properties(TOLD).items() <= found.items()
+    assert properties(EXPECTED).items() <= found.items()
     assert "clientPort" not in found
 
 

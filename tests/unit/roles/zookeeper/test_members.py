@@ -63,9 +63,9 @@ def problems(of, states):
 @pytest.fixture
 def unit(monkeypatch):
     """The observed state of the service: it runs with the current stores."""
-    told = {"running": True, "enabled": True}
-    monkeypatch.setattr(server_probe, "read_common_service_state", lambda *_: told)
-    return told
+    state = {"running": True, "enabled": True}
+    monkeypatch.setattr(server_probe, "read_common_service_state", lambda *_: state)
+    return state
 
 
 def test_probe_reads_id_ports_peers_and_data_state_from_the_files(tmp_path, monkeypatch, unit):

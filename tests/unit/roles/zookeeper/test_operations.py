@@ -29,7 +29,7 @@ ENSEMBLE = {
 }
 
 
-def said(name, **other):
+def observed_server(name, **other):
     """Return the state of a server whose stores have changed since its start; the last is leader.
 
     :param other: overrides of the digests that it was started with.
@@ -54,7 +54,7 @@ def of(seen):
 def taken_over(*differences):
     """:param differences: how its ports differ from the stores on disk, for each probe."""
     left = list(differences)
-    with Run(of({name: said(name) for name in NAMES})) as run:
+    with Run(of({name: observed_server(name) for name in NAMES})) as run:
         return run.commands(
             NAMES[0], ensure_keystores_loaded, service=ZOOKEEPER, hosts=ENSEMBLE,
             stores_change=False,
@@ -79,12 +79,12 @@ def test_stale_certificate_after_a_restart_is_an_error():
 def test_a_retry_waits_again_for_a_member_that_did_not_come_back(monkeypatch, running):
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     step = {"service": ZOOKEEPER, "hosts": ENSEMBLE, "stores_change": False}
-    seen = {name: said(name) for name in NAMES}
+    seen = {name: observed_server(name) for name in NAMES}
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         commands = ensure_keystores_loaded._inner(**step, differs=lambda *_: "an old certificate")
         _nothing, _restart, failing_wait = islice(commands, 3)
-    seen[NAMES[0]] = replace(said(NAMES[0], stores="f" * 64), running=running)
+    seen[NAMES[0]] = replace(observed_server(NAMES[0], stores="f" * 64), running=running)
     with Run(of(seen)) as run:
         _start, wait = run.commands(NAMES[0], ensure_keystores_loaded, **step, differs=None)
         assert wait == failing_wait.get_raw_value()
@@ -94,7 +94,7 @@ def test_a_retry_waits_again_for_a_member_that_did_not_come_back(monkeypatch, ru
 def test_the_leader_restarts_last(monkeypatch):
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     first_leads = zip(NAMES, reversed(NAMES), strict=True)
-    seen = {name: said(other) for name, other in first_leads}
+    seen = {name: observed_server(other) for name, other in first_leads}
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         turns = [
@@ -109,7 +109,7 @@ def test_leader_reloads_certificates_last(monkeypatch):
     monkeypatch.setitem(state.__dict__, "_strongbox_shared", {})
     monkeypatch.setattr(lifecycle, "loop_with_barriers", lambda found, _: turns.extend(found) or ())
     first_leads = zip(NAMES, reversed(NAMES), strict=True)
-    seen = {name: said(other) for name, other in first_leads}
+    seen = {name: observed_server(other) for name, other in first_leads}
     with Run(of(seen)) as run, run.on(NAMES[0]):
         clear_fact_cache()
         deploy.reload_certificates(ENSEMBLE, lambda _: False, lambda *_: "")
@@ -117,7 +117,7 @@ def test_leader_reloads_certificates_last(monkeypatch):
 
 
 def test_restart_that_would_lose_the_quorum_is_refused_during_planning(monkeypatch):
-    outdated = {name: said(name, config="1" * 64) for name in NAMES}
+    outdated = {name: observed_server(name, config="1" * 64) for name in NAMES}
     member = outdated[NAMES[1]]
     behind = member.answer.replace("- broadcast", "- synchronization")
     lagging, down = replace(member, answer=behind), replace(member, running=False)
@@ -147,19 +147,23 @@ def test_restart_that_would_lose_the_quorum_is_refused_during_planning(monkeypat
 
 
 def test_skipped_server_counts_as_down_and_the_leader_is_found():
-    with Run(of({name: said(name) for name in NAMES})) as run, run.on(NAMES[1]):
+    with Run(of({name: observed_server(name) for name in NAMES})) as run, run.on(NAMES[1]):
         clear_fact_cache()
         assert ZOOKEEPER.leader(ENSEMBLE) == NAMES[2]
-        assert not ZOOKEEPER.refuses(NAMES[1], ENSEMBLE)
+        assert not ZOOKEEPER.explain_unsafe_stop(NAMES[1], ENSEMBLE)
         present = {name: ENSEMBLE[name] for name in NAMES[1:]}
-        assert "1 would be left, 2 of 3" in ZOOKEEPER.refuses(NAMES[1], present)
+        assert "1 would be left, 2 of 3" in ZOOKEEPER.explain_unsafe_stop(NAMES[1], present)
 
 
 def test_server_without_a_quorum_is_restarted_unchecked_only_if_it_is_outdated():
-    looking = replace(said(NAMES[0], config="0" * 64), answer="not currently serving requests")
-    assert ZOOKEEPER.to_start(looking, False) is StartAction.WAIT
-    assert ZOOKEEPER.to_start(looking, True) is StartAction.RESTART
-    assert ZOOKEEPER.to_start(replace(looking, running=False), False) is StartAction.START
+    looking = replace(
+        observed_server(NAMES[0], config="0" * 64), answer="not currently serving requests"
+    )
+    assert ZOOKEEPER.choose_start_action(looking, False) is StartAction.WAIT
+    assert ZOOKEEPER.choose_start_action(looking, True) is StartAction.RESTART
+    assert (
+        ZOOKEEPER.choose_start_action(replace(looking, running=False), False) is StartAction.START
+    )
     # A plan has listed that restart among the starts already.
     for executing in (False, True):
         with Run(of(dict.fromkeys(NAMES, looking)), executing=executing) as run:
