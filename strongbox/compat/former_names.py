@@ -1905,6 +1905,7 @@ NAMES: dict[str, dict[str, Target]] = {
         "other_use": "find_volume_setting_using_key", "place_in": "read_bundle_location",
     },
     "wiring._phases.migration_status": {
+        "Seen": "Observed",
         "as_found": "with_migration_phase", "configuration": "server_properties_path",
         "properties": "fetch_server_properties",
         "refuse_without_zookeeper": "refuse_zookeeper_removal",

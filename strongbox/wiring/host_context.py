@@ -84,7 +84,10 @@ class ServiceWiring(Protocol):
     """
 
     unit: str  # the name of the systemd unit and of the service's account
-    lifecycle: ServiceLifecycle[Any, Any]  # configures, starts and restarts the service
+
+    @property
+    def lifecycle(self) -> ServiceLifecycle[Any, Any]:
+        """Configures, starts and restarts the service."""
 
     def build_role_input(self, cluster: Cluster, node: DeclaredHost) -> Any:
         """Return the input of the service's role for one host."""
