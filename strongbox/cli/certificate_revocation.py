@@ -88,7 +88,11 @@ class _Client:
         """Return the client's certificates that are recorded or in use."""
         recorded = self.list_recorded()
         in_use = {
-            _Certificate(use.subject, use.serial, infer_issue_time(use.not_before, use.not_after))
+            _Certificate(
+                use.subject,
+                use.serial,
+                infer_issue_time(use.not_before, use.not_after, use.subject),
+            )
             for use in uses
             if use.subject in (*self.own, *self.external)
         }

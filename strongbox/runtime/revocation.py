@@ -523,7 +523,7 @@ def _load_anchored_entries(cluster: Cluster) -> list[RevocationEntry]:
 
 
 def _is_revoked(use: CertificateUse, entries: Iterable[RevocationEntry]) -> bool:
-    issued_at = infer_issue_time(use.not_before, use.not_after)
+    issued_at = infer_issue_time(use.not_before, use.not_after, use.subject)
     return any(entry.revokes(use.subject, use.serial, issued_at) for entry in entries)
 
 

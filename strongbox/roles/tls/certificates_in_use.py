@@ -169,7 +169,7 @@ def _advise_on_replacement(
 
 
 def _infer_issue_time(use: CertificateUse) -> int:
-    return infer_issue_time(use.not_before, use.not_after)
+    return infer_issue_time(use.not_before, use.not_after, use.subject)
 
 
 def _to_time(seconds: int) -> datetime.datetime:
