@@ -43,7 +43,7 @@ _PULL = "git pull"
 FILES_DIFFER = "files differ from the declaration"
 FULL = 99  # percent
 _CLOCK_TOLERANCE_S = 30  # as in deploys
-_REVOKED = (Membership.REVOKED, Membership.REDECLARED)
+_REVOKED = (Membership.REVOKED_ELSEWHERE, Membership.REDECLARED)
 
 #: Scripts rely on these. Each needs a row in the tests' table of faults, and in docs/outages.md.
 FindingId = Literal[

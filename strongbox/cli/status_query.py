@@ -549,7 +549,7 @@ def _list_revocation_problems(
 ) -> list[str]:
     """Return the refused revocations, the members' revoked certificates, and what is stale."""
     stale = [*plan.stale]
-    if select(standings, Membership.REVOKED):  # a finding of its own
+    if select(standings, Membership.REVOKED_ELSEWHERE):  # a finding of its own
         stale.remove(plan.unanchored)
     members = {standing.name for standing in select(standings, Membership.MEMBER)}
     revoked = [
@@ -576,7 +576,9 @@ def _find_drift(
     newer_commit = describe_newer_commit(
         lambda query: hosts.query_all(survey.observed, _as_call(query).run_on)
     )
-    if select(standings, Membership.REVOKED):  # by another clone, and a finding of its own
+    if select(
+        standings, Membership.REVOKED_ELSEWHERE
+    ):  # by another clone, and a finding of its own
         return _Drift(is_folder_outdated=True)
     if newer_commit:
         return _Drift([newer_commit], is_folder_outdated=True)

@@ -53,6 +53,7 @@ from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
 from strongbox.wiring.client_certificates import build_revocation_scope
 from strongbox.wiring.prechecks.stale_folder import record_commit_of_renewal
 
+# A routine renewal is *essential*, like an unlock: it must not be stopped by unrelated problems.
 NEEDS = DeployNeeds(no_limit=True, is_essential=lambda data: data.get("rotate", "due") == "due")
 
 

@@ -49,7 +49,16 @@ NEEDS = DeployNeeds(is_essential=lambda data: not data.get("volumes_snapshot_con
 
 
 def unlock(*, reports_missed_work: bool = True) -> None:
-    """Unlock the volumes, and start the stopped services. Every host goes through these stages."""
+    """Unlock the volumes, and start the stopped services. Every host goes through these stages.
+
+    A host gets its disk keys only if all of this holds:
+
+    - Its SSH host key is known (`runtime.preflight`, before pyinfra connects).
+    - If its TPM is enrolled, it proves that key (`engine.host_identity`, in `begin_deploy`).
+    - The folder has the hosts' current key backups (`wiring.prechecks.stale_folder`, there too).
+    - It is not revoked (`check_members_for_unlock`).
+    - Its LUKS headers are authentic (`roles.volumes.keys.header_authentication`, when unlocking).
+    """
     cluster = begin_deploy()
     context = get_host_context(cluster, host.name)
     check_members_for_unlock(cluster)

@@ -67,7 +67,10 @@ def is_essential_run() -> bool:
 
 
 def is_urgent_run() -> bool:
-    """Return whether this run may work while a long one copies data: see `engine._long_run`."""
+    """Return whether this run may work while a long one copies data: see `engine._long_run`.
+
+    That is an unlock, a routine renewal, or ``deploys/access.py``.
+    """
     deploys = getattr(getattr(state, "strongbox_options", None), "deploys", ())
     is_access = [(it.name, it.has_own_steps) for it in deploys] == [("access", False)]
     return is_essential_run() or is_access

@@ -121,7 +121,8 @@ def _open_ssh_channel(channel: Callable[..., Any], *arguments: Any, **options: A
 def connect_and_lock_hosts(exclusive: bool = True) -> None:
     """Connect to all hosts, test sudo and take their locks. This is the first line of every deploy.
 
-    Each host calls it, and the work is done once for all.
+    Each host calls it, and the work is done once for all. A host with an enrolled TPM proves its
+    identity in the first command: see `host_identity`.
 
     :param exclusive: hold each host's lock for as long as this run is connected; a read-only deploy
         passes False. A dry run never locks, as that would be a side effect.

@@ -30,7 +30,7 @@ from strongbox.wiring._membership_evidence import (
     list_hosts_that_revoke,
     read_removed_subjects,
 )
-from strongbox.wiring.prechecks.stale_folder import CONFIRM
+from strongbox.wiring.prechecks.stale_folder import CONFIRM as STALE_CONFIRM
 
 
 def check_members_for_site(cluster: Cluster) -> None:
@@ -40,7 +40,7 @@ def check_members_for_site(cluster: Cluster) -> None:
     """
     if foreign := select(classify_by_revocations(cluster), Membership.FOREIGN):
         _refuse([": ".join(explain_foreign_hosts(foreign))])
-    _refuse_revoked_hosts(cluster, Membership.REVOKED)
+    _refuse_revoked_hosts(cluster, Membership.REVOKED_ELSEWHERE)
     _refuse_revoked_subjects(cluster)
     standings = classify_in_run(cluster)
     once_per_run("membership report", partial(_report_for_site, cluster, standings))
@@ -65,10 +65,14 @@ def _report_for_site(cluster: Cluster, standings: list[Standing]) -> None:
 
 
 def check_members_for_unlock(cluster: Cluster) -> None:
-    """Refuse to give a revoked host its disk keys. Call it in each deploy that sends any."""
-    _refuse_revoked_hosts(cluster, Membership.REVOKED)
+    """Refuse to give a revoked host its disk keys. Call it in each deploy that sends any.
+
+    With ``custody_stale_confirm``, a host that was revoked and is declared again gets them.
+    """
+    _refuse_revoked_hosts(cluster, Membership.REVOKED_ELSEWHERE)
     # The volumes of a host that returns must be open before deploys/site.py can admit it.
-    if inventory.get_override_data().get(CONFIRM) != cluster.name:  # type: ignore[no-untyped-call]
+    command_line = inventory.get_override_data()  # type: ignore[no-untyped-call]
+    if command_line.get(STALE_CONFIRM) != cluster.name:
         _refuse_revoked_hosts(cluster, Membership.REDECLARED)
 
 
@@ -80,7 +84,7 @@ def find_drained_brokers(cluster: Cluster) -> set[str]:
 
 def check_members_for_rotation(cluster: Cluster) -> None:
     """Refuse to certify a revoked host, in a rotation that is not routine."""
-    _refuse_revoked_hosts(cluster, Membership.REVOKED, Membership.REDECLARED)
+    _refuse_revoked_hosts(cluster, Membership.REVOKED_ELSEWHERE, Membership.REDECLARED)
     _refuse_revoked_subjects(cluster)
 
 
@@ -93,7 +97,7 @@ def check_members_for_renewal(cluster: Cluster) -> tuple[dict[str, str], set[str
     for broker in select_undeclared_brokers(standings):
         line = "not renewed: " + ": ".join(explain_undeclared_broker(broker, len(cluster.brokers)))
         once_per_run(line, partial(fail_at_end, line))
-    revoked = select(standings, Membership.REVOKED, Membership.REDECLARED)
+    revoked = select(standings, Membership.REVOKED_ELSEWHERE, Membership.REDECLARED)
     drained = _advise_on_drained_brokers(cluster, standings)
     return {it.name: _describe_revoked(cluster, it) for it in revoked}, drained
 
@@ -125,7 +129,7 @@ def _select_in_run(
 
 def _describe_revoked(cluster: Cluster, host: Standing) -> str:
     """Name the witnesses of a revocation that the folder lacks, as root on one can invent it."""
-    if host.membership is not Membership.REVOKED:
+    if host.membership is not Membership.REVOKED_ELSEWHERE:
         return _describe(host)
     witnesses = list_hosts_that_revoke(cluster, host.hostname)
     return f"{_describe(host)} (it is listed on {abbreviate(witnesses)})"

@@ -13,9 +13,11 @@ A deploy restarts a running service because it is *outdated*:
    the next run makes the restarts that a killed one left.
 3. Outdated hosts take turns (`ServiceLifecycle.rolling_restart`), in the order of `restart_order`.
    Each is stopped only if the health check in its role's ``restart_safety`` allows it, and must be
-   ready before the next turn.
+   ready before the next turn. A sole broker is not checked, nor is any with
+   ``kafka_allow_unsafe_restart``.
 
-New keystores do not make a service outdated, as it reloads them. A broker is restarted for them
+New keystores do not make a service outdated, as it reloads them: in Kafka, strongbox's SSL engine
+factory watches the files (``java/kafka/tls/RenewedTls.java``). A broker is restarted for them
 only after certificates have expired (`ServiceLifecycle.restart_all`). ZooKeeper is also restarted
 if it fails to reload them (`ensure_keystores_loaded`), and to close a revoked host's connections
 (`roles.zookeeper.restart_request`).

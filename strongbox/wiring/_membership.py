@@ -2,16 +2,18 @@
 
 ``site``, ``unlock``, certificate renewal and ``status`` all act on `classify_hosts`:
 
-| Class      | site           | unlock         | Routine renewal | status                    |
-|------------|----------------|----------------|-----------------|---------------------------|
-| MEMBER     | deploys        | unlocks        | renews          |                           |
-| DRAINED    | brings it back | does not start | leaves it out   | next step of the removal  |
-| UNDECLARED | warns, fails   |                | fails           | leads with it             |
-| REMOVED    | revokes        |                |                 | advises site              |
-| REVOKED    | refuses        | refuses        | fails for it    | advises git pull          |
-| REDECLARED | admits it      | refuses        | fails for it    | leads with it             |
-| UNKNOWN    | warns, fails   |                | fails           | leads with it             |
-| FOREIGN    | refuses        |                |                 | leads with it             |
+| Class             | site           | unlock         | Routine renewal | status               |
+|-------------------|----------------|----------------|-----------------|----------------------|
+| MEMBER            | deploys        | unlocks        | renews          |                      |
+| DRAINED           | brings it back | does not start | leaves it out   | next step of removal |
+| UNDECLARED        | warns, fails   |                | fails           | leads with it        |
+| AWAITS_REVOCATION | revokes        |                |                 | advises site         |
+| REVOKED_ELSEWHERE | refuses        | refuses        | fails for it    | advises git pull     |
+| REDECLARED        | admits it      | refuses (1)    | fails for it    | leads with it        |
+| UNKNOWN           | warns, fails   |                | fails           | leads with it        |
+| FOREIGN           | refuses        |                |                 | leads with it        |
+
+(1) Unless the run has ``custody_stale_confirm``: its volumes must be open before site can admit it.
 """
 
 from __future__ import annotations
@@ -33,9 +35,9 @@ class Membership(Enum):
     #: Has left the inventory, but its broker still runs or has replicas.
     UNDECLARED = auto()
     #: Has left the inventory and the cluster. Its certificates are still valid.
-    REMOVED = auto()
+    AWAITS_REVOCATION = auto()
     #: In this inventory, but hosts enforce a revocation of it that this folder lacks.
-    REVOKED = auto()
+    REVOKED_ELSEWHERE = auto()
     #: In the inventory, although this folder has revoked it, and no run has admitted it since.
     REDECLARED = auto()
     #: A broker of the cluster that is neither in the inventory nor in the trust anchor.
@@ -111,7 +113,7 @@ def classify_hosts(evidence: Evidence) -> list[Standing]:
     is_foreign = known.isdisjoint(evidence.certified)
     has_down_broker = any(not standing.is_live for standing in undeclared)
     for hostname in sorted(absent.keys() - {standing.hostname for standing in undeclared}):
-        membership = Membership.REMOVED
+        membership = Membership.AWAITS_REVOCATION
         if is_foreign:
             membership = Membership.FOREIGN
         elif absent[hostname] and has_down_broker:  # it may be that broker
@@ -122,7 +124,7 @@ def classify_hosts(evidence: Evidence) -> list[Standing]:
 
 def _classify_declared(evidence: Evidence, host: InventoryHost) -> Membership:
     if host.hostname in evidence.revoked_on_hosts:
-        return Membership.REVOKED
+        return Membership.REVOKED_ELSEWHERE
     # Earlier releases listed no host, so an empty list does not show that none was admitted.
     is_admitted = host.hostname in evidence.certified or not evidence.certified
     if host.hostname in evidence.revoked_in_anchor and not is_admitted:
@@ -209,7 +211,7 @@ def explain_declared_host(host: Standing) -> tuple[str, str]:
             f"scaling`), remove it from the inventory, and only then run {_SITE}, which would "
             "otherwise bring it back",
         )
-    if host.membership is Membership.REVOKED:
+    if host.membership is Membership.REVOKED_ELSEWHERE:
         return (
             "was removed and revoked, but this folder still declares it",
             "run `git pull`, or get the newest copy; if nobody revoked it, see 'A revoked host' "

@@ -22,7 +22,7 @@ from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.kafka.layout import BrokerHost
 from strongbox.roles.kafka.shell_commands import make_members_probe
 from strongbox.roles.tls.facts import make_keystores_probe
-from strongbox.roles.tls.host.revocation_file import HostRevocations
+from strongbox.roles.tls.host.revocation_file import HostRevocations, RevocationEntry
 from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
 from strongbox.roles.tls.revocation_plan import plan_revocations
@@ -65,10 +65,7 @@ def build_evidence(
     ]
     entries = revoked_hosts.load_revoked_hosts(locate_cluster_anchor(cluster)).values()
     anchored = {
-        entry.subject
-        for of_host in entries
-        for entry in of_host
-        if entry and entry.kept == (revoked_hosts.NO_SERIAL,)
+        entry.subject for of_host in entries for entry in of_host if entry and _is_removal(entry)
     }
     return Evidence(
         inventory,
@@ -80,8 +77,17 @@ def build_evidence(
     )
 
 
+def _is_removal(entry: RevocationEntry) -> bool:
+    """Return whether the entry spares no certificate. A replaced host's spares the new one."""
+    return entry.kept == (revoked_hosts.NO_SERIAL,)
+
+
 def _list_certified_hosts(cluster: Cluster) -> dict[str, bool]:
-    """Leave out the subjects that workers share, which may outlive a host's revocation."""
+    """Return whether each host in the trust anchor has a broker's certificate, by its host name.
+
+    A host with only client certificates is left out: workers share those, so they may outlive the
+    host's revocation.
+    """
     anchor, certified = locate_cluster_anchor(cluster), {}
     for hostname in trust_anchor.list_subjects(anchor, certified_hosts.KIND):
         try:
@@ -89,8 +95,10 @@ def _list_certified_hosts(cluster: Cluster) -> dict[str, bool]:
         except OperatorError:  # it must not stop an unlock; site and verify report it
             certified[hostname] = False
             continue
-        if any(",OU=clients," not in subject for subject in subjects):
-            certified[hostname] = any(",OU=brokers," in subject for subject in subjects)
+        has_server_certificate = any(",OU=clients," not in subject for subject in subjects)
+        has_broker_certificate = any(",OU=brokers," in subject for subject in subjects)
+        if has_server_certificate:
+            certified[hostname] = has_broker_certificate
     return certified
 
 

@@ -231,7 +231,7 @@ FAULTS = {
     ),
     "host that another clone has revoked": Fault(
         "host.revoked", "warning", "was removed and revoked", ("git pull",),
-        observe(standings=[Standing(Membership.REVOKED, "", "kafka3")]), also_in=_CLASSES,
+        observe(standings=[Standing(Membership.REVOKED_ELSEWHERE, "", "kafka3")]), also_in=_CLASSES,
     ),
     "second inventory with the same name": Fault(
         "folder.foreign", "warning", "no host of this inventory", ("strongbox revoke",),

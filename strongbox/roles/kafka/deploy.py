@@ -105,7 +105,8 @@ def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) ->
     A running broker is outdated if the digests that its unit recorded at its start differ from the
     declared ones: see `files.expected_start_digests` and `ServiceLifecycle.needs_restart`. New
     certificates alone need no restart, as the broker reloads its keystores. Before each restart,
-    `operations._explain_unsafe_restart` checks that all partitions can do without the broker.
+    `operations._explain_unsafe_restart` checks that all partitions can do without the broker,
+    unless it is the only one or ``kafka_allow_unsafe_restart`` is set.
 
     :param stores_due: whether this run writes a keystore or truststore of a host's broker.
     :param stores_usable: whether a host can connect with the keystores that it had before this run.

@@ -293,7 +293,10 @@ def _partitions_blocking_restart(
 
 
 def _explain_unsafe_restart(name: str, brokers: Brokers) -> str:
-    """Return why the broker cannot restart safely now; empty if it can, or need not be safe."""
+    """Return why the broker cannot restart safely now; empty if it can.
+
+    The only broker is not checked, nor is any with ``kafka_allow_unsafe_restart``.
+    """
     if brokers[name].may_restart_unchecked:
         return ""
     report = _fetch_partitions_via_any_host(name, brokers)

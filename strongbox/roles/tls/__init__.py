@@ -1,5 +1,6 @@
 """The tls role: the cluster's CAs, and the keystores and truststores on its hosts.
 
 Start with `deploy.py`, which inspects a host's stores and writes them. `plan.py` decides what each
-needs, and `rotation/deploy.py` has the stages of a rotation.
+needs, `host_keys.py` has the host generate its keys, and `rotation/plan.py` explains a CA rotation.
+A broker reloads its stores through `../../java/kafka/tls/RenewedTls.java`.
 """

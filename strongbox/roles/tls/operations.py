@@ -80,11 +80,11 @@ def write_key_and_trust_stores(
     # 1. Find what differs.
     plan = read()
     due = _select_due_stores(plan, only_trust=only_trust)
-    may_wait = {} if only_trust else dict(plan.decisions)
+    possible_blockers = {} if only_trust else dict(plan.decisions)
     wrong_permissions = find_wrong_store_permissions(plan.seen, certificates.get_owner)
     abandoned_keys = plan.seen.list_abandoned_keys()
     if not due and not wrong_permissions and not abandoned_keys:
-        if blockers := _report_stores_awaiting_action(may_wait):
+        if blockers := _report_stores_awaiting_action(possible_blockers):
             raise host_error(blockers)
         host.noop(f"{description} are up to date")
         return
@@ -112,12 +112,12 @@ def write_key_and_trust_stores(
             decision = yield from _write_externally_signed_store(certificates, base, plan)
             is_tolerated = continues_if_unsigned and not decision.is_current_store_usable
             if planned.needs_external_signer and not is_tolerated:
-                may_wait[base] = decision
+                possible_blockers[base] = decision
     except OperatorError as error:
         raise host_error(str(error)) from None
 
     # 4. Stop if a store is still unusable. Only this host: the others must still write their CSRs.
-    if blockers := _report_stores_awaiting_action(may_wait):
+    if blockers := _report_stores_awaiting_action(possible_blockers):
         yield FunctionCommand(fail_operation, (blockers,), {})
 
 

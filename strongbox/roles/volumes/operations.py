@@ -371,7 +371,7 @@ def ensure_volumes_mounted(
 ) -> Commands:
     """Format, open and mount each declared volume as needed, and update fstab and crypttab.
 
-    A disk is formatted only if it is certainly empty, its first formatting was interrupted, or its
+    A disk is formatted only if it counts as empty, its first formatting was interrupted, or its
     wipe was confirmed; see `roles.volumes.plan`. pyinfra calls this twice: to show the plan, and to
     execute it. Keys are created or unwrapped only at execution.
 

@@ -3,13 +3,15 @@
 Each of these rules prevents data loss:
 
 - A disk is formatted only if it is declared, unused and of the declared size, and one of these
-  holds: it has no signature and only zero bytes; it is to become LUKS and the operator has
-  confirmed its serial number for this host and run; or strongbox's own formatting was interrupted
-  before the first mount.
+  holds: it is empty; it is to become LUKS and the operator has confirmed its serial number for this
+  host and run; or strongbox's own formatting was interrupted before the first mount.
+- A disk counts as empty if it has no signature, and only zero bytes at its start, at its end and in
+  a sample of the blocks between: 1,024 for the plan, and 4,096 just before formatting.
 - A volume that was in use is replaced only with that confirmation, by an empty disk too.
 - Anything that could not be read is unknown, and stops the run.
-- An existing strongbox volume is never formatted again, whatever was confirmed. A disk with its
-  UUID and another volume key than the pinned one is not that volume.
+- A finished volume of this inventory is never formatted again, whatever was confirmed. A disk with
+  its UUID and another volume key than the pinned one is not that volume. Another cluster's volume
+  counts as other data.
 
 Start at `plan_volume`. It refuses an unusable device, and then only these functions format one:
 
@@ -22,6 +24,9 @@ Two later checks can still refuse. `operations.plan_or_refuse_volumes` does if t
 or the header shows that an unfinished volume was in use. `host.volume_setup.format_luks_volume`
 inspects the disk again under a lock. The pin is the record on the host's root disk of a volume's
 keys; a volume counts as having been in use once it has a recovery key.
+
+One more function writes to an unformatted disk: `host.volume_setup.zero_sampled_blocks`. Only
+`roles.ebs.operations` calls it, for an unused EBS volume that strongbox has created.
 """
 
 from __future__ import annotations
@@ -645,6 +650,7 @@ def _plan_empty_disk(
         )
         if not _is_wipe_confirmed(refusal, pin, confirmed):
             return refusal
+    # Not WIPE_CONFIRMED, even for a replacement: this disk holds nothing that could be lost.
     why = VolumeStepReason.INTERRUPTED if disk.mark else VolumeStepReason.EMPTY
     return _plan_format_and_mount_steps(why)
 

@@ -109,7 +109,7 @@ def _name_removals(cluster: Cluster, results: list[_Comparison]) -> list[_Compar
     """Report a newer commit as the removal of a host, if the hosts' revocations show one."""
     if not any(_Newer.COMMIT in result.ahead for result in results):
         return results
-    if not (revoked := select(classify_by_revocations(cluster), Membership.REVOKED)):
+    if not (revoked := select(classify_by_revocations(cluster), Membership.REVOKED_ELSEWHERE)):
         return results
     line = f"another clone has removed and revoked {abbreviate([item.name for item in revoked])}"
     return [

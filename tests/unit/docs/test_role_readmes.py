@@ -49,7 +49,7 @@ def role_of(module_name):
 def describe_purpose(role):
     """Return the package's docstring, with links to the modules that it names."""
     docstring = ast.get_docstring(ast.parse((FOLDER / role / "__init__.py").read_text()))
-    linked = re.sub(r"`([\w./]+\.(?:py|yaml))`", r"[`\1`](\1)", docstring)
+    linked = re.sub(r"`([\w./]+\.(?:py|yaml|java))`", r"[`\1`](\1)", docstring)
     return [wrap(paragraph) for paragraph in linked.split("\n\n")]
 
 

@@ -25,7 +25,7 @@ def test_broker_that_is_down_protects_only_former_brokers():
     certified = {"kafka1.test": True, "kafka2.test": True, "worker.test": False}
     classes = _classify(certified=certified, brokers=BrokerMembers({}, [1, 2]))
     assert classes["kafka2.test"] is Membership.UNDECLARED
-    assert classes["worker.test"] is Membership.REMOVED
+    assert classes["worker.test"] is Membership.AWAITS_REVOCATION
 
 
 def test_former_host_that_still_serves_under_a_declared_id_is_not_removed():

@@ -73,8 +73,8 @@ class RotationStage(Enum):
     OFFERED = ".offered.crt"
     #: The newest generation at this stage issues all certificates.
     ISSUING = ".crt"
-    #: None of its certificates is in use, and it is no longer trusted. Kept to recognise the
-    #: certificates that it issued.
+    #: None of its certificates is in use, so it is dropped from the truststores. Kept to recognise
+    #: the certificates that it issued.
     RETIRED = ".retired.crt"
 
 

@@ -125,7 +125,10 @@ def assemble_keystore_command(password_file: str, key: str, chain: str, target: 
 
 
 def encode_pem_keystore(leaf: IssuedLeaf) -> bytes:
-    """Encode a private key (PKCS#8) and its certificate as one PEM file."""
+    """Encode a private key (PKCS#8) and its certificate as one PEM file, for a client bundle.
+
+    A host's key is never here: see `assemble_keystore_command`.
+    """
     return private_key_to_pem(leaf.key) + encode_pem_certificates([leaf.certificate])
 
 

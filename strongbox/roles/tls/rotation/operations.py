@@ -50,7 +50,7 @@ def run_on_operator_machine(
     + is_change: whether *work* will change a CA. The run then asks first, and counts the step.
     """
     if is_change():
-        yield FunctionCommand(lambda: None, (), {})
+        yield FunctionCommand(lambda: None, (), {})  # only makes pyinfra count the step as a change
     else:
         host.noop("nothing to do on the host")
     if state.is_executing:

@@ -7,6 +7,15 @@ Each CA advances independently, and all use the same three steps over all hosts:
 2. *issue*: one host at a time gets certificates from the new generation, which all now trust.
 3. *drop*: truststores lose the old generation, once none of its certificates is in use.
 
+The steps move the generations through the stages of `RotationStage` (see `next_stage_change`):
+
+| When                               | New generation | Old generation            | Next step |
+|------------------------------------|----------------|---------------------------|-----------|
+| The rotation begins                | ANNOUNCED      | ISSUING                   | trust     |
+| All hosts trust the new one        | OFFERED        | ISSUING                   |           |
+| All clients trust it too           | ISSUING        | ISSUING, but issues none  | issue     |
+| No certificate of the old is used  | ISSUING        | RETIRED                   | drop      |
+
 Whether a step is complete is read from the hosts each time. So any later run finishes one that was
 killed or missed a host, and no peer is ever presented a certificate that it does not trust.
 Applications and operators renew their bundles between the first two steps, and the rotation waits
