@@ -136,7 +136,7 @@ _KEY_TESTS = Recommended(
     value=180,
     page="custody",
     judge=judge_days(most=366),
-    note="Every key holder runs the test.",
+    note="Every key holder must test the keys within this period.",
     then=["strongbox run try-keys"],
 )
 

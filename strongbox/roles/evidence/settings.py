@@ -92,11 +92,11 @@ _USUAL_CRYPTOPERIODS = {
 _CRYPTOPERIODS = Recommended(
     rank=32,
     title="Set a cryptoperiod for every kind of key",
-    why="Verification reports a key that is overdue for rotation only if its kind has one.",
+    why="Verification reports an overdue key only if its kind of key has a cryptoperiod.",
     value=_USUAL_CRYPTOPERIODS,
     page="key-inventory",
     judge=lambda days: "",  # which kinds are needed depends on the cluster
-    note="Verification then asks a key service for its keys' dates, so it needs credentials there.",
+    note="Verification then needs credentials for any key service, to read the keys' dates.",
 )
 _SIGNED_REPORTS = Recommended(
     rank=36,

@@ -12,7 +12,7 @@ from strongbox.engine.settings import RoleSettings
 _DEADLINE = Recommended(
     rank=60,
     title="Set a deadline for security updates",
-    why="Verification reports hosts that miss updates only if there is one.",
+    why="Without a deadline, verification does not report hosts that lack security updates.",
     value=30,
     page="restarts",
     judge=judge_days(most=31),

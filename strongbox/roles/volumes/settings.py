@@ -159,7 +159,7 @@ class Volume(Settings):
 _BOOT_STATE = Recommended(
     rank=48,
     title="Bind unlocking at boot to the boot state",
-    why="Otherwise, a host's TPM releases it to any system that is booted there.",
+    why="Otherwise, a host's TPM releases its unlock credential to any system booted there.",
     value=[7],
     page="boot-unlock",
     # Software can reset PCRs 16 and 23.
