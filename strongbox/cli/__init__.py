@@ -124,13 +124,12 @@ def main() -> None:
     $STRONGBOX_INVENTORY names one. `strongbox help` lists the pages of the manual.
 
     \b
-    Example, a new cluster from start to finish:
-      strongbox new payments          # create the cluster's folder
-      cd payments
+    Example, a new cluster on three hosts that you reach with ssh:
+      mkdir payments && cd payments
+      strongbox new . kafka1 kafka2 kafka3 --application orders
       strongbox run site              # install the cluster
-      strongbox run access            # apply topics, ACLs and quotas
-      strongbox clients issue orders  # issue an application's bundle
-      strongbox run verify            # write a compliance report
+      strongbox run access            # create the topic orders and its ACLs
+      strongbox clients issue orders  # write the application's bundle
     """
     from strongbox.protocol.operator_attribution import set_operator_deploy_tag
     from strongbox.runtime.process_secrets import disable_core_dumps

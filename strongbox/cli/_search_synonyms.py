@@ -80,8 +80,8 @@ permission, ACL, rights, access, privilege, authorize, authorization
 give, grant, allow, let, permit
 quota, throttle, rate limit, bandwidth
 application, app, client, microservice
-operator, admin, administrator, colleague, employee, engineer, teammate
-offboard, leave, left, quit, depart
+operator, admin, administrator, colleague, employee, engineer, teammate, developer, contractor
+offboard, leave, left, quit, depart, resign, fired, left the company, leaves the company
 onboard, join, new colleague, new hire
 folder, directory, repository, repo
 CI, pipeline, GitHub Actions, GitLab, Jenkins, GitOps
@@ -107,7 +107,8 @@ open files, ulimit, nofile, file descriptor
 retention, keep, how long
 shut down, shutdown, stop, power off
 setting, config, configuration, property, option, override
-lab, locally, laptop, try out, demo, sandbox, test cluster, throwaway
+laptop, notebook, workstation, operator's machine
+lab, locally, on my laptop, on a laptop, try out, demo, sandbox, test cluster, throwaway
 several, multiple, staging, environments
 one host, single node, same host, colocate, combined
 Kubernetes, k8s

@@ -44,8 +44,8 @@ def access(inventory: str, as_json: bool, used: bool) -> None:
 
     \b
     Examples:
-      strongbox access -i inventories/prod.py
-      strongbox access -i inventories/prod.py --used
+      strongbox access
+      strongbox access --used
     """
     from strongbox.cli import access_query
 

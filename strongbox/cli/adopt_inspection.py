@@ -51,7 +51,7 @@ def adopt(servers: str, topics: bool, applications: str | None) -> None:
     Examples:
       strongbox adopt kafka1.example:9092 >joins.py
       strongbox adopt --topics kafka1.example:9092 >topics.py
-      strongbox adopt --applications inventories/prod.py
+      strongbox adopt --applications inventories/payments.py
     """
     if applications:
         print_acl_usage(applications, plaintext=True)

@@ -120,7 +120,11 @@ class _TimestampParam(click.ParamType[int]):
     "CSV. Can be repeated.",
 )
 @click.option(
+    "-n",
+    "--max-count",
     "--most",
+    "most",
+    metavar="NUMBER",
     default=1000,
     show_default=True,
     type=click.IntRange(1, 100_000),
@@ -373,7 +377,7 @@ def check_(
 
     \b
     Examples:
-      strongbox audit check -i inventories/prod.py --save checkpoints.txt
+      strongbox audit check --save checkpoints.txt
       strongbox audit check siem-export.jsonl --against checkpoints.txt
     """
     assert context.parent is not None

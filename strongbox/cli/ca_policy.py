@@ -19,7 +19,7 @@ def ca_policy(inventory: str) -> None:
 
     \b
     Example:
-      strongbox ca policy -i inventories/prod.py
+      strongbox ca policy
     """
     cluster = load_cluster_for_cli(inventory)
     if not (service := cluster.any_host.tls.ca_key_service):

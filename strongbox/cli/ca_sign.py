@@ -48,7 +48,7 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
 
     \b
     Example:
-      strongbox ca sign -i inventories/prod.py
+      strongbox ca sign
     """
     cluster = load_cluster_for_cli(inventory)
     now = datetime.datetime.now(datetime.UTC)

@@ -54,7 +54,7 @@ def certs(inventory: str, as_json: bool, prometheus: Path | None, quiet: bool) -
 
     \b
     Example, as a cron job that sends mail only if something needs attention:
-      0 7 * * *  cd /etc/kafka-strongbox && .venv/bin/strongbox certs inventories/prod.py -q
+      0 7 * * *  cd /etc/kafka-strongbox && .venv/bin/strongbox certs -q
     """
     from strongbox.cli import certs_query, certs_report
 

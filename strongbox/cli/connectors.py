@@ -47,8 +47,8 @@ def connectors(inventory: str, as_json: bool, do: str | None, names: Sequence[st
 
     \b
     Examples:
-      strongbox connectors -i inventories/prod.py
-      strongbox connectors -i inventories/prod.py restart shop-db
+      strongbox connectors
+      strongbox connectors restart shop-db
     """
     from strongbox.cli import connectors_rest_calls
     from strongbox.operator_io.text import escape_unprintable

@@ -56,7 +56,7 @@ def custody() -> None:
 
     \b
     Example:
-      strongbox custody show -i inventories/prod.py
+      strongbox custody show
     """
 
 
@@ -129,7 +129,7 @@ def show(inventory: str, as_json: bool = False) -> None:
 
     \b
     Example:
-      strongbox custody show -i inventories/prod.py
+      strongbox custody show
     """
     cluster = load_cluster_for_cli(inventory)
     settings = cluster.any_host.custody
@@ -197,7 +197,7 @@ def recover(inventory: str, host: str, volume: str, epoch: int | None, yes_print
 
     \b
     Example:
-      strongbox custody recover -i inventories/prod.py kafka1 main
+      strongbox custody recover kafka1 main
     """
     cluster = load_cluster_for_cli(inventory)
     settings = cluster.any_host.custody
@@ -241,7 +241,7 @@ def rewrap(inventory: str) -> None:
 
     \b
     Example:
-      strongbox custody rewrap -i inventories/prod.py
+      strongbox custody rewrap
     """
     cluster = load_cluster_for_cli(inventory)
     settings = cluster.any_host.custody
@@ -348,7 +348,7 @@ def policy(
 
     \b
     Example:
-      strongbox custody policy -i inventories/prod.py --key >key.json
+      strongbox custody policy --key >key.json
       aws kms put-key-policy --key-id ARN --policy-name default --policy file://key.json
     """
     cluster = load_cluster_for_cli(inventory)

@@ -72,7 +72,7 @@ def evidence(
 
     \b
     Example:
-      strongbox evidence inventories/prod.py --from 2026-01-01 --to 2026-12-31
+      strongbox evidence --from 2026-01-01 --to 2026-12-31
     """
     from strongbox.roles.evidence.report_history import ReportHistory
     from strongbox.roles.evidence.stored_report_reader import load_stored_reports

@@ -55,7 +55,7 @@ def messages() -> None:
 
     \b
     Example:
-      strongbox messages keys -i inventories/prod.py
+      strongbox messages keys
     """
 
 
@@ -81,7 +81,7 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
 
     \b
     Example:
-      strongbox messages settings -i inventories/prod.py billing >messages.properties
+      strongbox messages settings billing >messages.properties
     """
     cluster = load_cluster_for_cli(inventory)
     application = ApplicationEncryption(
@@ -155,7 +155,7 @@ def policy(inventory: str, role: str) -> None:
 
     \b
     Example:
-      strongbox messages policy -i inventories/prod.py
+      strongbox messages policy
     """
     declared_topics = load_cluster_for_cli(inventory).message_encryption_settings
     statements = build_message_kms_statements(
@@ -200,8 +200,8 @@ def keys(inventory: str, topics: Sequence[str], client: Path, as_json: bool = Fa
 
     \b
     Examples:
-      strongbox messages keys -i inventories/prod.py
-      strongbox messages keys -i inventories/prod.py '*'
+      strongbox messages keys
+      strongbox messages keys '*'
     """
     message_settings = load_cluster_for_cli(inventory).message_encryption_settings
     names = topics or [*message_settings.topics]
@@ -229,7 +229,7 @@ def keys(inventory: str, topics: Sequence[str], client: Path, as_json: bool = Fa
     metavar="KEY",
     help="Repeat KEY to disable it even though records still need it. They become unreadable.",
 )
-@click.option("--dry", is_flag=True, help="Only show what would be done.")
+@click.option("--dry", "--dry-run", "dry", is_flag=True, help="Only show what would be done.")
 def disable(
     inventory: str,
     key: str,
@@ -253,7 +253,7 @@ def disable(
 
     \b
     Example:
-      strongbox messages disable -i inventories/prod.py vault:transit/orders 3 --dry
+      strongbox messages disable vault:transit/orders 3 --dry
     """
     cluster = load_cluster_for_cli(inventory)
     try:

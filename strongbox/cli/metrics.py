@@ -59,7 +59,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
 
     \b
     Example:
-      strongbox metrics -i inventories/prod.py --location /etc/prometheus/payments
+      strongbox metrics --location /etc/prometheus/payments
     """
     if forget and renew:
         raise click.UsageError(

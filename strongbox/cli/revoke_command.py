@@ -40,7 +40,7 @@ from strongbox.roles.tls.pki.issued_client_certs import skipping_damaged_records
     is_flag=True,
     help="Revoke a host or connector although the cluster has a server that the inventory lacks.",
 )
-@click.option("--dry", is_flag=True, help="Only show what would be done.")
+@click.option("--dry", "--dry-run", "dry", is_flag=True, help="Only show what would be done.")
 @click.option(
     "--lift", is_flag=True, help="Unblock the name: every valid credential of NAME works again."
 )
@@ -85,9 +85,9 @@ def revoke(
 
     \b
     Examples:
-      strongbox revoke -i inventories/prod.py billing --superseded
-      strongbox revoke -i inventories/prod.py billing
-      strongbox revoke -i inventories/prod.py --host kafka4.example.com
+      strongbox revoke billing --superseded
+      strongbox revoke billing
+      strongbox revoke --host kafka4.example.com
     """
     skipped = ",".join(skip_hosts).replace(",", " ").split()
     click.get_current_context().with_resource(

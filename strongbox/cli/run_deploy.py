@@ -21,6 +21,7 @@ from strongbox.cli.deploy_catalog import list_deploys, list_packaged_deploys, re
 from strongbox.cli.setting_rows import SettingRow, list_setting_rows
 from strongbox.inventory.loader import WRONG_FOLDER_HINT
 from strongbox.operator_io.suggested_commands import (
+    ARGUMENTS,
     STARTED_BY_STRONGBOX,
     encode_data_value,
     format_flag,
@@ -32,7 +33,7 @@ from strongbox.runtime.host_selection import split_patterns
 from strongbox.runtime.run_diff import FULL_DIFF
 
 _PASSED_FLAGS = {
-    "dry": (["--dry"], "Show what would change, and change nothing."),
+    "dry": (["--dry", "--dry-run"], "Show what would change, and change nothing."),
     "diff": (["--diff"], "Show the changes to files, with secrets masked."),
     "yes": (["-y", "--yes"], "Do not ask for confirmation."),
     "json": (["--json"], "Print pyinfra's plan or results, or a verification's report, as JSON."),
@@ -44,6 +45,47 @@ _PASSED_LISTS = {
 }
 # pyinfra's own keys for passwords. strongbox's settings hold no secrets.
 _SECRET_KEY = re.compile(r"(ssh(_key)?|_sudo|_su)_password")
+# The headings of a deploy's help, each with its options. See `_DeployCommand` for all others.
+_EVERYDAY, _SPECIAL = "Options", "Confirmations and special cases"
+_HEADINGS = {
+    _EVERYDAY: ("--dry", "--diff", "-y", "-i", "-h", "--help"),
+    "Hosts": ("--limit", "--exclude", "--skip-hosts", "--rotate-without"),
+    "Output": ("--json", "--full-diff", "-v", "--print-command"),
+    _SPECIAL: (),
+}
+# The deploys that refuse an option, whose help therefore omits it. It is still passed on, so that
+# the refusal gives the reason. Their `NEEDS` say the same, but importing a deploy is slow.
+_ON_ALL_HOSTS = ("adopt", "migrate-to-kraft", "rotate-certs")
+_REFUSED_BY = {
+    "--dry": ("prove",),
+    "--limit": _ON_ALL_HOSTS,
+    "--exclude": _ON_ALL_HOSTS,
+    "--skip-hosts": (
+        "adopt", "ebs", "ebs-reencrypt", "erase-volumes", "migrate-to-kraft", "move-partitions",
+        "prove", "reencrypt-volumes", "rotate-volume-keys",
+    ),
+}  # fmt: skip
+
+
+class _DeployCommand(click.Command):
+    """Lists its options under headings.
+
+    A setting's option is an everyday one if the deploy's description or examples name it.
+    """
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        listed = {flag: heading for heading, flags in _HEADINGS.items() for flag in flags}
+        named = re.findall(r"--[\w-]+", self.help or "")
+        sections: dict[str, list[tuple[str, str]]] = {heading: [] for heading in _HEADINGS}
+        for option in self.get_params(ctx):
+            if isinstance(option, click.Option) and (record := option.get_help_record(ctx)):
+                is_named = option.opts[0] in named or option.name in ARGUMENTS.values()
+                heading = listed.get(option.opts[0], _EVERYDAY if is_named else _SPECIAL)
+                sections[heading].append(record)
+        for heading, records in sections.items():
+            if records:
+                with formatter.section(heading):
+                    formatter.write_dl(records)
 
 
 class _DeployGroup(CliGroup):
@@ -96,13 +138,12 @@ def _read_help(name: str) -> str:
 
 def _build_command(name: str) -> click.Command:
     settings = list_deploy_settings(name)
-    confirmations = [row for row in settings if row.key.endswith("_confirm")]
-    options = [
+    parameters: list[click.Parameter] = [
+        *(_build_setting_option(row, name) for row in settings),
         *(
-            click.Option([*flags], is_flag=True, help=text)
-            for flags, text in _PASSED_FLAGS.values()
+            click.Option([*flags, key], is_flag=True, help=text)
+            for key, (flags, text) in _PASSED_FLAGS.items()
         ),
-        *(_build_setting_option(row) for row in settings if row not in confirmations),
         *(
             click.Option([f"--{key}"], multiple=True, metavar=metavar, help=text)
             for key, (metavar, text) in _PASSED_LISTS.items()
@@ -116,28 +157,37 @@ def _build_command(name: str) -> click.Command:
         click.Option(
             ["--print-command"], is_flag=True, help="Print the pyinfra command, and run nothing."
         ),
-        *map(_build_setting_option, confirmations),
     ]
+    for option in parameters:
+        if isinstance(option, click.Option):
+            option.hidden = name in _REFUSED_BY.get(option.opts[0], ())
+    if name in ARGUMENTS:
+        parameters.append(click.Argument(["target"], required=False, metavar="[HOST[/UNIT]]"))
     text = re.sub(r"(?m)^(?=Examples?:$)", "\b\n", rewrite_help(_read_help(name), name))
     callback = partial(_run_pyinfra, name, settings)
-    return inventory_option(click.Command(name, callback=callback, params=[*options], help=text))
+    return inventory_option(_DeployCommand(name, callback=callback, params=parameters, help=text))
 
 
-def _build_setting_option(row: SettingRow) -> click.Option:
+def _build_setting_option(row: SettingRow, deploy: str) -> click.Option:
     """Return a setting's option. Its value is None or empty unless it is given."""
     flag = format_flag(row.key)
-    example = re.search(rf"--data {row.key}=(\S+?)\.?(?: |$)", row.meaning)
     text = re.sub(r" ?For one run[^:]*: --data \S+", "", row.meaning)
+    text = text.replace(f"deploys/{deploy.replace('-', '_')}.py", "the deploy")
+    text = rewrite_help(text, deploy)
     if row.kind == "boolean":
         return click.Option([f"{flag}/--no-{flag[2:]}"], default=None, help=text)
     choices = re.findall(r'`"(.*?)"`', row.kind)
-    if example and not choices:
+    metavar = "NAME,..." if row.kind == "list" else None
+    example = re.search(rf"--data {row.key}=(\S+?)\.?(?: |$)", row.meaning)
+    if example and re.fullmatch("[A-Z:/]+", example[1]):
+        metavar = example[1]
+    elif example and not choices:
         text += f" Example: {example[1]}"
     kind = {"integer": click.INT, "number": click.FLOAT}.get(row.kind, click.STRING)
     return click.Option(
         [flag],
         type=click.Choice(choices) if choices else kind,
-        metavar="NAME,..." if row.kind == "list" else None,
+        metavar=metavar,
         multiple=True,  # to notice a second value, which would silently replace the first
         help=text,
     )
@@ -174,6 +224,8 @@ def _run_pyinfra(name: str, settings: Sequence[SettingRow], /, **values: Any) ->
     inventory = values["inventory"]
     if not Path(inventory).is_file():  # pyinfra would take it for a host's name
         raise CliError(f"inventory {inventory} does not exist: name its file with -i")
+    if values.get("target") is not None:
+        values[ARGUMENTS[name]] += (values["target"],)
     words = [f"./{inventory}" if inventory.startswith("-") else inventory, list_deploys()[name]]
     variables = {FULL_DIFF: "1"} if values["full_diff"] else {}
     values["diff"] |= values["full_diff"]

@@ -61,7 +61,7 @@ def status(inventory: str, as_json: bool, timeout: int, fail_on_notes: bool = Fa
 
     \b
     Example:
-      strongbox status inventories/prod.py
+      strongbox status
     """
     from strongbox.cli.status_query import collect_status
 

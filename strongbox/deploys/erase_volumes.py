@@ -1,11 +1,11 @@
 """Crypto-erase a disk before it is decommissioned.
 
-First stop the service, then unmount and close the volume. DISK is the disk's serial number or LUKS
-UUID. This cannot be undone. An erasure record is stored beside the compliance reports, and signed
-like them. See `strongbox help volume-keys`.
+First stop the service, then unmount and close the volume. Name the disk by its serial number or
+LUKS UUID. This cannot be undone. An erasure record is stored beside the compliance reports, and
+signed like them. See `strongbox help volume-keys`.
 
 Example:
-    pyinfra INVENTORY deploys/erase_volumes.py --data volumes_erase_confirm=DISK
+    pyinfra INVENTORY deploys/erase_volumes.py --data volumes_erase_confirm=S4EVNX0N123456
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

@@ -5,7 +5,7 @@ host for the canaries. It ends with a verification and has no dry run. Start it 
 prove`. See `strongbox help verify`.
 
 Example:
-    strongbox prove INVENTORY --confirm CLUSTER
+    strongbox prove -i inventories/staging.py --confirm staging
 """
 
 from strongbox.engine.deploy_needs import DeployNeeds

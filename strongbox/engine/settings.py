@@ -648,10 +648,10 @@ class CommonSettings(RoleSettings):
     )
     identity_confirm: Names = Field(
         default=(),
-        description="Hosts whose TPM deploys/site.py, deploys/unlock.py or another deploy enrolls "
-        "first. This trusts whichever machine has the host's SSH key and address, and can give "
-        "keys to a thief. Replacing a pin takes HOST:FINGERPRINT, as the refusal prints it. For "
-        "one run: --data common_identity_confirm=kafka1.",
+        description="Hosts whose TPM the run enrolls first. This trusts whichever machine has the "
+        "host's SSH key and address, and can give keys to a thief. Replacing a pin takes "
+        "HOST:FINGERPRINT, as the refusal prints it. "
+        "For one run: --data common_identity_confirm=kafka1.",
     )
     refuse_tracked_secrets: Annotated[bool, _NO_TRACKED_SECRETS] = Field(
         default=False,

@@ -114,6 +114,10 @@ _FLAGS = {
     ),
     "verify": ("audit_reset", "audit_reset_reason"),
 }
+#: The option of a deploy whose value may also be given as its argument.
+ARGUMENTS = {"heap-dump": "hardening_heap_dump"}
+# A key without an underscore, such as `rotate`, is an ordinary word unless it has a value.
+_SETTING_IN_SENTENCE = re.compile(r"(?<![\w/.-])(?<!--data )([a-z]+(?:_[a-z]+)+\b|[a-z]+(?==))(=?)")
 # Not a value in JSON, which only --data decodes.
 _DATA = re.compile(
     r"--data\s(?P<quote>'?)(?P<key>\w+)=(?![\s\"\[{]|$)"
@@ -160,13 +164,24 @@ def rewrite_data_as_flags(text: str, deploy: str = "") -> str:
 
 
 def rewrite_help(text: str, deploy: str = "") -> str:
-    """Return a help text with its pyinfra commands and settings as ``strongbox run`` takes them."""
+    """Return a help text with its pyinfra commands and settings as ``strongbox run`` takes them.
+
+    :param deploy: the one whose help it is. Its options are also named as such in sentences.
+    """
     text = re.sub(
         r"(?:pyinfra INVENTORY |(?=\S+ --data ))deploys/(\w+)\.py",
         lambda found: f"strongbox run {found[1].replace('_', '-')}",
         text,
     )
-    return rewrite_data_as_flags(text, deploy)
+    text = rewrite_data_as_flags(text, deploy)
+    for name, key in ARGUMENTS.items():
+        text = text.replace(f"run {name} {format_flag(key)} ", f"run {name} ")
+
+    def name_option(found: re.Match[str]) -> str:
+        key, equals = found.groups()
+        return format_flag(key) + (" " if equals else "") if has_flag(deploy, key) else found[0]
+
+    return _SETTING_IN_SENTENCE.sub(name_option, text) if deploy else text
 
 
 @dataclass(frozen=True)

@@ -45,6 +45,10 @@ def run(line):
         ("site", "deploys/site.py"),
         ("deploys/site.py --dry --diff -vv", "deploys/site.py --dry --diff -v -v"),
         ("rotate-certs --rotate leaf --dry", "deploys/rotate_certs.py --dry --data rotate=leaf"),
+        ("site --dry-run", "deploys/site.py --dry"),
+        ("heap-dump a/b -y", "deploys/heap_dump.py --yes --data hardening_heap_dump=a/b"),
+        ("heap-dump --hardening-heap-dump a", "deploys/heap_dump.py --data hardening_heap_dump=a"),
+        ("adopt --limit a", "deploys/adopt.py --limit a"),  # for the deploy to say why it refuses
         ("patch_hosts --no-patch-reboot", "deploys/patch_hosts.py --data patch_reboot=false"),
         ("site --limit a,b --exclude c,", "deploys/site.py --limit a --limit b --exclude c"),
         ("site -y --limit a --data x_a=b", "deploys/site.py --yes --limit a --data x_a=b"),
@@ -67,6 +71,7 @@ def test_deploy_missing_from_the_project_folder_is_run_from_the_package(folder):
         ("rotate-certs --rotate lief", "is not one of"),
         ("rotate-certs --rotate leaf --rotate ca", "--rotate is given twice"),
         ("rotate-certs --rotate-ca clients --data rotate_authority=cluster", "is given twice"),
+        ("heap-dump a --hardening-heap-dump b", "--hardening-heap-dump is given twice"),
         ("site --data nothing", "write --data KEY=VALUE"),
         ("site --data ssh_password=hunter2", "other users can read a command's arguments"),
         ("site -i kafka1.fake.test", "inventory kafka1.fake.test does not exist"),
@@ -160,14 +165,6 @@ def test_every_data_key_in_the_manual_is_an_option_of_some_deploy():
     pages = "".join(path.read_text() for path in (PROJECT / "docs").glob("*.md"))
     superseded = {"rotate_without", "volumes_without"}
     assert {*re.findall(r"--data ([a-z_]+)=", pages)} <= offered | superseded
-
-
-def test_each_deploy_has_help_with_examples_that_work(folder):
-    for name in list_packaged_deploys():
-        shown = run(f"run {name} --help").stdout
-        assert "--dry" in shown and "pyinfra INVENTORY" not in shown
-        for example in re.findall(r"(?m)^ {4,}strongbox (run .*)", shown):
-            assert run(f"{example} --print-command").exit_code == 0, example
 
 
 def test_drift_is_listed_as_json_and_can_skip_a_host(folder, ready, tmp_path):

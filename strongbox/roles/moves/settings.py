@@ -19,8 +19,8 @@ class MoveSettings(RoleSettings):
     )
     throughput_mib: Annotated[int, Field(ge=1, le=100_000)] = Field(
         default=50,
-        description="Throttle for partition reassignment by deploys/move_partitions.py and "
-        "deploys/adopt.py: the MiB per second that each broker may send.",
+        description="Throttle for partition reassignment, also during a takeover: the MiB per "
+        "second that each broker may send.",
     )
     min_replicas: Annotated[int, Field(ge=1, le=100)] = Field(
         default=1,

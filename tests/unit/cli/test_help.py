@@ -6,13 +6,14 @@ import shlex
 import subprocess
 import sys
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, manual, reference_pages
-from strongbox.cli.deploy_catalog import read_docstring
+from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
 from strongbox.inventory.cluster import FORMER_KEYS
 from tests.unit.cli.help_support import parse, run
 from tests.unit.engine.settings_support import cluster
@@ -79,6 +80,38 @@ def test_help_and_descriptions_use_no_former_name():
         item.meaning for row in reference_pages.list_setting_rows() for item in row.flatten()
     )
     assert not re.findall(former, " ".join([*(item.search_text for item in ENTRIES), *meanings]))
+
+
+@pytest.mark.parametrize(("name", "path"), list_packaged_deploys().items())
+def test_help_of_a_deploy_offers_only_the_options_that_it_accepts(name, path):
+    needs = import_module(f"strongbox.deploys.{path.stem}").NEEDS
+    no_limit = needs.no_limit or "--limit and --exclude cannot be used" in path.read_text()
+    is_refused = {"--limit": no_limit, "--exclude": no_limit, "--skip-hosts": needs.all_hosts,
+                  "--dry": needs.no_dry_run}  # fmt: skip
+    shown = run(f"run {name} --help").stdout
+    offered = re.findall(r"(?m)^  (--[\w-]+)[ ,\n]", shown.partition("\nOptions:")[2])
+    assert is_refused.keys() - offered == {flag for flag in is_refused if is_refused[flag]}
+    assert not re.findall(r"[a-z]=\w|Former name|For one run|pyinfra INVENTORY", shown)
+
+
+def test_help_of_a_deploy_has_the_everyday_options_first():
+    _, *parts = re.split(r"(?m)^([A-Z][a-z ]+):$", run("run rotate-certs --help").stdout)
+    flags = [re.findall(r"(?m)^  (-[\w-]+)", it) for it in parts[1::2]]
+    assert parts[::2] == ["Options", "Hosts", "Output", "Confirmations and special cases"]
+    assert flags[0] == ["--rotate", "--rotate-ca", "--dry", "--diff", "-y", "-i", "-h"]
+    assert "--rotate-cut-off" in flags[-1]
+
+
+def test_dry_run_is_accepted_wherever_dry_is():
+    commands = [it.command for it in command_reference.walk_command_contexts(main)]
+    commands.append(main.commands["run"].get_command(None, "site"))
+    options = [item for it in commands for item in it.params if "--dry" in item.opts]
+    assert len(options) >= 3 and all("--dry-run" in item.opts for item in options)
+
+
+@pytest.mark.parametrize("flag", ["-n", "--max-count", "--most"])
+def test_number_of_audit_events_has_the_usual_names(flag):
+    assert parse(["strongbox", "audit", flag, "5"]).params["most"] == 5
 
 
 @pytest.mark.parametrize("command", ["certs -q", "drift site.py", "evidence --json", "prove"])
@@ -281,6 +314,12 @@ def test_a_search_quotes_six_sections_and_names_the_other_pages(pages):
 def test_a_question_leads_first_to_the_section_that_answers_it(question, page, heading):
     first, second, *_ = run(f"help -s '{question}'").output.splitlines()
     assert (first.partition(":")[0], second.lstrip(" #")) == (page, heading)
+
+
+@pytest.mark.parametrize("question", ["a developer left the company", "a contractor was fired"])
+def test_offboarding_is_found_in_everyday_words(question):
+    headings = re.findall(r"(?m)^    #+ (.*)", run(f"help -s '{question}'").output)
+    assert "Offboard an operator" in headings[:3]
 
 
 def test_most_new_questions_have_their_section_among_the_first_three():

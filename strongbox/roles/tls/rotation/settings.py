@@ -76,8 +76,8 @@ class RotateSettings(RoleSettings):
     )
     without: Names = Field(
         default=(),
-        description="Former name of skip_hosts. Only under this name are hosts also skipped while "
-        "a CA is replaced.",
+        description="Hosts that are down, and that the rotation does without. Unlike skip_hosts, "
+        "it also skips them while a CA is replaced.",
     )
 
     cut_off: Names = Field(
