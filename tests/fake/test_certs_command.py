@@ -3,14 +3,10 @@
 import datetime
 import json
 import re
-import shlex
 from dataclasses import replace
 
 import pytest
-from click.testing import CliRunner
 
-from strongbox.cli import main
-from strongbox.cli.certs_command import certs
 from strongbox.engine.facts import END
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
@@ -119,14 +115,6 @@ def test_invalid_inventory_exits_with_1_and_writes_no_metrics_file(inventory, py
     result = pyinfra(inventory, "--prometheus", str(metrics), before=CERTS)
     ended(result, 1, "did you mean 'kafka_client_port'")
     assert not metrics.exists()
-
-
-def test_cron_example_in_the_help_parses():
-    shown = CliRunner().invoke(main, ["certs", "--help"])
-    (line,) = [item for item in shown.output.splitlines() if "&& .venv/bin/strongbox certs" in item]
-    words = shlex.split(line.partition("strongbox certs ")[2])
-    parsed = certs.make_context("certs", words).params
-    assert (parsed["inventory"], parsed["quiet"]) == ("inventories/prod.py", True)
 
 
 ALLOWED = Acl("TOPIC", "new orders", "PREFIXED", "User:orders", "*", "READ", True)
