@@ -68,7 +68,7 @@ class SimulatedAws:
 
     def __init__(self, seed=0, *, lag_s=5, busy=0.05, page_size=3, region=REGION):
         self.account, self.region = ACCOUNT, region
-        self.partition = wire.new_session("none", region).get_partition_for_region(region)
+        self.partition = wire.get_partition(region)
         self.random, self.clock = Random(seed), Clock()
         wire.reset_moto(self.account, region)
         mock_random.seed(seed)
@@ -150,17 +150,20 @@ class SimulatedAws:
 
     def session(self, role=None):
         """Return a boto3 session that talks to the simulation, by default as the operator."""
+        name = (role or self.provisioner).name
 
-        def send(request, **_more):
+        def send(request, event_name, **_more):
             body = request.body.encode() if isinstance(request.body, str) else request.body
             headers = {
                 name.lower(): value.decode() if isinstance(value, bytes) else value
                 for name, value in request.headers.items()
             }
-            status, headers, body = self.respond(headers, body)
+            region, service = request.context["client_region"], event_name.split(".")[1]
+            status, headers, body = self.respond(name, region, service, headers, body)
             return AWSResponse(request.url, status, headers, MockRawResponse(body))
 
-        session = wire.new_session((role or self.provisioner).name, self.region)
+        # Signing takes a tenth of each request's time, and nothing here verifies it.
+        session = wire.new_session(name, self.region, is_signing=False)
         session.events.register("before-send", send)
         return session
 
@@ -232,10 +235,8 @@ class SimulatedAws:
         self._moto_calls.append((random_state, (service, operation, account), parameters))
         return result
 
-    def respond(self, headers, body):
-        """Return the status, headers and body of the response to a request."""
-        scope = re.search(r"Credential=([^/]+)/\d+/([^/]+)/([^/]+)/", headers["authorization"])
-        name, region, service = scope.groups()
+    def respond(self, name, region, service, headers, body):
+        """Return the status, headers and body of the response to a request of the role *name*."""
         operation, parameters = wire.parse_request(service, headers, body)
         role, code = self.roles.get(name), ""
         with self._lock:
@@ -299,7 +300,8 @@ class _Handler(BaseHTTPRequestHandler):
         headers = {name.lower(): value for name, value in self.headers.items()}
         body = self.rfile.read(int(headers["content-length"]))
         try:
-            status, headers, body = self.server.aws.respond(headers, body)
+            scope = re.search(r"Credential=([^/]+)/\d+/([^/]+)/([^/]+)/", headers["authorization"])
+            status, headers, body = self.server.aws.respond(*scope.groups(), headers, body)
         except Exception as error:
             traceback.print_exc()
             service = "kms" if "x-amz-target" in headers else "ec2"

@@ -28,7 +28,7 @@ class Disks:
         self.folder, self._random = None, random
         self.on_attach = self.on_detach = lambda volume, instance: None
         self._origins, self._numbers = {}, defaultdict(dict)
-        self.size_gib = {}
+        self.size_gib, self._in_sysfs = {}, {}
 
     def image(self, name, size=64 * MIB):
         """Return the image of a volume or snapshot. Blocks that nobody wrote are pseudorandom.
@@ -91,14 +91,18 @@ class Disks:
 
     def write_sysfs(self, instance, root):
         """Write the instance's /sys/block under *root*, with NVMe's space-padded fields."""
+        disks = [(*it, self.size_gib.get(it[1], 8)) for it in self.nvme(instance)]
+        if self._in_sysfs.get(root) == disks:
+            return
+        self._in_sysfs[root] = disks
         shutil.rmtree(root / "sys/block", ignore_errors=True)
-        for name, serial, model in self.nvme(instance):
+        for name, serial, model, size_gib in disks:
             disk = root / "sys/block" / name
             for folder in ("device", "holders"):
                 (disk / folder).mkdir(parents=True)
             (disk / "device/serial").write_text(f"{serial:20}\n")
             (disk / "device/model").write_text(f"{model:40}\n")
-            (disk / "size").write_text(f"{self.size_gib.get(serial, 8) << 21}\n")
+            (disk / "size").write_text(f"{size_gib << 21}\n")
 
 
 def _identity(volume):

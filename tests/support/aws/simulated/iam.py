@@ -7,6 +7,7 @@ principal as a denial.
 import re
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from functools import cache
 from pathlib import Path
 
 MANUAL = Path(__file__).resolve().parents[4] / "docs/aws.md"
@@ -103,6 +104,7 @@ class Role:
 
     def _effects(self, statements, action, resource, context):
         context = {"aws:PrincipalArn": self.arn, **(context or {})}
+        context = {key.lower(): value for key, value in context.items()}
         return {item["Effect"] for item in statements if _applies(item, action, resource, context)}
 
 
@@ -115,11 +117,16 @@ def principals(statement):
     return ["*"] if principal == "*" else as_list(principal.get("AWS", []))
 
 
+@cache
+def _covers(action, *patterns):
+    return any(fnmatchcase(action.lower(), item.lower()) for item in patterns)
+
+
 def _applies(statement, action, resource, context):
+    """:param context: the request's condition keys, in lower case."""
     assert statement.keys() <= _ELEMENTS, f"not simulated: {statement.keys() - _ELEMENTS}"
-    context = {key.lower(): value for key, value in context.items()}
     return (
-        any(fnmatchcase(action.lower(), item.lower()) for item in as_list(statement["Action"]))
+        _covers(action, *as_list(statement["Action"]))
         and any(fnmatchcase(resource, item) for item in as_list(statement["Resource"]))
         and all(
             _holds(operator, context.get(key.lower()), as_list(wanted))

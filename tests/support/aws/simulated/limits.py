@@ -47,8 +47,9 @@ class Throttle:
         tokens, then = self._buckets.get((operation, size), (size, now))
         tokens = min(size, tokens + (now - then) * rate)
         # One sequence for each action, so that its outcomes do not depend on other calls' timing.
-        random = self._randoms.setdefault(operation, Random(f"{self._seed}/{operation}"))
-        if random.random() < self.busy or tokens < 1:
+        if operation not in self._randoms:
+            self._randoms[operation] = Random(f"{self._seed}/{operation}")
+        if self._randoms[operation].random() < self.busy or tokens < 1:
             if service == "kms":
                 raise ApiError("ThrottlingException", "Rate exceeded")
             raise ApiError("RequestLimitExceeded", "Request limit exceeded.", 503)

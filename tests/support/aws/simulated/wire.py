@@ -2,7 +2,9 @@
 
 import json
 import os
-from functools import cache
+import pickle
+import re
+from functools import cache, lru_cache
 from unittest import mock
 from urllib.parse import parse_qsl
 from xml.sax.saxutils import escape
@@ -12,6 +14,9 @@ import botocore.session
 from botocore import xform_name
 from botocore.config import Config
 from botocore.exceptions import ClientError
+from botocore.handlers import disable_signing
+from botocore.loaders import Loader
+from botocore.utils import parse_timestamp
 from moto.core.botocore_stubber import BotocoreStubber
 from moto.core.parse import PROTOCOL_PARSERS
 from moto.core.serialize import get_serializer_class
@@ -22,8 +27,8 @@ from moto.kms.models import kms_backends
 from moto.kms.utils import generate_private_key
 from werkzeug.datastructures import MultiDict
 
-# Shared, because EC2's service model takes long to load.
-_loader = cache(botocore.session.create_loader)
+# Each of EC2's simulated operations has one of these words in its name.
+_EC2_SUBJECTS = re.compile("Ebs|Instances$|Regions$|Snapshot|Tags$|Volume")
 _shared_private_key = cache(generate_private_key)
 
 
@@ -43,13 +48,38 @@ class ApiError(Exception):
         self.code, self.message, self.status = code, message, status
 
 
-def new_session(access_key, region):
+class _ModelLoader(Loader):
+    """Leaves out most of EC2's operations, as each new client would build 700 methods."""
+
+    def load_service_model(self, service_name, type_name, api_version=None):
+        model = super().load_service_model(service_name, type_name, api_version)
+        if (service_name, type_name) != ("ec2", "service-2"):
+            return model
+        names = filter(_EC2_SUBJECTS.search, model["operations"])
+        return model | {"operations": {name: model["operations"][name] for name in names}}
+
+
+# Shared, because EC2's service model takes long to load.
+_LOADER = _ModelLoader()
+_parse_timestamp = cache(parse_timestamp)
+
+
+def new_session(access_key, region, *, is_signing=True):
     """Return a boto3 session that reads none of this machine's AWS configuration files."""
     core = botocore.session.Session({"profile": (None, None, None, None)})
     core.set_config_variable("config_file", os.devnull)
     core.set_config_variable("credentials_file", os.devnull)
-    core.register_component("data_loader", _loader())
+    core.register_component("data_loader", _LOADER)
+    parsers = core.get_component("response_parser_factory")
+    parsers.set_parser_defaults(timestamp_parser=_parse_timestamp)
+    if not is_signing:
+        core.register("choose-signer", disable_signing)
     return boto3.session.Session(access_key, "simulated", region_name=region, botocore_session=core)
+
+
+@cache
+def get_partition(region):
+    return new_session("none", region).get_partition_for_region(region)
 
 
 def parse_request(service, headers, body):
@@ -62,9 +92,15 @@ def parse_request(service, headers, body):
 
 
 def serialize_result(service, operation, result):
+    """Return a response's status, headers and body."""
+    return _serialize_result(service, operation, pickle.dumps(result))
+
+
+@lru_cache(maxsize=256)  # a client that polls gets the same response many times
+def _serialize_result(service, operation, pickled_result):
     model = get_service_model(service)
     serializer = get_serializer_class(service, model.protocol)(model.operation_model(operation))
-    response = serializer.serialize(result)
+    response = serializer.serialize(pickle.loads(pickled_result))
     return response["status_code"], dict(response["headers"]), response["body"].encode()
 
 

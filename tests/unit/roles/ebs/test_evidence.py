@@ -25,9 +25,17 @@ def verify(cloud, broker, monkeypatch, tmp_path):
     broker.instance = first["InstanceId"]
     broker.node = replace(broker.node, hostname=first["PrivateDnsName"])
     broker.declare(instance=broker.instance)
-    monkeypatch.setattr(evidence, "once_per_run", lambda _key, compute: compute())
+    results = {}
+
+    def once_per_run(key, compute):
+        if key not in results:
+            results[key] = compute()
+        return results[key]
+
+    monkeypatch.setattr(evidence, "once_per_run", once_per_run)
 
     def run(recorded=None, luks=(), before=lambda: None, **settings):
+        results.clear()
         cloud.settle()
         recorded = recorded or broker.observe().verified
         (volume,) = recorded
