@@ -22,6 +22,7 @@ from strongbox.roles.tls.pki import keystores, name_constraints
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.settings import TlsSettings
+from tests.support.execution.java_programs import java_command
 from tests.support.pki.company_ca import (
     ANY_DEPTH,
     DAY,
@@ -138,7 +139,7 @@ def test_usual_responses_work_with_the_root_and_with_a_bundle(cluster, subject, 
         Path(f"{name}.p12").write_bytes(keystores.encode_pkcs12_truststore([trusted], "password"))
     # Both ends present the chain. The server trusts the cluster's CA, and the client the root.
     stores = ("server.p12", "own.p12", "password", "server.p12", "root.p12", "password")
-    subprocess.check_call(["java", "-XX:TieredStopAtLevel=1", DATA / "TlsHandshake.java", *stores])
+    subprocess.check_call([*java_command("TlsHandshake.java"), *stores])
 
 
 def test_import_takes_several_formats_in_any_order_and_remembers_the_issuers(cluster):

@@ -18,6 +18,7 @@ from strongbox.cli import main
 from strongbox.roles.tls.pki import certificate_profiles as profiles
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.certificate_profiles import CLIENT_AUTH, SERVER_AUTH, CaName
+from tests.support.execution.java_programs import java_command
 from tests.support.execution.speed import HANGS_S
 from tests.support.key_services import vault
 from tests.support.pki.company_ca import ANY_DEPTH, DAY, ISSUING, NOW, ROOT, CompanyCa
@@ -58,7 +59,7 @@ def _log_in_to_java(root, clients):
     Path("server").write_bytes(_issue(profiles.broker_internal(CLUSTER, "localhost")))
     subprocess.check_call(keystores.pem_to_pkcs12_command("password", "server", "server.p12"))
     Path("root.p12").write_bytes(keystores.encode_pkcs12_truststore([root], "password"))
-    program = ["java", "-XX:TieredStopAtLevel=1", PROJECT / "tests/data/MutualTlsServer.java"]
+    program = java_command("MutualTlsServer.java")
     arguments = ["server.p12", "root.p12", "password", str(len(clients))]
     verdicts = []
     with subprocess.Popen([*program, *arguments], stdout=subprocess.PIPE, text=True) as server:

@@ -20,10 +20,9 @@ from strongbox.roles.tls.pki import certificate_profiles, keystores, private_key
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.keystores import StoreError, StoreType
 from strongbox.roles.tls.pki.private_keys import KeyType
-from tests.support.execution.speed import JAVA
+from tests.support.execution.java_programs import java_command
 from tests.support.execution.thorough import takes_long
 from tests.unit.roles.tls.keystores_support import (
-    DATA,
     ISSUERS,
     NOW,
     Files,
@@ -394,8 +393,7 @@ def test_java_handshake_with_pkcs12_stores_succeeds_only_for_a_trusted_client(tm
         )
     result = subprocess.run(
         [
-            *JAVA,
-            str(DATA / "TlsHandshake.java"),
+            *java_command("TlsHandshake.java"),
             *server.paths.all_paths(),
             *client.paths.all_paths(),
         ],
