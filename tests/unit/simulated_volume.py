@@ -5,9 +5,12 @@ import gzip
 import hashlib
 import json
 import secrets
+import shutil
 import struct
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from copy import deepcopy
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Any
 
 from strongbox.engine.host_calls import HostCallError
@@ -88,6 +91,29 @@ def luks2_copy(number, sequence, uuid, metadata):
     return bytes(area)
 
 
+@lru_cache(maxsize=1)  # most calls find the header unchanged
+def _build_header(sequence, uuid, metadata_json, keys):
+    """Return a header's bytes, and the `LuksHeader` that a host reads from them.
+
+    :param keys: the offset and the key of each keyslot.
+    """
+    metadata = json.loads(metadata_json)
+    copies = [luks2_copy(number, sequence, uuid, metadata) for number in (0, 1)]
+    image = bytearray(b"".join(copies) + bytes(4096))
+    for at, key in keys:
+        image[at : at + 64] = hashlib.sha512(key).digest().replace(b"\0", b"1")
+    return bytes(image), LuksHeader(
+        there=True,
+        first=parse_header_copy(copies[0], 0),
+        second=parse_header_copy(copies[1], 1),
+        claimed=frozenset({uuid}),
+        digest=hashlib.sha256(image[:32768]).hexdigest(),
+        image=hashlib.sha256(image).hexdigest(),
+        signature="crypto_LUKS",
+        serial="sim",
+    )
+
+
 @dataclass
 class SimulatedVolume:
     """An in-memory LUKS volume that answers host calls.
@@ -119,6 +145,21 @@ class SimulatedVolume:
         volume.pins[keys.uuid] = pin_of(volume.metadata()).to_json()
         return volume
 
+    def copy(self, folder):
+        """Return an independent copy, with its key backups in *folder*."""
+        shutil.copytree(self.records._folder, folder, dirs_exist_ok=True)
+        custody, slots, tokens, pins = deepcopy((self.custody, self.slots, self.tokens, self.pins))
+        records = KeyBackupStore(folder, custody)
+        return replace(
+            self,
+            custody=custody,
+            records=records,
+            slots=slots,
+            tokens=tokens,
+            pins=pins,
+            scripts=[],
+        )
+
     def life(self):
         return KeyExecutor(self.keys, self.run, self.custody, self.records)
 
@@ -129,13 +170,11 @@ class SimulatedVolume:
         return [(slot, 32768 + 64 * slot) for slot in sorted(self.slots)]
 
     def image(self):
-        copies = [
-            luks2_copy(number, self.sequence, self.keys.uuid, self.metadata()) for number in (0, 1)
-        ]
-        image = bytearray(b"".join(copies) + bytes(4096))
-        for slot, at in self._areas():
-            image[at : at + 64] = hashlib.sha512(self.slots[slot]).digest().replace(b"\0", b"1")
-        return bytes(image)
+        return self._read()[0]
+
+    def _read(self):
+        keys = tuple((at, self.slots[slot]) for slot, at in self._areas())
+        return _build_header(self.sequence, self.keys.uuid, json.dumps(self.metadata()), keys)
 
     def run(self, call):
         """Simulate a host call. Changes go to the method named after the called function."""
@@ -161,22 +200,10 @@ class SimulatedVolume:
         return self.header()
 
     def _digest(self):
-        return hashlib.sha256(self.image()[:32768]).hexdigest()
+        return self._read()[1].digest
 
     def header(self):
-        image = self.image()
-        return LuksHeader(
-            there=True,
-            first=parse_header_copy(image[:16384], 0),
-            second=parse_header_copy(image[16384:32768], 1),
-            claimed=frozenset({self.keys.uuid}),
-            digest=self._digest(),
-            image=hashlib.sha256(image).hexdigest(),
-            signature="crypto_LUKS",
-            serial="sim",
-            pins=dict(self.pins),
-            declared=self.declared,
-        )
+        return replace(self._read()[1], pins=dict(self.pins), declared=self.declared)
 
     def _store_header_pin(self, uuid, pin):
         self.pins[uuid] = pin.to_json()

@@ -6,6 +6,7 @@ import itertools
 import json
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -361,17 +362,31 @@ def _killed_at(volume, chance, rotate):
     return False
 
 
-def _rotation_killed_at(folder, chance):
-    volume = SimulatedVolume.formatted(Path(folder))
-    run(volume)
-    old = set(volume.slots.values())
-    return volume, old, _killed_at(volume, chance, BOTH)
+@pytest.fixture(scope="module")
+def rotation_killed_at():
+    """Yield a function that returns a copy of a volume whose rotation was killed, its old keys, and
+    whether the rotation got as far as the kill. Each such rotation runs once.
+    """
+    with in_memory() as top:
+        complete = SimulatedVolume.formatted(Path(top, "complete"))
+        run(complete)
+
+        @cache
+        def kill(chance):
+            volume = complete.copy(Path(top, str(chance)))
+            return volume, _killed_at(volume, chance, BOTH)
+
+        def copy(folder, chance):
+            volume, was_killed = kill(chance)
+            return volume.copy(folder), set(complete.slots.values()), was_killed
+
+        yield copy
 
 
-def test_a_rotation_killed_at_any_step_is_finished_by_the_same_command():
+def test_a_rotation_killed_at_any_step_is_finished_by_the_same_command(rotation_killed_at):
     for chance in itertools.count():
         with in_memory() as folder:
-            volume, old, was_killed = _rotation_killed_at(folder, chance)
+            volume, old, was_killed = rotation_killed_at(folder, chance)
             if not was_killed:
                 break
             run(volume, BOTH)
@@ -384,10 +399,10 @@ def test_a_rotation_killed_at_any_step_is_finished_by_the_same_command():
 @given(rotation=st.integers(0, 60), adoption=st.integers(0, 12))
 @examples(25, most=300)
 def test_interrupted_key_rotation_finishes_even_if_pinning_its_header_is_interrupted_too(
-    rotation, adoption
+    rotation_killed_at, rotation, adoption
 ):
     with in_memory() as folder:
-        volume, old, _ = _rotation_killed_at(folder, rotation)
+        volume, old, _ = rotation_killed_at(folder, rotation)
         volume.pins, volume.declared = {}, ("luks /srv/strongbox strongbox-main",)
         _killed_at(volume, adoption, BOTH)
         assert known_keys(volume)
