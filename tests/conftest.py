@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import signal
 import sys
@@ -65,6 +66,11 @@ def pytest_collection() -> Generator[None, object, object]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(sys.modules, "pyinfra_cli", None)
         return (yield)
+
+
+def pytest_collection_finish() -> None:
+    """Keep the garbage collector from searching the modules and tests, which stay until the end."""
+    gc.freeze()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -6,6 +6,7 @@ import hashlib
 import hmac
 import secrets
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 import pyrage
@@ -89,7 +90,8 @@ class FastAge:
     The default work factor takes a second or more for each key. age can decrypt the output.
     """
 
-    decrypt = staticmethod(pyrage.passphrase.decrypt)
+    # age times scrypt before each decryption, and a test's commands open the same keys.
+    decrypt = staticmethod(cache(pyrage.passphrase.decrypt))
 
     @staticmethod
     def encrypt(data, passphrase, armored=False):

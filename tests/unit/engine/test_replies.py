@@ -84,7 +84,8 @@ def replace_one_part(value, draw):
 
 
 def receive(function, text):
-    output = CommandOutput([OutputLine("stdout", line) for line in text.split("\n")])
+    lines = OVERSIZED_LINES if text is OVERSIZED else text.split("\n")
+    output = CommandOutput([OutputLine("stdout", line) for line in lines])
     host = SimpleNamespace(name="kafka2", run_shell_command=lambda *_, **__: (True, output))
     return HostCall(function, ()).run_on(host)
 
@@ -137,6 +138,7 @@ def test_a_wrong_or_truncated_reply_is_one_error(function, data):
 
 
 OVERSIZED = reply("x" * MAX_REPLY_BYTES)
+OVERSIZED_LINES = OVERSIZED.split("\n")  # once, as that copies 32 MiB
 MALFORMED = [
     "null", "[]", "{}", '{"problem": 1}', '{"answer": NaN}', '{"answer": {"$bytes": 1}}',
     '{"answer": {"$bytes": "?"}}', "\x1b[2J", "[" * 100_000, f'{{"answer": {"9" * 5000}}}',

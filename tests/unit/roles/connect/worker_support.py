@@ -52,7 +52,7 @@ def asked(tmp_path):
     context.verify_mode = ssl.CERT_REQUIRED
     server = HTTPServer(("127.0.0.1", 0), Answers)
     server.socket = context.wrap_socket(server.socket, server_side=True)
-    thread = threading.Thread(target=server.serve_forever)
+    thread = threading.Thread(target=server.serve_forever, args=(0.01,))  # or 0.5 s to stop
     thread.start()
     identity = [str(tmp_path / name) for name in ("p12", "trust.p12", "password")]
     yield f"localhost:{server.server_port}", identity
