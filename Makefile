@@ -123,7 +123,8 @@ check: check-unit check-fake
 check-packages: python
 	@python3 lab/prerequisites.py check
 
-check-unit: $(STAMP) docs check-packages
+# tests/unit/docs builds the manual as `make docs` does.
+check-unit: $(STAMP) check-packages
 	@echo '--> ruff'; $(BIN)/ruff check . && $(BIN)/ruff format --check .
 	@echo '--> unit tests; mypy and lint-imports print only errors'
 	@output=$$(mktemp); { $(BIN)/mypy && $(BIN)/lint-imports --no-logo --no-cache; } >$$output 2>&1 & \
