@@ -4,6 +4,7 @@ import ast
 import re
 import shlex
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import click
@@ -170,6 +171,7 @@ def test_form_ends_with_its_command():
     assert rewrite_commands("deploys/site.py") == "deploys/site.py"
 
 
+@cache
 def list_messages():
     """Return each text in the source that names a deploy or INVENTORY, with x for its values."""
     texts = set()
