@@ -171,7 +171,7 @@ def _select_unlisted_records(
 
 
 def _describe_record(record: ClientIdentity) -> str:
-    options, expiry = record.told, record.certificate.not_valid_after_utc
+    options, expiry = record.options, record.certificate.not_valid_after_utc
     facts = (
         f"certificate {record.serial} until {expiry:%Y-%m-%d}"
         if record.has_certificate

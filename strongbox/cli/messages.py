@@ -99,7 +99,7 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
         if record.principal == name
     )
     identity = next(issued, None)
-    saved_options = identity.told if identity and not out else RecordedBundleOptions()
+    saved_options = identity.options if identity and not out else RecordedBundleOptions()
     folder = (out or Path(saved_options.out or "clients")) / (identity.name if identity else name)
     bundle_path = location or read_bundle_location(folder) or saved_options.location
     signing_keys = application.list_public_signing_keys()

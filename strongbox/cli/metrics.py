@@ -82,7 +82,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         )
 
     previous = _find_record(issuer)
-    saved_options = previous.told if previous else RecordedBundleOptions()
+    saved_options = previous.options if previous else RecordedBundleOptions()
     is_out_given = bool(out)
     out = out or Path(saved_options.out or "metrics")
     folder = out / cluster.name
@@ -170,9 +170,9 @@ def _record_options(
         return
     if is_new_certificate:
         issuer.add_to_anchor(trust_anchor.make_output_entry(record, options.out))
-    if record.told == options:
+    if record.options == options:
         return
-    updated = replace(record, told=options)
+    updated = replace(record, options=options)
     if issuer.records.is_listed(record):
         issuer.records.save(updated)
     else:  # only a new certificate makes it trusted

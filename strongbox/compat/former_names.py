@@ -31,6 +31,13 @@ MODULES = {
     "compat.copied_deploys": "runtime.copied_deploys",
     "compat.former_argument_names": "compat_support.former_argument_names",
     "compat.former_roles": "compat_support.former_roles",
+    "compat.retired.wiring_host_self_test": "compat.retired.wiring_prechecks_host_self_test",
+    "compat.retired.wiring_hybrid_key_exchange_precheck": (
+        "compat.retired.wiring_prechecks_hybrid_key_exchange_precheck"
+    ),
+    "compat.retired.wiring_java_change_precheck": (
+        "compat.retired.wiring_prechecks_java_change_precheck"
+    ),
     "custody_cli": "cli.custody",
     "declared": "inventory",
     "declared.cluster": "inventory.cluster",

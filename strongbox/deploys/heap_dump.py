@@ -47,4 +47,4 @@ def heap_dump() -> None:
 def _wait_until_serving(context: HostContext, unit: str) -> Commands:
     for item in context.services:
         if item.node.unit == unit:
-            yield from item.service.life.wait_after_pause(item.hosts_of_same_service)
+            yield from item.service.lifecycle.wait_after_pause(item.hosts_of_same_service)

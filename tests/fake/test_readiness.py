@@ -420,12 +420,12 @@ def test_key_test_stops_counting_after_a_rotation(folder, purpose, days_ago, sta
     volume.pins[volume.keys.uuid] = pin.to_json()
 
     def rotate(*purposes):
-        observed = volume.life().fetch_header_and_keys()[1]
+        observed = volume.make_executor().fetch_header_and_keys()[1]
         goal = plan.compute_target_key_epochs(observed, frozenset(purposes))
-        list(volume.life().run_key_steps_until_done(goal))
+        list(volume.make_executor().run_key_steps_until_done(goal))
 
     def try_keys():
-        list(run_recovery_drill(volume.life(), str(anchor)))
+        list(run_recovery_drill(volume.make_executor(), str(anchor)))
         return folder.items()["custody_try_days"]["state"]
 
     rotate()

@@ -64,7 +64,7 @@ def test_deploy_missing_from_the_project_folder_is_run_from_the_package(folder):
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "message"),
     [
         ("sight", "there is no deploy 'sight': choose one of access,"),
         ("site --rotate leaf", "No such option"),
@@ -77,10 +77,10 @@ def test_deploy_missing_from_the_project_folder_is_run_from_the_package(folder):
         ("site -i kafka1.fake.test", "inventory kafka1.fake.test does not exist"),
     ],
 )
-def test_unknown_deploy_or_invalid_option_is_refused(folder, line, said):
+def test_unknown_deploy_or_invalid_option_is_refused(folder, line, message):
     refused = run(f"run {line} --print-command")
     assert (refused.exit_code, refused.stdout) == (1, "")
-    assert said in refused.stderr and "hunter2" not in refused.stderr
+    assert message in refused.stderr and "hunter2" not in refused.stderr
 
 
 def test_run_without_config_py_is_refused(folder):

@@ -77,15 +77,15 @@ class LocalVolume:
     def device(self) -> str:
         return self.keys.device
 
-    def life(self, runner: Runner | None = None) -> KeyExecutor:
+    def make_executor(self, runner: Runner | None = None) -> KeyExecutor:
         return KeyExecutor(self.keys, runner or self.runner, self.custody, self.records)
 
     def key(self, purpose: Purpose) -> bytes:
         """Return the current machine or recovery key, unwrapped through custody."""
-        _, seen = self.life().fetch_header_and_keys()
+        _, seen = self.make_executor().fetch_header_and_keys()
         token = seen.get_current_token(purpose)
         assert token is not None
-        return self.life().unwrap_token_key(token)
+        return self.make_executor().unwrap_token_key(token)
 
 
 def formatted(disk: Disk, custody: AgeCustody, folder: Path, host: str = "zk1") -> LocalVolume:

@@ -58,7 +58,7 @@ def volume(disk, tmp_path):
 
 
 def run(volume, *rotate):
-    executor = volume.life()
+    executor = volume.make_executor()
     goal = plan.compute_target_key_epochs(executor.fetch_header_and_keys()[1], frozenset(rotate))
     list(executor.run_key_steps_until_done(goal))
 
@@ -116,10 +116,10 @@ def roll_back_key_backups(volume, tmp_path):
 @pytest.mark.parametrize("is_rotated", [False, True])
 def test_keys_keep_their_dates_on_a_new_root_disk(volume, is_rotated):
     def list_dates():
-        header = volume.life().fetch_header_and_keys()[0]
+        header = volume.make_executor().fetch_header_and_keys()[0]
         return {it.id: it.created for it in list_luks_key_inventory_entries(volume.keys, header)}
 
-    executor = volume.life()
+    executor = volume.make_executor()
     header = executor.fetch_header_and_keys()[0]
     pin = executor.get_stored_header_pin(header)
     executor.write_header_pin_to_host(header, replace(pin, created={pin.volume_key: "2020-02-02"}))
@@ -131,7 +131,7 @@ def test_keys_keep_their_dates_on_a_new_root_disk(volume, is_rotated):
     assert len(dates) == 3 and all(dates.values())
     write_start(volume.device, snapshot)
     shutil.rmtree(etc_of(volume.device))
-    update_header_of_snapshot(volume.life())
+    update_header_of_snapshot(volume.make_executor())
     run(volume)
     assert list_dates() == dates
     run(volume, Purpose.VOLUME)
@@ -146,11 +146,11 @@ def test_forged_backup_replaces_no_header_without_a_confirmation(volume, tmp_pat
     for has_list in (True, False):
         if not has_list:
             listed(volume).path.unlink()
-        assert update_header_of_snapshot(volume.life()) is SnapshotHeader.BACKUP_UNLISTED
+        assert update_header_of_snapshot(volume.make_executor()) is SnapshotHeader.BACKUP_UNLISTED
         assert not opens(volume.device, PLANTED)
     write_start(volume.device, bytes(MIB))
     with pytest.raises(OperatorError, match=f"volumes_header_confirm={VOLUME}"):
-        recover_luks_header(volume.life())
+        recover_luks_header(volume.make_executor())
     assert not any(read_start(volume.device, MIB))
 
 
@@ -160,7 +160,7 @@ def test_keys_of_a_confirmed_backup_are_retired(volume, tmp_path, monkeypatch, i
     forge_backup(volume, tmp_path)
     shutil.rmtree(etc_of(volume.device))
     listed(volume).path.unlink()
-    executor, warnings = confirmed(volume).life(), []
+    executor, warnings = confirmed(volume).make_executor(), []
     if is_killed:
         with monkeypatch.context() as patch, pytest.raises(SystemExit):
             patch.setattr(type(executor), "write_header_pin_to_host", lambda *_: sys.exit())
@@ -187,11 +187,11 @@ def test_key_backups_that_were_rolled_back_to_the_snapshots_time_revive_no_key(
     pin_file(volume).write_text(pin)
     if root_disk == "new":
         shutil.rmtree(etc_of(volume.device))
-    assert update_header_of_snapshot(volume.life()) is SnapshotHeader.BACKUP_UNLISTED
+    assert update_header_of_snapshot(volume.make_executor()) is SnapshotHeader.BACKUP_UNLISTED
     with pytest.raises(OperatorError, match=r"header-backups/zk1/main\.txt"):
         run(volume)
-    update_header_of_snapshot(confirmed(volume).life())
-    confirmed(volume).life().fetch_and_pin_header()
+    update_header_of_snapshot(confirmed(volume).make_executor())
+    confirmed(volume).make_executor().fetch_and_pin_header()
     run(volume)
     assert not opens(volume.device, retired)
     assert listed(volume).has(newest(volume))
@@ -214,7 +214,7 @@ def test_killed_rotation_leaves_the_newest_backup_listed(volume, monkeypatch, ki
 
 @takes_long
 def test_list_follows_a_reencryption_a_rewrap_and_an_erasure(volume, tmp_path):
-    list(Reencryption(volume.life(), offline=True).run_to_completion())
+    list(Reencryption(volume.make_executor(), offline=True).run_to_completion())
     assert listed(volume).read() == {newest(volume).epoch: newest(volume).sha256}
     (tmp_path / "other").mkdir()
     holders = [*volume.custody.holders(), *custody_support.local(tmp_path / "other").holders()]
@@ -222,21 +222,24 @@ def test_list_follows_a_reencryption_a_rewrap_and_an_erasure(volume, tmp_path):
     assert KeyBackupStore(tmp_path / "records", both).rewrap(context(volume)) == 2
     shutil.rmtree(etc_of(volume.device))
     write_start(volume.device, bytes(MIB))
-    recover_luks_header(volume.life())
+    recover_luks_header(volume.make_executor())
 
     shutil.copytree(tmp_path / "records", tmp_path / "history")
-    assert "are deleted" in crypto_erase.crypto_erase_volume(volume.life())
+    assert "are deleted" in crypto_erase.crypto_erase_volume(volume.make_executor())
     shutil.copytree(tmp_path / "history", tmp_path / "records", dirs_exist_ok=True)
     shutil.rmtree(etc_of(volume.device))
     with pytest.raises(OperatorError, match="is not listed in"):
-        recover_luks_header(volume.life())
+        recover_luks_header(volume.make_executor())
 
 
 def test_damaged_list_is_reported(volume):
     listed(volume).path.write_bytes(listed(volume).path.read_bytes().replace(b"\n", b"\r\n"))
     assert listed(volume).has(newest(volume))
     listed(volume).path.write_text("<<<<<<< HEAD\n")
-    for attempt in (lambda: run(volume), lambda: crypto_erase.crypto_erase_volume(volume.life())):
+    for attempt in (
+        lambda: run(volume),
+        lambda: crypto_erase.crypto_erase_volume(volume.make_executor()),
+    ):
         with pytest.raises(OperatorError, match=r"main\.txt is damaged: restore it from Git"):
             attempt()
     assert newest(volume) and read_start(volume.device, 4) == b"LUKS"
@@ -277,9 +280,9 @@ def test_header_is_not_restored_on_a_disk_without_data(volume, has_header):
         )  # fmt: skip
     before = read_start(volume.device, MIB)
     with pytest.raises(OperatorError, match="does not decrypt its data"):
-        recover_luks_header(volume.life())
+        recover_luks_header(volume.make_executor())
     assert read_start(volume.device, MIB) == before
-    recover_luks_header(confirmed(volume).life())
+    recover_luks_header(confirmed(volume).make_executor())
 
 
 @pytest.mark.parametrize("root_disk", ["current", "new", "damaged"])
@@ -299,14 +302,14 @@ def test_erasing_a_former_disk_keeps_its_successors_keys(
         write_start(former.device, os.urandom(MIB))
     before = stored(former), listed(volume).read()
     for _ in range(2):  # the second time without a header or a record, as in another clone
-        assert "are kept" in crypto_erase.crypto_erase_volume(former.life())
+        assert "are kept" in crypto_erase.crypto_erase_volume(former.make_executor())
         assert (stored(former), listed(volume).read()) == before
     assert not any(read_start(former.device, LUKS_DATA_OFFSET))
 
 
 def test_disk_without_a_header_loses_the_keys_that_decrypt_it(volume):
     write_start(volume.device, os.urandom(MIB))
-    assert "are deleted" in crypto_erase.crypto_erase_volume(volume.life())
+    assert "are deleted" in crypto_erase.crypto_erase_volume(volume.make_executor())
     assert [*stored(volume)] == [pin_file(volume)]
 
 
@@ -314,7 +317,7 @@ def test_erasure_lists_no_epoch_that_a_planted_backup_chose(volume):
     """The volume's next disk continues from the listed epoch."""
     last = newest(volume).epoch
     volume.records.save_header_backup(context(volume), volume.keys.uuid, 999_999_999, b"planted")
-    assert "are deleted" in crypto_erase.crypto_erase_volume(confirmed(volume).life())
+    assert "are deleted" in crypto_erase.crypto_erase_volume(confirmed(volume).make_executor())
     assert listed(volume).read() == {last + 1: "erased"}
 
 

@@ -185,7 +185,7 @@ def team(tmp_path, disk, ready, monkeypatch):
     TrustedRecords.locate(cas.folder, None).mark_complete()  # as `strongbox ca init` does
     project.write(first.folder, "premises")
     first.declare(*at_first)
-    list(volume.life().run_key_steps_until_done())
+    list(volume.make_executor().run_key_steps_until_done())
     first.push()
     clones[1].pull()
     return volume, clones, recipients
@@ -332,11 +332,11 @@ def test_killed_key_operation_does_not_make_the_project_folder_look_outdated(
     custody = custody_of(tmp_path, create_age_identity(tmp_path / "age"))
     volume = formatted(disk(20), custody, tmp_path / "custody")
     if start != "new":
-        list(volume.life().run_key_steps_until_done())
+        list(volume.make_executor().run_key_steps_until_done())
         shutil.copytree(tmp_path / "custody", tmp_path / "stale")
     if start == "replaced disk":
         volume = formatted(disk(20), custody, tmp_path / "custody")
-    seen = volume.life().fetch_header_and_keys()[1]
+    seen = volume.make_executor().fetch_header_and_keys()[1]
     goal = plan.compute_target_key_epochs(seen, frozenset(Purpose if start == "rotation" else ()))
 
     def missing(records):
@@ -352,6 +352,6 @@ def test_killed_key_operation_does_not_make_the_project_folder_look_outdated(
         write(path, content)
 
     monkeypatch.setattr(atomic_write, "write_atomically", write)
-    assert list(volume.life(call_host).run_key_steps_until_done(goal))
+    assert list(volume.make_executor(call_host).run_key_steps_until_done(goal))
     assert not missing(volume.records)
     assert missing(KeyBackupStore(tmp_path / "stale", custody))

@@ -113,7 +113,7 @@ def test_volume_key_age_is_tracked_through_reencryption_and_header_restore(contr
     # Without device-mapper, the printed command stops here, so the test re-encrypts offline.
     command = rotation(outcome(controller, "volume")).split()[2:]
     assert f"{VOLUME} is not open" in controller.pyinfra(*command, status=1)
-    list(Reencryption(volume.life(), offline=True).run_to_completion())
+    list(Reencryption(volume.make_executor(), offline=True).run_to_completion())
     assert outcome(controller, "volume").outcome is CheckOutcome.HOLDS
     new = keys(controller)
     assert [kind for kind in old if old[kind] != new[kind]] == ["volume"]

@@ -86,7 +86,7 @@ def run(
     runner: Runner = local,
     kill: frozenset[int] = frozenset(),
 ) -> list[str]:
-    executor = volume.life(runner)
+    executor = volume.make_executor(runner)
     _, seen = executor.fetch_header_and_keys()
     goal = plan.compute_target_key_epochs(seen, rotate, kill)
     listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
@@ -217,7 +217,7 @@ def test_unknown_keyslot_is_removed_only_when_the_operator_names_it(complete: Lo
     )  # fmt: skip
     run(complete, frozenset({Purpose.VOLUME}))
     assert opens(complete.device, mine)
-    _, seen = complete.life().fetch_header_and_keys()
+    _, seen = complete.make_executor().fetch_header_and_keys()
     assert plan.describe_unknown_keyslots(seen, plan.compute_target_key_epochs(seen))
     assert_complete(complete, others=1)
     run(complete, kill=frozenset({9}))
@@ -296,7 +296,7 @@ def test_damaged_header_is_restored(
 
 
 def _restore(volume: LocalVolume) -> tuple[HeaderRemedy, str]:
-    return header_restore.recover_luks_header(volume.life())
+    return header_restore.recover_luks_header(volume.make_executor())
 
 
 def _overwrite(device: str, at: int, size: int) -> None:
@@ -341,8 +341,8 @@ def test_disk_with_another_volumes_header_is_refused_by_key_restore_erase_and_re
     for attempt in (
         lambda: run(stranger),
         lambda: _restore(stranger),
-        lambda: crypto_erase.crypto_erase_volume(stranger.life()),
-        lambda: list(Reencryption(stranger.life(), offline=True).run_to_completion()),
+        lambda: crypto_erase.crypto_erase_volume(stranger.make_executor()),
+        lambda: list(Reencryption(stranger.make_executor(), offline=True).run_to_completion()),
     ):
         with pytest.raises(OperatorError, match="it is another disk"):
             attempt()
@@ -356,7 +356,7 @@ def test_erased_volume_opens_with_no_key_and_no_backup_is_left(complete: LocalVo
         crypto_erase.find_volume_to_erase(complete.keys.uuid, {complete.keys: header})
         == complete.keys
     )
-    crypto_erase.crypto_erase_volume(complete.life())
+    crypto_erase.crypto_erase_volume(complete.make_executor())
     assert not any(opens(complete.device, key) for key in keys)
     with open(complete.device, "rb") as file:  # noqa: PTH123
         assert not any(file.read(16 << 20))
@@ -386,7 +386,7 @@ def assert_left_alone(volume: LocalVolume, message: str) -> None:
     """Assert that both the planning code and the host's own checks refuse to touch the disk."""
     before, header = _whole_disk(volume.device), fetch_luks_header(local, volume.keys)
     for attempt in (
-        lambda: crypto_erase.crypto_erase_volume(volume.life()),
+        lambda: crypto_erase.crypto_erase_volume(volume.make_executor()),
         lambda: _restore(volume),
     ):
         with pytest.raises((OperatorError, ScriptError), match=message):
@@ -449,7 +449,7 @@ def test_disk_without_a_header_must_be_confirmed_by_serial_instead_of_uuid(
 
 def test_volume_with_a_damaged_header_can_be_erased(complete: LocalVolume) -> None:
     _overwrite(complete.device, 0, 8192)
-    crypto_erase.crypto_erase_volume(complete.life())
+    crypto_erase.crypto_erase_volume(complete.make_executor())
     assert crypto_erase.is_volume_erased(
         complete.keys, fetch_luks_header(local, complete.keys), complete.records
     )
@@ -464,7 +464,7 @@ def test_reencryption_replaces_the_volume_key_and_keeps_both_keyslot_keys(
         file.write(b"plain" * 1000)
     before = metadata(complete.device)["digests"]
     keys = [complete.key(purpose) for purpose in Purpose]
-    reencryption = Reencryption(complete.life(), offline=True)
+    reencryption = Reencryption(complete.make_executor(), offline=True)
     done = list(reencryption.run_to_completion())
     assert len(done) > 3
     assert metadata(complete.device)["digests"] != before
@@ -478,13 +478,15 @@ def test_killed_reencryption_is_resumed(complete: LocalVolume, custody: AgeCusto
         runner = _killed_before(
             chance, frozenset({"begin_reencryption", "resume_reencryption", "read_header_backup"})
         )
-        again = Reencryption(complete.life(runner), offline=True)
+        again = Reencryption(complete.make_executor(runner), offline=True)
         try:
             list(again.run_to_completion())
             break
         except Killed:
             token = fetch_luks_header(local, complete.keys).keyslots_and_tokens.machine_key_token
-            assert token and opens(complete.device, complete.life().unwrap_token_key(token))
+            assert token and opens(
+                complete.device, complete.make_executor().unwrap_token_key(token)
+            )
     assert chance > 2
     assert_complete(complete)
 
@@ -495,13 +497,15 @@ def test_reencryption_that_finished_before_its_run_was_killed_is_not_repeated(
 ) -> None:
     lost = _killed_before(0, frozenset({"write_token", "remove_token"}))
     with pytest.raises(Killed):
-        list(Reencryption(complete.life(lost), offline=True).run_to_completion())
+        list(Reencryption(complete.make_executor(lost), offline=True).run_to_completion())
 
     def volume_keys() -> list[str]:
         return [item["digest"] for item in metadata(complete.device)["digests"].values()]
 
     before = volume_keys()
-    assert list(Reencryption(complete.life(), offline=True).run_to_completion())[-1] == FINISH
+    assert (
+        list(Reencryption(complete.make_executor(), offline=True).run_to_completion())[-1] == FINISH
+    )
     assert volume_keys() == before
     assert_complete(complete)
 
@@ -509,7 +513,7 @@ def test_reencryption_that_finished_before_its_run_was_killed_is_not_repeated(
 def test_keys_are_not_changed_and_no_older_header_restored_while_reencrypting(
     complete: LocalVolume, custody: AgeCustody
 ) -> None:
-    again = Reencryption(complete.life(), offline=True)
+    again = Reencryption(complete.make_executor(), offline=True)
     steps = again.run_to_completion()
     next(steps)
     next(steps)
@@ -546,9 +550,9 @@ def test_no_key_appears_in_command_arguments(complete: LocalVolume) -> None:
 def test_erase_is_refused_if_the_confirmed_serial_is_not_that_of_the_disk(complete):
     before = _whole_disk(complete.device)
     with pytest.raises(OperatorError, match="'former-serial' is not the disk of a declared"):
-        crypto_erase.crypto_erase_volume(complete.life(), "former-serial")
+        crypto_erase.crypto_erase_volume(complete.make_executor(), "former-serial")
     assert _whole_disk(complete.device) == before
-    crypto_erase.crypto_erase_volume(complete.life(), complete.keys.uuid)
+    crypto_erase.crypto_erase_volume(complete.make_executor(), complete.keys.uuid)
     assert _whole_disk(complete.device) != before
 
 
@@ -560,7 +564,7 @@ def test_lost_connection_does_not_cause_an_intact_header_to_be_restored(complete
         return local(call)
 
     with pytest.raises(OperatorError, match="no longer reachable"):
-        header_restore.recover_luks_header(complete.life(runner))
+        header_restore.recover_luks_header(complete.make_executor(runner))
 
 
 def test_reencryption_timeout_is_long_enough_for_a_64_tib_disk(complete):
@@ -572,4 +576,4 @@ def test_reencryption_timeout_is_long_enough_for_a_64_tib_disk(complete):
         return local(call)
 
     with pytest.raises(Killed):
-        list(Reencryption(complete.life(runner), offline=True).run_to_completion())
+        list(Reencryption(complete.make_executor(runner), offline=True).run_to_completion())

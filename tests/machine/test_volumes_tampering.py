@@ -102,8 +102,10 @@ class Host(LocalVolume):
         _, goal, steps = plan_volume_keys(
             self.keys, fetch_luks_header(local, self.keys), self.declared(kill), rotate
         )
-        messages = self.life(runner).fetch_and_pin_header()
-        assert [*map(str, self.life(runner).run_key_steps_until_done(goal))] == [*map(str, steps)]
+        messages = self.make_executor(runner).fetch_and_pin_header()
+        assert [*map(str, self.make_executor(runner).run_key_steps_until_done(goal))] == [
+            *map(str, steps)
+        ]
         return messages
 
     def findings(self):
@@ -360,8 +362,8 @@ def assert_refused(host, message):
     before = host.stored()
     for attempt in (
         lambda: host.site(BOTH),
-        lambda: list(host.life().run_key_steps_until_done()),
-        lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
+        lambda: list(host.make_executor().run_key_steps_until_done()),
+        lambda: list(Reencryption(host.make_executor(), offline=True).run_to_completion()),
     ):
         with pytest.raises(header_authentication.NotAuthenticError) as refused:
             attempt()
@@ -384,7 +386,7 @@ def test_modified_luks_header_or_key_backup_is_refused_and_reported(host, templa
         error = error_of(host_call(open_luks_volume, *arguments, [], key))
         assert error.kind == "CallError"
         assert ATTACKS[attack] in error.reason
-    header_restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.make_executor())
     assert host.findings() == []
     assert opens(host.device, key)
     assert not opens(host.device, STRANGERS)
@@ -407,7 +409,7 @@ def test_recovery_key_backup_with_another_key_is_refused_but_a_rewrapped_one_is_
     assert host.findings() == [f"check {record.path}, which has changed, and pin it"]
     for attempt in (
         host.site,
-        lambda: list(Reencryption(host.life(), offline=True).run_to_completion()),
+        lambda: list(Reencryption(host.make_executor(), offline=True).run_to_completion()),
     ):
         with pytest.raises(header_authentication.NotAuthenticError, match="it holds another key"):
             attempt()
@@ -429,14 +431,14 @@ def test_header_with_a_corrupt_keyslot_does_not_replace_the_header_backup(host):
     with pytest.raises(OperatorError, match="so the header is not backed up: restore it"):
         host.site()
     assert host.stored() == before
-    header_restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.make_executor())
     assert opens(host.device, host.key(Purpose.RECOVERY))
 
 
 def test_a_header_that_cryptsetup_rejects_is_restored(host):
     edit_header(host.device, lambda data: data["tokens"].update({"9": {"type": "other"}}))
     assert host.findings()
-    header_restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.make_executor())
     assert opens(host.device, host.key(Purpose.VOLUME))
 
 
@@ -451,7 +453,7 @@ def test_header_json_that_hides_a_null_cipher_behind_a_nul_byte_counts_as_damage
     with pytest.raises(OperatorError, match="restore_header"):
         host.site()
     assert host.stored() == before
-    header_restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.make_executor())
     assert host.findings() == []
 
 
@@ -459,7 +461,7 @@ def test_forged_keyslots_size_in_a_luks_token_does_not_truncate_the_header_backu
     put_token(host, {"type": "other", "keyslots": [], "keyslots_size": "1"})
     host.site()
     write_start(host.device, bytes(MIB))
-    header_restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.make_executor())
     assert opens(host.device, host.key(Purpose.RECOVERY))
 
 
@@ -498,18 +500,18 @@ def test_a_planted_header_backup_is_not_restored(host, template):
     with pytest.raises(
         header_authentication.NotAuthenticError, match="is not the header backup that the host"
     ):
-        header_restore.recover_luks_header(host.life())
+        header_restore.recover_luks_header(host.make_executor())
     with pytest.raises(
         header_authentication.NotAuthenticError, match="as it is from before a key rotation"
     ):
-        header_restore.recover_luks_header(host.confirmed.life())
+        header_restore.recover_luks_header(host.confirmed.make_executor())
 
 
 def test_newest_luks_header_is_restored_after_a_host_is_reverted_to_a_snapshot(host, template):
     old_header(host, template)
     host.pin.write_text(template.old_pin)
     assert_refused(host, "If the host was restored from a snapshot")
-    header_restore.recover_luks_header(host.confirmed.life())
+    header_restore.recover_luks_header(host.confirmed.make_executor())
     host.site()
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in template.old_keys.values())
@@ -518,7 +520,7 @@ def test_newest_luks_header_is_restored_after_a_host_is_reverted_to_a_snapshot(h
 @takes_long
 def test_old_header_written_back_to_an_erased_disk_is_refused(host):
     header = read_start(host.device, 2 * MIB)
-    crypto_erase.crypto_erase_volume(host.life())
+    crypto_erase.crypto_erase_volume(host.make_executor())
     write_start(host.device, header)
     assert_refused(host, "is that of an erased disk")
 
@@ -545,15 +547,15 @@ def test_reencryption_started_outside_strongbox_is_not_resumed(host):
         return local(call)
 
     with pytest.raises(KeyboardInterrupt):
-        list(Reencryption(host.life(runner), offline=True).run_to_completion())
+        list(Reencryption(host.make_executor(runner), offline=True).run_to_completion())
     slot = str(fetch_luks_header(local, host.keys).keyslots_and_tokens.machine_key_token.slot)
     cryptsetup(
         "reencrypt", "--batch-mode", "--init-only", "--key-slot", slot, *PBKDF2, "--key-file", "-",
         host.device, key=host.key(Purpose.VOLUME),
     )  # fmt: skip
     with pytest.raises(header_authentication.NotAuthenticError, match="it has another volume key"):
-        list(Reencryption(host.life(), offline=True).run_to_completion())
-    header_restore.recover_luks_header(host.life())
+        list(Reencryption(host.make_executor(), offline=True).run_to_completion())
+    header_restore.recover_luks_header(host.make_executor())
     assert host.findings() == []
 
 
@@ -561,7 +563,7 @@ def test_reencryption_started_outside_strongbox_is_not_resumed(host):
 def test_reencryption_replaces_the_volume_key_even_if_the_header_was_edited_to_look_finished(host):
     before = metadata(host.device)["digests"]["0"]["digest"]
     removed_recovery_keyslot(host)
-    list(Reencryption(host.life(), offline=True).run_to_completion())
+    list(Reencryption(host.make_executor(), offline=True).run_to_completion())
     assert before not in json.dumps(metadata(host.device)["digests"])
     assert host.findings() == []
 
@@ -577,7 +579,7 @@ def test_malformed_luks_token_is_reported(host, token):
 
 @takes_long
 def test_key_rotation_does_not_reuse_the_new_key_of_an_interrupted_rotation(host):
-    executor, rotate = host.life(), frozenset({Purpose.RECOVERY})
+    executor, rotate = host.make_executor(), frozenset({Purpose.RECOVERY})
     next(
         executor.run_key_steps_until_done(
             plan_volume_keys(
@@ -622,13 +624,13 @@ def write_first_block(host, key):
 def test_header_is_restored_over_another_only_if_it_decrypts_the_data(host, template):
     write_first_block(host, host.key(Purpose.VOLUME))
     strangers_header(host, template)
-    header_restore.recover_luks_header(host.life())
+    header_restore.recover_luks_header(host.make_executor())
     assert host.findings() == []
     strangers_header(host, template)
     write_first_block(host, STRANGERS)
     before = host.stored()
     with pytest.raises(OperatorError, match="does not decrypt its data"):
-        header_restore.recover_luks_header(host.life())
+        header_restore.recover_luks_header(host.make_executor())
     assert host.stored() == before
 
 
@@ -644,8 +646,8 @@ def test_snapshot_gets_the_newest_header_and_its_old_keys_stop_working(host, tem
     elif root_disk == "old":
         host.pin.write_text(template.old_pin)
     assert "strongbox help backup" in host.unlock_plan()
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.REPLACED
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.KEPT
+    assert header_restore.update_header_of_snapshot(host.make_executor()) is SnapshotHeader.REPLACED
+    assert header_restore.update_header_of_snapshot(host.make_executor()) is SnapshotHeader.KEPT
     assert host.unlock_plan() == ["OPEN", "MOUNT"]
     host.site()
     assert host.findings() == []
@@ -659,7 +661,7 @@ def test_snapshot_keeps_its_header_if_the_backup_is_older_or_does_not_decrypt_it
     shutil.copytree(template.folder / "old", host.folder)
     before = host.stored()
     with pytest.raises(OperatorError, match=r"from before a key rotation.*version control"):
-        header_restore.update_header_of_snapshot(host.life())
+        header_restore.update_header_of_snapshot(host.make_executor())
     assert host.stored() == before
 
     shutil.rmtree(host.folder)
@@ -668,7 +670,7 @@ def test_snapshot_keeps_its_header_if_the_backup_is_older_or_does_not_decrypt_it
     write_start(host.device, read_start(host.device, LUKS_DATA_OFFSET) + os.urandom(4096))
     before = host.stored()
     with pytest.raises(OperatorError, match="does not decrypt its data"):
-        header_restore.update_header_of_snapshot(host.life())
+        header_restore.update_header_of_snapshot(host.make_executor())
     assert host.stored() == before
 
 
@@ -678,21 +680,24 @@ def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host
     write_first_block(host, host.key(Purpose.VOLUME))
     old_keys = [host.key(purpose) for purpose in Purpose]
     snapshot = read_start(host.device, LUKS_DATA_OFFSET + 4096)
-    list(Reencryption(host.life(), offline=True).run_to_completion())
+    list(Reencryption(host.make_executor(), offline=True).run_to_completion())
     used = max(int(path.stem.split("-")[1]) for path in host.folder.glob("*"))
     write_start(host.device, snapshot)
     if root_disk == "new":
         host.moved()
         with pytest.raises(OperatorError, match="does not decrypt its data"):
-            header_restore.recover_luks_header(host.confirmed.life())
+            header_restore.recover_luks_header(host.confirmed.make_executor())
     before = host.stored()
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
+    assert (
+        header_restore.update_header_of_snapshot(host.make_executor())
+        is SnapshotHeader.NO_BACKUP_FITS
+    )
     with pytest.raises(OperatorError, match="another volume key"):
-        host.life().fetch_and_pin_header()
+        host.make_executor().fetch_and_pin_header()
     assert host.stored() == before
 
     assert host.confirmed.unlock_plan() == ["PIN", "OPEN", "MOUNT"]
-    host.confirmed.life().fetch_and_pin_header()
+    host.confirmed.make_executor().fetch_and_pin_header()
     found = fetch_luks_header(local, host.keys)
     assert describe_missing_backup(host.keys, found, host.records) == ""
     assert any("new machine key" in finding for finding in host.findings())
@@ -703,7 +708,7 @@ def test_snapshot_from_before_a_reencryption_is_confirmed_and_gets_new_keys(host
         used + 1, 100
     )
     recovery_key = host.key(Purpose.RECOVERY)
-    list(Reencryption(host.life(), offline=True).run_to_completion())
+    list(Reencryption(host.make_executor(), offline=True).run_to_completion())
     assert opens(host.device, recovery_key)
 
 
@@ -718,19 +723,19 @@ def test_interrupted_confirmation_still_retires_the_keys_and_reuses_no_epoch(
         host.moved()
     elif root_disk == "old":
         host.pin.write_text(template.old_pin)
-    executor = host.confirmed.life()
+    executor = host.confirmed.make_executor()
     with monkeypatch.context() as patch, pytest.raises(SystemExit):
         patch.setattr(type(executor), "write_header_pin_to_host", lambda *_: sys.exit())
         executor.fetch_and_pin_header()
     assert not [*host.folder.glob("[!.]*")]
     if root_disk == "old":
         with pytest.raises(OperatorError, match="confirmation that did not finish"):
-            host.life().fetch_and_pin_header()
+            host.make_executor().fetch_and_pin_header()
     found = header_restore.fetch_luks_header(executor.runner, executor.volume)
     assert describe_missing_backup(executor.volume, found, executor.records) == ""
     (host.folder / ".unused-00000000-header-1000000.age").touch()
 
-    host.confirmed.life().fetch_and_pin_header()
+    host.confirmed.make_executor().fetch_and_pin_header()
     host.site()
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in template.old_keys.values())
@@ -743,9 +748,12 @@ def test_snapshot_with_its_root_disk_gets_new_keys_if_the_backups_were_erased(ho
     old_header(host, template)
     host.pin.write_text(template.old_pin)
     shutil.rmtree(host.folder)
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
-    host.confirmed.life().fetch_and_pin_header()
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.KEPT
+    assert (
+        header_restore.update_header_of_snapshot(host.make_executor())
+        is SnapshotHeader.NO_BACKUP_FITS
+    )
+    host.confirmed.make_executor().fetch_and_pin_header()
+    assert header_restore.update_header_of_snapshot(host.make_executor()) is SnapshotHeader.KEPT
     host.confirmed.site()
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in template.old_keys.values())
@@ -757,10 +765,13 @@ def test_earlier_confirmation_does_not_count_for_a_second_restore(host, template
     host.confirmed.site()
     header, pin = read_start(host.device, LUKS_DATA_OFFSET), host.pin.read_text()
     keys = [host.key(purpose) for purpose in Purpose]
-    crypto_erase.crypto_erase_volume(host.life())
+    crypto_erase.crypto_erase_volume(host.make_executor())
     write_start(host.device, header)
     host.pin.write_text(pin)
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
+    assert (
+        header_restore.update_header_of_snapshot(host.make_executor())
+        is SnapshotHeader.NO_BACKUP_FITS
+    )
     host.confirmed.site()
     assert host.findings() == []
     assert not any(opens(host.device, key) for key in keys)
@@ -768,10 +779,13 @@ def test_earlier_confirmation_does_not_count_for_a_second_restore(host, template
 
 def test_snapshot_loses_a_removed_keyslot_and_an_empty_disk_needs_a_confirmation(host):
     add_keyslot(host, 7, STRANGERS)
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.REPLACED
+    assert header_restore.update_header_of_snapshot(host.make_executor()) is SnapshotHeader.REPLACED
     assert not opens(host.device, STRANGERS)
     write_start(host.device, bytes(LUKS_DATA_OFFSET))
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
+    assert (
+        header_restore.update_header_of_snapshot(host.make_executor())
+        is SnapshotHeader.NO_BACKUP_FITS
+    )
 
 
 @takes_long
@@ -792,27 +806,30 @@ def test_confirmed_header_is_not_compared_with_a_newer_backup(host):
     write_start(host.device, snapshot)
     host.moved()
     with pytest.raises(OperatorError, match="strongbox help backup"):
-        host.life().fetch_and_pin_header()
+        host.make_executor().fetch_and_pin_header()
     host.confirmed.site()
     assert host.findings() == [] and not opens(host.device, old_key)
 
 
 @takes_long
 def test_snapshot_from_the_middle_of_a_reencryption_keeps_its_header(host):
-    steps = Reencryption(host.life(), offline=True).run_to_completion()
+    steps = Reencryption(host.make_executor(), offline=True).run_to_completion()
     while not fetch_luks_header(local, host.keys).mandatory_requirements:
         next(steps)
     snapshot = read_start(host.device, LUKS_DATA_OFFSET)
     list(steps)
     write_start(host.device, snapshot)
     host.moved()
-    assert header_restore.update_header_of_snapshot(host.life()) is SnapshotHeader.NO_BACKUP_FITS
+    assert (
+        header_restore.update_header_of_snapshot(host.make_executor())
+        is SnapshotHeader.NO_BACKUP_FITS
+    )
     assert read_start(host.device, LUKS_DATA_OFFSET) == snapshot
 
 
 def test_reencryption_records_the_check_value_of_the_new_volume_key(host):
     plaintext = write_first_block(host, host.key(Purpose.VOLUME))
-    list(Reencryption(host.life(), offline=True).run_to_completion())
+    list(Reencryption(host.make_executor(), offline=True).run_to_completion())
     ciphertext = read_uncached_block(host.device, LUKS_DATA_OFFSET)
     pinned = json.loads(host.pin.read_text())["volume_key"]
     lines = host.pin.with_suffix(".check").read_text().splitlines()
@@ -830,7 +847,7 @@ def test_erasing_a_disk_with_a_foreign_header_keeps_the_volumes_key_backups(host
     strangers_header(host, template)
     edit_header(host.device, change)
     before = host.stored()[1:]
-    assert "are kept" in crypto_erase.crypto_erase_volume(host.life())
+    assert "are kept" in crypto_erase.crypto_erase_volume(host.make_executor())
     assert not opens(host.device, STRANGERS)
     assert host.stored()[1:] == before
 
@@ -841,7 +858,9 @@ def test_volume_with_only_its_luks_signature_wiped_does_not_count_as_erased(host
     assert not crypto_erase.is_volume_erased(
         host.keys, fetch_luks_header(local, host.keys), host.records
     )
-    crypto_erase.crypto_erase_volume(host.confirmed.life())  # no backup proves whose pin it is
+    crypto_erase.crypto_erase_volume(
+        host.confirmed.make_executor()
+    )  # no backup proves whose pin it is
     assert crypto_erase.is_volume_erased(
         host.keys, fetch_luks_header(local, host.keys), host.records
     )
@@ -850,11 +869,11 @@ def test_volume_with_only_its_luks_signature_wiped_does_not_count_as_erased(host
 @pytest.mark.parametrize("zeroed", [0, 32768])
 def test_clone_of_an_erased_disk_does_not_count_as_erased_while_it_has_keyslots(host, zeroed):
     header = read_start(host.device, LUKS_DATA_OFFSET)
-    crypto_erase.crypto_erase_volume(host.life())
+    crypto_erase.crypto_erase_volume(host.make_executor())
     write_start(host.device, bytes(zeroed) + header[zeroed:])
     subprocess.run(["wipefs", "--all", "--quiet", host.device], check=True)
     assert not crypto_erase.is_header_erased(host.keys, fetch_luks_header(local, host.keys))
-    crypto_erase.crypto_erase_volume(host.life())
+    crypto_erase.crypto_erase_volume(host.make_executor())
     assert not read_start(host.device, LUKS_DATA_OFFSET).strip(b"\0")
 
 
@@ -948,11 +967,11 @@ def test_unpinned_header_that_differs_from_its_backup_is_refused(host, template,
     attack(host, template)
     before = host.stored()
     with pytest.raises(header_authentication.NotAuthenticError) as refused:
-        host.life().fetch_and_pin_header()
+        host.make_executor().fetch_and_pin_header()
     # On another host, the newer recovery key in the backups is noticed first.
     assert ATTACKS[attack] in str(refused.value) or (how, attack) == (Host.moved, old_header)
     assert host.stored() == before
-    header_restore.recover_luks_header(host.confirmed.life())
+    header_restore.recover_luks_header(host.confirmed.make_executor())
     host.site()
     assert host.findings() == []
 
@@ -1056,9 +1075,9 @@ def test_a_reencryption_that_an_earlier_release_began_is_finished(host, until):
         return local(call)
 
     with pytest.raises(Killed):
-        list(Reencryption(host.life(runner), offline=True).run_to_completion())
+        list(Reencryption(host.make_executor(runner), offline=True).run_to_completion())
     host.as_released()
-    list(Reencryption(host.life(), offline=True).run_to_completion())
+    list(Reencryption(host.make_executor(), offline=True).run_to_completion())
     assert host.findings() == []
     assert all(opens(host.device, host.key(purpose)) for purpose in Purpose)
 

@@ -160,7 +160,7 @@ class SimulatedVolume:
             scripts=[],
         )
 
-    def life(self):
+    def make_executor(self):
         return KeyExecutor(self.keys, self.run, self.custody, self.records)
 
     def metadata(self):

@@ -24,8 +24,10 @@ def volume(tmp_path):
     """A volume whose keys are complete."""
     made = SimulatedVolume.formatted(tmp_path / "custody")
     made.backups_dir = tmp_path / "custody"
-    goal = plan.compute_target_key_epochs(made.life().fetch_header_and_keys()[1], frozenset())
-    list(made.life().run_key_steps_until_done(goal))
+    goal = plan.compute_target_key_epochs(
+        made.make_executor().fetch_header_and_keys()[1], frozenset()
+    )
+    list(made.make_executor().run_key_steps_until_done(goal))
     return made
 
 

@@ -76,7 +76,7 @@ def test_former_worker_command_and_readiness_check_still_run(asked, tmp_path, mo
         json.dumps({"at": server, "workers": [server], "store": f"{tmp_path}/w", "secrets": "/no"})
     )
     pages = {"/": (200, b"{}"), "/connectors?expand=info&expand=status": (200, b"{}")}
-    monkeypatch.setattr(Answers, "said", pages)
+    monkeypatch.setattr(Answers, "responses", pages)
     for step, result in {
         "look": {"connectors": []},
         "compare": {"changes": [], "refused": [], "others": [], "rest": [], "kept": 0},

@@ -202,7 +202,7 @@ def run_script(script):
 
 def test_key_executor_still_accepts_a_script_runner_and_raises_script_errors(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path)
-    executor = replace(volume.life(), runner=run_script)
+    executor = replace(volume.make_executor(), runner=run_script)
     token = volume.header().keyslots_and_tokens.machine_key_token
     with pytest.raises(scripts.ScriptError, match="sim: the disk is gone") as error:
         executor.check_key_opens_keyslot(volume.header(), token)

@@ -65,7 +65,9 @@ def test_former_script_reads_its_key_from_stdin_and_exits_with_its_status(runner
 
 def test_key_executor_still_runs_a_script_by_its_name(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path)
-    executor = type(volume.life())(volume.keys, call_locally, volume.custody, volume.records)
+    executor = type(volume.make_executor())(
+        volume.keys, call_locally, volume.custody, volume.records
+    )
     token = volume.header().keyslots_and_tokens.machine_key_token
     with pytest.raises(scripts.ScriptError, match="sim: the disk is gone"):
         executor.run("keys-prove", volume.header(), "0", keys=(token,))

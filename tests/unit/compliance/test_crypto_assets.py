@@ -115,7 +115,7 @@ def test_crypto_inventory_of_all_roles_is_valid_and_contains_no_secret(site, ide
     )
     site.client("payments")
     volume = SimulatedVolume.formatted(tmp_path / "records")
-    list(volume.life().run_key_steps_until_done())
+    list(volume.make_executor().run_key_steps_until_done())
     listing = get_host_context(site.cluster("cluster.py"), "kafka1").crypto_assets + probed(
         server(identities)
     )
@@ -129,7 +129,9 @@ def test_crypto_inventory_of_all_roles_is_valid_and_contains_no_secret(site, ide
     files = [site.bundle("payments", "writer.pem"), tmp_path / "reader.age", password]
     secrets = [it for path in files for it in path.read_text().splitlines() if it[0] not in "-#"]
     keys = [
-        volume.life().unwrap_token_key(volume.header().keyslots_and_tokens.get_current_token(it))
+        volume.make_executor().unwrap_token_key(
+            volume.header().keyslots_and_tokens.get_current_token(it)
+        )
         for it in Purpose
     ]
     secrets += [keys[0].hex(), keys[1].decode(), "correct horse"]

@@ -364,13 +364,13 @@ def test_unused_entry_in_evidence_key_dates_gives_a_note_and_no_finding(key, gap
 
 def test_old_keyslot_key_is_listed_until_its_rotation_removes_it(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path / "records")
-    list(volume.life().run_key_steps_until_done())
+    list(volume.make_executor().run_key_steps_until_done())
     goal = plan.compute_target_key_epochs(
-        volume.life().fetch_header_and_keys()[1], frozenset({Purpose.VOLUME})
+        volume.make_executor().fetch_header_and_keys()[1], frozenset({Purpose.VOLUME})
     )
     next(
         step
-        for step in volume.life().run_key_steps_until_done(goal)
+        for step in volume.make_executor().run_key_steps_until_done(goal)
         if step.change is plan.KeyChange.BIND
     )
     keys = [

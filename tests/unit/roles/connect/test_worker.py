@@ -27,7 +27,7 @@ def test_health_probe_returns_the_error_from_the_health_endpoint(
     asked, monkeypatch, status, body, message
 ):
     server, identity = asked
-    monkeypatch.setattr(Answers, "said", {"/health": (status, body)})
+    monkeypatch.setattr(Answers, "responses", {"/health": (status, body)})
     assert worker_probes.get_worker_health_error(server, identity) == message
     assert worker_probes.find_unhealthy_workers([server], identity) == (
         {server: message} if message else {}
@@ -41,7 +41,7 @@ def test_unreachable_worker_is_unhealthy(asked):
 
 def test_stores_are_opened_once_for_all_workers(asked, monkeypatch):
     server, identity = asked
-    monkeypatch.setattr(Answers, "said", {"/health": (200, b"{}")})
+    monkeypatch.setattr(Answers, "responses", {"/health": (200, b"{}")})
     opened, real = [], subprocess.run
 
     def run(command, **more):
@@ -73,13 +73,13 @@ def test_access_probe_treats_403_as_rejected_and_200_as_accepted(
     asked, monkeypatch, status, refused
 ):
     server, identity = asked
-    monkeypatch.setattr(Answers, "said", {"/connectors": (status, b"[]")})
+    monkeypatch.setattr(Answers, "responses", {"/connectors": (status, b"[]")})
     assert worker_probes.is_rejected_by_rest_api(server, identity) is refused
 
 
 def test_access_probe_raises_on_404_from_a_starting_worker(asked, monkeypatch):
     server, identity = asked
-    monkeypatch.setattr(Answers, "said", {"/connectors": (404, b"")})
+    monkeypatch.setattr(Answers, "responses", {"/connectors": (404, b"")})
     with pytest.raises(OSError, match="HTTP status 404"):
         worker_probes.is_rejected_by_rest_api(server, identity)
 
@@ -91,9 +91,9 @@ def test_the_wait_for_a_worker_succeeds_only_if_it_is_healthy(asked, monkeypatch
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     wait, port = StartWait("kafka-connect", 0, "see its log"), int(server.partition(":")[2])
     call = host_call(wait_until_worker_healthy, wait, port, server, identity)
-    monkeypatch.setattr(Answers, "said", {"/health": (200, b"")})
+    monkeypatch.setattr(Answers, "responses", {"/health": (200, b"")})
     call_locally(call)
-    monkeypatch.setattr(Answers, "said", {"/health": (503, b"")})
+    monkeypatch.setattr(Answers, "responses", {"/health": (503, b"")})
     pattern = r"kafka-connect did not come back within \d+ s \(last seen: .+\): see its"
     with pytest.raises(HostCallError, match=pattern):
         call_locally(call)

@@ -16,10 +16,10 @@ from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
 class Answers(BaseHTTPRequestHandler):
     """:cvar said: response status and body, by path."""
 
-    said: ClassVar = {}
+    responses: ClassVar = {}
 
     def do_GET(self):
-        status, body = self.said[self.path]
+        status, body = self.responses[self.path]
         self.send_response(status)
         self.end_headers()
         self.wfile.write(body)

@@ -100,7 +100,7 @@ def test_finding_does_not_advise_deleting_a_volume_that_may_be_the_only_copy(bro
 
 def test_encryption_is_verified_with_aws_not_taken_from_the_hosts_record(cloud, broker, verify):
     key, other = broker.ensure_key(), cloud.admin("kms").create_key()["KeyMetadata"]["Arn"]
-    for more, is_attached, said in (
+    for more, is_attached, message in (
         ({}, True, "is not encrypted, according to AWS"),
         ({"Encrypted": True, "KmsKeyId": other}, True, f"is encrypted with {other}, according"),
         ({"Encrypted": True, "KmsKeyId": key}, False, "is attached to no instance"),
@@ -109,7 +109,7 @@ def test_encryption_is_verified_with_aws_not_taken_from_the_hosts_record(cloud, 
         if is_attached:
             broker.attach(volume)
         (finding,) = verify({volume: key})["FINDING"]
-        assert finding.startswith(f"{volume} {said}")
+        assert finding.startswith(f"{volume} {message}")
     assert [*verify({"vol-0123456789abcdef0": key})] == ["UNKNOWN"]
 
 
@@ -278,13 +278,13 @@ def test_finding_says_with_whom_an_unencrypted_snapshot_is_shared(cloud, broker,
     backup = broker.ec2.create_snapshot(VolumeId=old)["SnapshotId"]
     broker.reencrypt()
     assert "shared" not in line()
-    for added, said in (
+    for added, message in (
         ({"UserId": "210987654321"}, "with 210987654321"),
         ({"Group": "all"}, "public"),
     ):
         broker.ec2.modify_snapshot_attribute(
             SnapshotId=backup, CreateVolumePermission={"Add": [added]}
         )
-        assert said in line()
+        assert message in line()
     refused = deny("ec2:DescribeSnapshotAttribute")
     assert "was not read" in line(before=lambda: cloud.provisioner.policy.append(refused))

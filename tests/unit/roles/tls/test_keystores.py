@@ -197,7 +197,7 @@ def test_store_probe_reports_certificates_and_key_digests_without_secrets(tmp_pa
     base, absent = str(tmp_path / "two words/store"), str(tmp_path / "absent")
     new = private_keys.generate_private_key(KeyType.EC_P256)
     Path(keystores.key_awaiting_cert_path(base)).write_bytes(private_keys.private_key_to_pem(new))
-    seen, said = observed(base, absent, store_type=store_type)
+    seen, reply = observed(base, absent, store_type=store_type)
     store = seen.stores[base]
     trusted = ISSUERS[CaName.ZOOKEEPER][0].certificate
     assert store.keystore and store.truststore
@@ -208,8 +208,8 @@ def test_store_probe_reports_certificates_and_key_digests_without_secrets(tmp_pa
     assert not store.left_over
     assert seen.stores[absent] == ObservedStore()
     assert set(seen.files) == set(files.paths.all_paths())
-    assert "PRIVATE KEY" not in said
-    assert not files.stores.password or files.stores.password not in said
+    assert "PRIVATE KEY" not in reply
+    assert not files.stores.password or files.stores.password not in reply
     other = next(item for item in StoreType if item is not store_type)
     assert observed(base, store_type=other)[0].stores[base].left_over
     assert seen.unused == [] and observed(absent, store_type=other)[0].unused == []
@@ -238,9 +238,9 @@ def test_store_probe_prints_no_key_after_an_unterminated_certificate(tmp_path):
     half = certificate[: len(certificate) // 2] + b"\n"
     Path(files.paths.keystore).write_bytes(half + files.stores.keystore)
     Path(files.paths.truststore).write_bytes(half)
-    seen, said = observed(str(tmp_path / "s/store"), store_type=StoreType.PEM)
-    assert "PRIVATE KEY" not in said
-    assert private_keys.private_key_to_pem(files.leaf.key).decode().splitlines()[1] not in said
+    seen, reply = observed(str(tmp_path / "s/store"), store_type=StoreType.PEM)
+    assert "PRIVATE KEY" not in reply
+    assert private_keys.private_key_to_pem(files.leaf.key).decode().splitlines()[1] not in reply
     (store,) = seen.stores.values()
     assert store.keystore and store.truststore
     assert (store.chain, store.trusted) == ((), ())

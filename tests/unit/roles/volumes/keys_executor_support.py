@@ -21,9 +21,9 @@ def run(
     kill: frozenset[int] = frozenset(),
 ) -> list[str]:
     """Do a whole run, and check that its steps are those that were planned."""
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
     goal = plan.compute_target_key_epochs(seen, rotate, kill)
     listed = [str(step) for step in plan.plan_all_key_steps(seen, goal)]
-    done = [str(step) for step in volume.life().run_key_steps_until_done(goal)]
+    done = [str(step) for step in volume.make_executor().run_key_steps_until_done(goal)]
     assert done == listed
     return done

@@ -75,7 +75,7 @@ class Erasure:
         )
 
     def erase(self, confirm=""):
-        return crypto_erase.crypto_erase_volume(self.volume.life(), confirm, self.log)
+        return crypto_erase.crypto_erase_volume(self.volume.make_executor(), confirm, self.log)
 
 
 @pytest.fixture
@@ -247,7 +247,7 @@ def test_plan_and_record_say_whether_key_backups_are_deleted(
     step, act = plan_erasure()
     assert step.endswith(" (destructive)")
     assert step.removesuffix(" (destructive)").partition(":")[0].endswith(announced)
-    list(act(disk.volume.life()))
+    list(act(disk.volume.make_executor()))
     (record,) = disk.log.list_unfinished()
     assert record.was_replaced is disk.has_backups is are_kept
     assert (record.operator == "interrupted") is (change is GONE and not are_kept)
@@ -256,7 +256,7 @@ def test_plan_and_record_say_whether_key_backups_are_deleted(
 def test_nothing_is_planned_for_an_erased_volume(disk, plan_erasure):
     disk.log = None
     _, act = plan_erasure()
-    list(act(disk.volume.life()))
+    list(act(disk.volume.make_executor()))
     disk.change(ERASED)
     assert plan_erasure() == []
 

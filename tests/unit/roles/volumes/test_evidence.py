@@ -20,8 +20,8 @@ KEY, OTHER = (f"arn:aws:kms:eu-central-1:111122223333:key/{name}" for name in ("
 def test_keys_wrapped_for_outdated_recipients_are_reported_as_needing_rewrap(tmp_path):
     volume = SimulatedVolume.formatted(tmp_path)
     list(
-        volume.life().run_key_steps_until_done(
-            plan.compute_target_key_epochs(volume.life().fetch_header_and_keys()[1])
+        volume.make_executor().run_key_steps_until_done(
+            plan.compute_target_key_epochs(volume.make_executor().fetch_header_and_keys()[1])
         )
     )
 

@@ -22,9 +22,9 @@ from tests.unit.simulated_volume import SimulatedVolume
 
 
 def converge(volume, *rotate):
-    observed = volume.life().fetch_header_and_keys()[1]
+    observed = volume.make_executor().fetch_header_and_keys()[1]
     goal = plan.compute_target_key_epochs(observed, frozenset(rotate))
-    list(volume.life().run_key_steps_until_done(goal))
+    list(volume.make_executor().run_key_steps_until_done(goal))
 
 
 def declare_recipients(volume, folder, *others):
@@ -60,19 +60,19 @@ def check_key_tests(volume, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("purpose", Purpose)
 def test_key_test_stops_counting_after_a_rotation(volume, tmp_path, check_key_tests, purpose):
-    list(run_recovery_drill(volume.life(), str(tmp_path)))
+    list(run_recovery_drill(volume.make_executor(), str(tmp_path)))
     converge(volume)
     assert not check_key_tests()
     converge(volume, purpose)
     assert "its keys have changed since" in check_key_tests()[0]
-    list(run_recovery_drill(volume.life(), str(tmp_path)))
+    list(run_recovery_drill(volume.make_executor(), str(tmp_path)))
     assert not check_key_tests()
 
 
 def test_key_test_stops_counting_with_another_volume_key(
     volume, tmp_path, check_key_tests, monkeypatch
 ):
-    list(run_recovery_drill(volume.life(), str(tmp_path)))
+    list(run_recovery_drill(volume.make_executor(), str(tmp_path)))
     metadata = volume.metadata()
     metadata["digests"]["0"]["digest"] = "BBBB"
     monkeypatch.setattr(volume, "metadata", lambda: metadata)
@@ -81,12 +81,14 @@ def test_key_test_stops_counting_with_another_volume_key(
 
 def test_key_test_counts_only_if_the_trust_anchor_records_it(volume, tmp_path, check_key_tests):
     records = tmp_path / "custody"
-    list(run_recovery_drill(volume.life(), str(records)))
+    list(run_recovery_drill(volume.make_executor(), str(records)))
     assert "is not in the trust anchor" in check_key_tests()[0]
-    list(run_recovery_drill(volume.life(), str(records), str(tmp_path)))
+    list(run_recovery_drill(volume.make_executor(), str(records), str(tmp_path)))
     assert not check_key_tests()
     converge(volume, Purpose.RECOVERY)
-    list(run_recovery_drill(volume.life(), str(records)))  # as a writer of custody/ could forge it
+    list(
+        run_recovery_drill(volume.make_executor(), str(records))
+    )  # as a writer of custody/ could forge it
     assert "its keys have changed since" in check_key_tests()[0]
 
 
@@ -106,7 +108,9 @@ def test_relabelled_key_backup_is_reported_until_it_is_rewrapped(
     volume, tmp_path, is_pinned_in_advance
 ):
     def pin():
-        return "".join(header_pin_update.update_header_pin(volume.life(), volume.header())[1])
+        return "".join(
+            header_pin_update.update_header_pin(volume.make_executor(), volume.header())[1]
+        )
 
     def list_findings():
         header = volume.header()

@@ -118,7 +118,7 @@ def test_unknown_keyslot_is_left_alone_and_reported(volume: SimulatedVolume) -> 
     for rotate in (frozenset(), BOTH):
         run(volume, rotate)
         assert volume.slots[7] == b"the admin's own key, which nobody told us of"
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
     (note,) = plan.describe_unknown_keyslots(seen, plan.compute_target_key_epochs(seen))
     assert note.startswith("keyslot 7 ")
     assert_complete(volume, others=1)
@@ -142,7 +142,7 @@ def test_copy_of_a_current_token_is_removed_without_its_keyslot(volume):
     run(volume)
     before = dict(volume.slots)
     volume.tokens[9] = dict(volume.tokens[0])
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
     step = plan.plan_next_key_step(seen, plan.compute_target_key_epochs(seen))
     assert step.change is plan.KeyChange.REMOVE_TOKEN
     run(volume)
@@ -188,7 +188,7 @@ def test_damaged_token_is_replaced_using_the_recovery_key(
     run(volume)
     assert len(known_keys(volume)) == 2
     # The lost key's keyslot is now unknown; it is removed when named explicitly.
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
     assert len(seen.unknown_keyslots) == 1
     assert epochs(volume)["strongbox"] >= 2
     run(volume, kill=seen.unknown_keyslots)
@@ -222,22 +222,26 @@ def test_token_whose_key_does_not_open_its_keyslot_is_refused_without_changes(
     run(volume)
     volume.slots[0] = b"not the key that the token has"
     before = volume.image()
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
     with pytest.raises(OperatorError, match="token remove --token-id 0 "):
-        list(volume.life().run_key_steps_until_done(plan.compute_target_key_epochs(seen, MACHINE)))
+        list(
+            volume.make_executor().run_key_steps_until_done(
+                plan.compute_target_key_epochs(seen, MACHINE)
+            )
+        )
     assert volume.image() == before
 
 
 def test_token_removal_is_not_advised_during_a_reencryption(volume: SimulatedVolume) -> None:
     run(volume)
     volume.slots[0] = b"not the key that the token has"
-    life = volume.life()
-    found, _ = life.fetch_header_and_keys()
+    executor = volume.make_executor()
+    found, _ = executor.fetch_header_and_keys()
     config = {"requirements": {"mandatory": ["online-reencrypt-v2"]}}
     copy = replace(found.newest_intact_copy, metadata={**found.metadata, "config": config})
     begun = replace(found, first=copy, second=copy)
     with pytest.raises(OperatorError) as refused:
-        life.check_key_opens_keyslot(begun, found.keyslots_and_tokens.tokens[0])
+        executor.check_key_opens_keyslot(begun, found.keyslots_and_tokens.tokens[0])
     assert "token remove" not in str(refused.value)
     assert "restore_header" not in str(refused.value)
 
@@ -252,7 +256,7 @@ def test_header_changed_since_it_was_read_is_not_modified(
     volume: SimulatedVolume,
 ) -> None:
     run(volume)
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
     before = dict(volume.slots), dict(volume.tokens)
 
     def interfering(call):
@@ -260,9 +264,9 @@ def test_header_changed_since_it_was_read_is_not_modified(
             volume.sequence += 1
         return volume.run(call)
 
-    life = KeyExecutor(volume.keys, interfering, volume.custody, volume.records)
+    executor = KeyExecutor(volume.keys, interfering, volume.custody, volume.records)
     with pytest.raises(ScriptError, match="the header changed"):
-        list(life.run_key_steps_until_done(plan.compute_target_key_epochs(seen, MACHINE)))
+        list(executor.run_key_steps_until_done(plan.compute_target_key_epochs(seen, MACHINE)))
     assert (volume.slots, volume.tokens) == before
 
 
@@ -270,7 +274,7 @@ def test_unexpected_header_change_after_a_step_stops_the_run(
     volume: SimulatedVolume,
 ) -> None:
     run(volume)
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
 
     def interfering(when: str) -> None:
         if when == "after add_key":
@@ -278,7 +282,11 @@ def test_unexpected_header_change_after_a_step_stops_the_run(
 
     volume.at = interfering
     with pytest.raises(OperatorError, match="another program may be changing it"):
-        list(volume.life().run_key_steps_until_done(plan.compute_target_key_epochs(seen, MACHINE)))
+        list(
+            volume.make_executor().run_key_steps_until_done(
+                plan.compute_target_key_epochs(seen, MACHINE)
+            )
+        )
     assert known_keys(volume)
 
 
@@ -415,10 +423,10 @@ def test_interrupted_key_rotation_finishes_even_if_pinning_its_header_is_interru
 def test_token_of_an_abandoned_rotation_is_refused_after_the_next_rotation(volume):
     run(volume)
     for _ in range(2):
-        life = volume.life()
+        executor = volume.make_executor()
         next(
-            life.run_key_steps_until_done(
-                plan.compute_target_key_epochs(life.fetch_header_and_keys()[1], MACHINE)
+            executor.run_key_steps_until_done(
+                plan.compute_target_key_epochs(executor.fetch_header_and_keys()[1], MACHINE)
             )
         )
     staged = [n for n, token in volume.tokens.items() if token["type"] == "strongbox-next"]
@@ -433,10 +441,10 @@ def test_rotation_warns_if_the_old_recovery_key_has_no_backup_to_test(volume):
     run(volume)
     volume.records.delete_volume_backups(volume.keys.make_encryption_context("recovery"))
     warnings = []
-    life = replace(volume.life(), warn=warnings.append)
+    executor = replace(volume.make_executor(), warn=warnings.append)
     list(
-        life.run_key_steps_until_done(
-            plan.compute_target_key_epochs(life.fetch_header_and_keys()[1], RECOVERY)
+        executor.run_key_steps_until_done(
+            plan.compute_target_key_epochs(executor.fetch_header_and_keys()[1], RECOVERY)
         )
     )
     assert [line.partition(":")[0] for line in warnings] == [
@@ -509,7 +517,8 @@ def test_recovery_keyslot_dropped_by_a_reencryption_is_added_again_with_the_same
     run(volume)
     before = dict(volume.slots)
     (slot,) = {0, 1} - {
-        token.slot for token in volume.life().fetch_header_and_keys()[1].bound(Purpose.VOLUME)
+        token.slot
+        for token in volume.make_executor().fetch_header_and_keys()[1].bound(Purpose.VOLUME)
     }
     del volume.slots[slot]
     for token in volume.tokens.values():
@@ -519,7 +528,9 @@ def test_recovery_keyslot_dropped_by_a_reencryption_is_added_again_with_the_same
         pin, volume_key="the former one", next_volume_key=pin.volume_key
     ).to_json()
     # A run that lost its connection does not start a second reencryption.
-    assert list(Reencryption(volume.life(), offline=True).run_to_completion())[-1] == FINISH
+    assert (
+        list(Reencryption(volume.make_executor(), offline=True).run_to_completion())[-1] == FINISH
+    )
     assert set(volume.slots.values()) == set(before.values())
     assert_complete(volume)
 
@@ -541,7 +552,7 @@ def test_keys_are_not_changed_during_a_reencryption():
 def test_leftover_staged_token_does_not_remove_the_unknown_keyslot_that_it_names(volume):
     run(volume)
     run(volume, MACHINE)
-    _, seen = volume.life().fetch_header_and_keys()
+    _, seen = volume.make_executor().fetch_header_and_keys()
     leftover = replace(seen.machine_key_token, id=9, slot=7, epoch=1, staged=True)
     seen = replace(seen, keyslots=seen.keyslots | {7}, tokens=(*seen.tokens, leftover))
     step = plan.plan_next_key_step(seen, plan.compute_target_key_epochs(seen, frozenset()))

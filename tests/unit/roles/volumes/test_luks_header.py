@@ -34,8 +34,8 @@ from tests.unit.simulated_volume import SimulatedVolume
 def volume() -> Iterator[SimulatedVolume]:
     with in_memory() as folder:
         made = SimulatedVolume.formatted(Path(folder))
-        _, seen = made.life().fetch_header_and_keys()
-        list(made.life().run_key_steps_until_done(plan.compute_target_key_epochs(seen)))
+        _, seen = made.make_executor().fetch_header_and_keys()
+        list(made.make_executor().run_key_steps_until_done(plan.compute_target_key_epochs(seen)))
         yield made
 
 
@@ -74,13 +74,13 @@ def test_malformed_metadata_from_a_host_is_not_authentic(volume, header, text):
     copy = to_json_value(header.first) | {"metadata_json": text}
     lines = answer(to_json_value(header) | {"first": copy, "second": copy})
     with pytest.raises(OperatorError, match="its metadata is not that of a LUKS2 volume"):
-        replace(volume.life(), runner=replying("\n".join(lines))).fetch_header_and_keys()
+        replace(volume.make_executor(), runner=replying("\n".join(lines))).fetch_header_and_keys()
 
 
 @pytest.mark.parametrize("cuts", [1, 2, 3])
 def test_read_with_a_truncated_reply_is_tried_three_times(volume, header, cuts):
     runners = iter([*[replying('{"answer": {"$bytes": "H4sI')] * cuts, volume.run])
-    executor = replace(volume.life(), runner=lambda call: next(runners)(call))
+    executor = replace(volume.make_executor(), runner=lambda call: next(runners)(call))
     if cuts < 3:
         assert executor.fetch_header_backup(header) == volume.image()
     else:
@@ -90,7 +90,7 @@ def test_read_with_a_truncated_reply_is_tried_three_times(volume, header, cuts):
 
 def test_token_removal_with_a_truncated_reply_is_not_retried(volume, header):
     runners = iter([replying("")])
-    executor = replace(volume.life(), runner=lambda call: next(runners)(call))
+    executor = replace(volume.make_executor(), runner=lambda call: next(runners)(call))
     with pytest.raises(OperatorError, match="incomplete; remove_token may not have finished"):
         executor.remove_luks_token(header, 0)
 
@@ -110,7 +110,7 @@ def test_header_backup_that_decompresses_to_over_64_mib_is_refused(volume, heade
     tracemalloc.start()
     try:
         with pytest.raises(OperatorError, match="is larger than 64 MiB and was not saved"):
-            replace(volume.life(), runner=lambda _: packed).fetch_header_backup(header)
+            replace(volume.make_executor(), runner=lambda _: packed).fetch_header_backup(header)
         assert tracemalloc.get_traced_memory()[1] < 256 << 20
     finally:
         tracemalloc.stop()
@@ -162,7 +162,7 @@ def test_one_damaged_header_copy_is_repaired_and_two_need_a_restore(
 
 def test_intact_header_is_not_restored(volume: SimulatedVolume) -> None:
     with pytest.raises(OperatorError, match="is intact"):
-        header_restore.recover_luks_header(volume.life())
+        header_restore.recover_luks_header(volume.make_executor())
     assert not {"repair_header", "restore_header"} & {*volume.scripts}
 
 
@@ -171,7 +171,7 @@ def test_header_from_before_a_rotation_is_refused_once_the_new_key_has_its_token
     volume, header, purpose
 ):
     goal = plan.compute_target_key_epochs(header.keyslots_and_tokens, frozenset({purpose}))
-    for step in volume.life().run_key_steps_until_done(goal):
+    for step in volume.make_executor().run_key_steps_until_done(goal):
         if step.change is plan.KeyChange.BIND:
             break
     pin = Pin.from_json(volume.pins[volume.keys.uuid])
@@ -193,7 +193,7 @@ def test_backup_with_a_retired_key_is_not_restored(volume, confirmed, message):
     volume.records.save_header_backup(context, volume.keys.uuid, 99, outdated)
     volume.keys = replace(volume.keys, confirmed=confirmed)
     with pytest.raises(OperatorError, match=message):
-        header_restore.recover_luks_header(volume.life())
+        header_restore.recover_luks_header(volume.make_executor())
     assert "restore_header" not in volume.scripts
 
 
@@ -241,7 +241,7 @@ def test_open_or_foreign_disk_is_not_erased(volume: SimulatedVolume, header: Luk
 
 def test_disk_is_not_erased_if_it_no_longer_has_the_confirmed_serial(volume):
     with pytest.raises(OperatorError, match="nothing was erased"):
-        crypto_erase.crypto_erase_volume(volume.life(), "another-serial")
+        crypto_erase.crypto_erase_volume(volume.make_executor(), "another-serial")
     assert "erase_luks_header" not in volume.scripts
 
 
@@ -254,7 +254,7 @@ def test_erase_keeps_the_backups_and_pin_only_if_another_disk_has_replaced_this_
         volume.pins[uuid] = replace(Pin.from_json(volume.pins[uuid]), volume_key="new").to_json()
     requests = []
     volume._erase_luks_header = lambda serial, unpin="": requests.append((serial, unpin))
-    crypto_erase.crypto_erase_volume(volume.life(), "sim")
+    crypto_erase.crypto_erase_volume(volume.make_executor(), "sim")
     assert requests == [("sim", "" if is_replaced else uuid)]
     assert bool(volume.records.list_header_backups(context)) is is_replaced
     assert bool(volume.records.list_recovery_keys(context)) is is_replaced

@@ -62,7 +62,7 @@ def volume():
 
 
 def _steps(volume):
-    return reencrypt.Reencryption(volume.life(), offline=True).run_to_completion()
+    return reencrypt.Reencryption(volume.make_executor(), offline=True).run_to_completion()
 
 
 def test_reencryption_ends_with_both_keys_and_a_current_backup(volume):
@@ -84,7 +84,7 @@ def test_header_that_is_lost_while_data_is_reencrypted_is_not_restored(volume):
     lost = replace(volume.header(), first=None, second=None, claimed=frozenset(), signature="")
     volume.header = lambda: lost
     with pytest.raises(OperatorError, match="lost in the middle of a re-encryption"):
-        recover_luks_header(volume.life())
+        recover_luks_header(volume.make_executor())
 
 
 def test_removed_recovery_keyslot_does_not_count_as_a_finished_reencryption(volume):
@@ -102,7 +102,7 @@ def test_confirmed_backup_must_decrypt_the_data_to_replace_a_pinned_volume_key(v
     volume.pins, volume.volume_keys = pins, ("old",)
     volume.keys = replace(volume.keys, confirmed=True)
     with pytest.raises(Killed):
-        recover_luks_header(volume.life())
+        recover_luks_header(volume.make_executor())
     assert volume.restore_request == (volume.slots[0], True)
 
 
