@@ -219,7 +219,6 @@ def _list_swap_devices() -> list[str]:
 
 
 def _collect(groups: Iterable[Iterable[str]]) -> tuple[str, ...]:
-    """Return the names of all groups, in order."""
     return tuple(name for group in groups for name in group)
 
 
@@ -273,7 +272,6 @@ class Disk:
         return observed
 
     def _inspect_users_and_signatures(self) -> ObservedDisk:
-        """Return what the device is, what uses it or its partitions, and its signatures."""
         children = tuple(sorted(item.parent.name for item in self.at.glob("*/partition")))
         devices = [self, *(Disk(f"/dev/{name}") for name in children)]
         swaps = _list_swap_devices()
@@ -318,7 +316,6 @@ class Disk:
         return summary
 
     def _add_setup_records(self, observed: ObservedDisk) -> ObservedDisk:
-        """Return *observed* with what the host has recorded of this disk's setup."""
         stages = read_setup_records(observed.serial)
         begun = next((uuid for uuid, stage in stages.items() if stage == MKFS_BEGUN), "")
         # mkfs.ext4 writes its signature last, and mkfs.xfs first.
@@ -429,9 +426,6 @@ class Disk:
         )
 
     def read_sysfs_value(self, name: str) -> str:
-        """Return the first line of one of the device's sysfs files, or an empty string if it is
-        missing.
-        """
         return "".join(read_file_lines(self.at / name)[:1]).strip()
 
     def list_sysfs_directory(self, name: str) -> tuple[str, ...]:

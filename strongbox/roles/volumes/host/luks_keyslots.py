@@ -60,7 +60,6 @@ def read_header(device: str) -> LuksHeader:
 
 
 def lock_disk_if_header_matches(device: str, digest: str) -> Disk:
-    """Lock and return the disk. Refuse unless its LUKS header has the given digest."""
     disk = lock_disk(device)
     check_header_unchanged(disk, digest)
     return disk
@@ -88,7 +87,6 @@ def check_cryptsetup_sees_same_header(disk: Disk) -> None:
 
 
 def can_key_open_keyslot(disk: Disk, key: bytes, slot: int | None) -> bool:
-    """Return whether the key opens the given keyslot, or any keyslot if none is given."""
     check_cryptsetup_sees_same_header(disk)
     options = (*ONLY_THIS_KEY, *(() if slot is None else ("--key-slot", str(slot))))
     argv = ("cryptsetup", "open", "--test-passphrase", *options, "--key-file", "-", disk.path)
@@ -123,7 +121,6 @@ def list_keyslots_opened_by_key(
 
 
 def store_header_pin(device: str, digest: str, uuid: str, pin: Pin) -> None:
-    """Store the trusted digests of a LUKS header for the volume with this UUID."""
     lock_disk_if_header_matches(device, digest)
     write_header_pin(uuid, pin)
     log_step("keys-pin", device, digest, uuid)
@@ -343,7 +340,6 @@ def require_disk_safe_to_overwrite(disk: Disk, uuid: str = "") -> None:
 
 
 def repair_header(device: str, digest: str, uuid: str) -> None:
-    """Repair a damaged LUKS header copy from the intact one."""
     disk = lock_disk_if_header_matches(device, digest)
     require_disk_safe_to_overwrite(disk, uuid)
     # cryptsetup repairs a damaged copy whenever it reads the header.
