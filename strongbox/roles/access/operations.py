@@ -146,7 +146,7 @@ def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAcc
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
     if diff.changes:
-        _report_changes(diff.pending)
+        _report_changes(diff.pending)  # raises for a destructive one that was not approved
     if should_print_changes():
         _log_diff(diff)
         _warn_of_undeclared_topic_settings(diff, wanted)

@@ -362,7 +362,7 @@ class AccessSettings(RoleSettings):
     delete_topics: Names = Field(
         default=(),
         description="Topics to delete, with all their records. For one run: --data "
-        "access_delete_topics=NAME.",
+        "access_delete_topics=NAME. In group_data, it applies to every run.",
     )
 
     @model_validator(mode="after")

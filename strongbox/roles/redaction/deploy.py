@@ -1,6 +1,8 @@
 """Deploy step that installs the log redactor on a host.
 
-It runs after the software is installed, whose log4j it extends, and before the services.
+It runs after the software is installed, whose log4j it extends, and before the services. The same
+step compiles strongbox's other classes for the service, such as the SSL engine factory and the
+authorizer.
 """
 
 from __future__ import annotations

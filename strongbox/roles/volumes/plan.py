@@ -7,7 +7,7 @@ Each of these rules prevents data loss:
   host and run; or strongbox's own formatting was interrupted before the first mount.
 - A disk counts as empty if it has no signature, and only zero bytes at its start, at its end and in
   a sample of the blocks between: 1,024 for the plan, and 4,096 just before formatting.
-- A volume that was in use is replaced only with that confirmation, by an empty disk too.
+- A LUKS volume that was in use is replaced only with that confirmation, by an empty disk too.
 - Anything that could not be read is unknown, and stops the run.
 - A finished volume of this inventory is never formatted again, whatever was confirmed. A disk with
   its UUID and another volume key than the pinned one is not that volume. Another cluster's volume

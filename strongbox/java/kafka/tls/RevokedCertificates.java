@@ -23,7 +23,8 @@ import org.slf4j.LoggerFactory;
  * One version of the host's list of revoked client certificates. roles/tls/host/revocation_file.py
  * writes the file, and describes its format.
  *
- * <p>An unreadable file leaves the previous version in force, and prevents a start.
+ * <p>An unreadable file leaves the previous version in force, and prevents a start. A missing file
+ * counts as an empty list, even if one was loaded before.
  */
 final class RevokedCertificates {
     /**

@@ -17,6 +17,7 @@ redacts() {
   for name in $appenders; do grep -qxF "appender-$name $1" "$record" || return 1; done
 }
 trap 'refuse "it had not set up its log when the start timed out or was cancelled"' TERM
+# For log4j 2, redactor_sources.py replaces this pattern (_APPENDER).
 appenders=$(sed -n 's/^[ \t]*log4j\.appender\.\([^.=: \t]*\)[ \t]*[=:].*/\1/p' "$2")
 [ -n "$appenders" ] || refuse "$config has no appender: run deploys/site.py"
 # Such an appender would write unredacted lines until the start timeout, which can be long.

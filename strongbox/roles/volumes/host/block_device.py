@@ -178,8 +178,9 @@ class ObservedDisk:
         :param but_for: require the marker of this volume UUID instead, left by a format that was
             interrupted before it wrote a header. The header area need not be zero then.
         """
-        is_begun = bool(but_for or self.head_zero) and self.mark == but_for
-        return self.has_no_signature and is_begun and self.tail_zero is True
+        is_untouched = bool(self.head_zero) and not self.mark
+        is_head_blank = self.mark == but_for if but_for else is_untouched
+        return self.has_no_signature and is_head_blank and self.tail_zero is True
 
     def is_unfinished_volume(self, uuid: str, label: str) -> bool:
         """Return whether the device has an intact LUKS header with this UUID and the label of an

@@ -385,7 +385,8 @@ def make_filesystem_on_luks(
         )
     # Unwritten blocks decrypt to random bytes, in which blkid occasionally detects a file system.
     disk.write_checked("creating its file system", bytes(MIB))
-    # Without a terminal, mkfs.ext4 overwrites anything, so check for content here.
+    # The label of an unfinished volume, checked above, is what protects data. This check finds only
+    # signatures beyond the first MiB, which mkfs.ext4 would overwrite without a terminal.
     if (
         disk.run_blkid()[0] != BLKID_NOTHING
         or disk.list_wipefs_signatures()

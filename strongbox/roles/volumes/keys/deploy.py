@@ -34,6 +34,7 @@ from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import Purpose
 
 Hosts = Mapping[str, VolumesHost]
+# By the value of volumes_rotate. The settings turn its value "machine" into "volume".
 _ROTATED = {
     "volume": frozenset({Purpose.VOLUME}),
     "recovery": frozenset({Purpose.RECOVERY}),

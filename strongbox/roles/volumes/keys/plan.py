@@ -11,6 +11,10 @@ was killed after any step, and a key that cannot be unwrapped is never relied on
 A new key is announced before it is added: its wrapped form and future keyslot are staged in a token
 of type ``strongbox-next``, and a recovery key is backed up before that. A keyslot therefore never
 holds a key that exists only in a process's memory.
+
+A rotation takes the steps ESCROW (for a recovery key), STAGE, ADD, BIND, BACKUP, KILL,
+REMOVE_TOKEN, BACKUP and FORGET. `Purpose.VOLUME` is the machine key. The key that encrypts the data
+never changes here: that takes a re-encryption.
 """
 
 from __future__ import annotations
@@ -111,6 +115,7 @@ class KeyChange(Enum):
 class KeyStep:
     """One planned change to a volume's keyslots, tokens or key backups.
 
+    :param token: the new key; for KILL, the key that stays, which is tested first.
     :param number: the keyslot or token that is removed.
     """
 
