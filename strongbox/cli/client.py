@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -366,7 +367,8 @@ def _find_declared_delivery(
         click.echo(
             f"warning: {bundle_name}: its command in tls_client_delivery gets {home} unchanged, as "
             f"no shell runs it. Unless it expands that itself, the private key lands in a folder "
-            f"named {home}: write the full path, and delete that folder",
+            f"named {home}: write the full path, and delete that folder, "
+            f"{shlex.quote(str(Path.cwd() / home))}",
             err=True,
         )
     return declared

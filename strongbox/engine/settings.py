@@ -655,9 +655,10 @@ class CommonSettings(RoleSettings):
     )
     refuse_tracked_secrets: Annotated[bool, _NO_TRACKED_SECRETS] = Field(
         default=False,
-        description="Refuse deploys while Git tracks a secret in clear text, and write no bundle "
-        "over tracked files. Otherwise, they only warn. If one host sets it, it applies to all. "
-        "`strongbox new` sets it in new folders.",
+        description="Refuse deploys while Git tracks one of the folder's secret files in clear "
+        "text (`strongbox help backup` lists them), and write no bundle over tracked files. "
+        "Otherwise, they only warn. If one host sets it, it applies to all. `strongbox new` sets "
+        "it in new folders.",
     )
     refuse_unknown_bastions: Annotated[bool, _NO_UNKNOWN_BASTIONS] = Field(
         default=False,

@@ -20,7 +20,8 @@ _SETTINGS = (
 _DICTIONARIES = ("connectors", "kafka_users", "messages_", "tls_")
 _KEYS = ("pin_file", "secret_id_file", "sha256_file", "sha512_file", "token_file")
 # Bundles ignore themselves, except those of early releases, and files that were added by force.
-_BUNDLES = ("clients/*", "metrics", "mirror/*/*")
+# A delivery command that takes ~ or $HOME literally copies them into a folder of that name.
+_BUNDLES = ("clients/*", "metrics", "mirror/*/*", "[~$]*/**")
 _IN_BUNDLES = (
     "identity.pem", "keystore.p12", "keystore.pem", "own.p12", "own.pem", "password", "writer.pem",
 )  # fmt: skip

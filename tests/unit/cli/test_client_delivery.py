@@ -235,3 +235,4 @@ def test_home_folder_that_no_shell_expands_gets_a_warning(site, command, warning
     site.write(tls_client_delivery={"a": entry(command=command)})
     for output in (run(site, "issue", "a"), run(site, "renew", "a")):
         assert warning in output and ("unchanged" in output) == bool(warning)
+        assert (f"delete that folder, '{Path.cwd()}/" in output) == bool(warning)

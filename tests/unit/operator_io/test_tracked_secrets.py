@@ -1,15 +1,19 @@
 """Which files real Git may track in a folder of secrets."""
 
 import subprocess
+from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, PublicFormat
 
+from strongbox import project
+from strongbox.inventory.secret_files import list_secret_paths
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.git import refuse_tracked_secrets
 
+TEMPLATE = Path(project.__file__).parent
 KEY = ec.generate_private_key(ec.SECP256R1())
 FORMATS = (PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL, PrivateFormat.OpenSSH)
 CLEAR = [KEY.private_bytes(Encoding.PEM, it, serialization.NoEncryption()) for it in FORMATS]
@@ -94,3 +98,17 @@ def test_failure_of_git_is_refused_like_a_tracked_secret(
         refuse_tracked_secrets(tmp_path, [tmp_path / "secrets"])
     refuse_tracked_secrets(tmp_path, [tmp_path / "secrets"], only_warn=True)
     assert "warning: could not check" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("folder", ["~", "~/app", "~billing/app/tls", "$HOME/app"])
+def test_key_that_was_delivered_into_a_literal_home_folder_is_a_secret(tmp_path, folder):
+    subprocess.run(["git", "init", "-q", tmp_path], check=True)
+    (tmp_path / ".gitignore").write_text((TEMPLATE / "gitignore").read_text())
+    (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / folder / "keystore.pem").write_bytes(CLEAR[0])
+    subprocess.run(["git", "add", "-A"], cwd=tmp_path, check=True)
+    refuse_tracked_secrets(tmp_path, list_secret_paths(tmp_path))
+
+    subprocess.run(["git", "add", "-Af"], cwd=tmp_path, check=True)
+    with pytest.raises(OperatorError, match=r"Git tracks .*keystore\.pem"):
+        refuse_tracked_secrets(tmp_path, list_secret_paths(tmp_path))
