@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import _thread
 import gc
 import os
 import signal
 import sys
-import threading
 import time
 from collections.abc import Generator
 from pathlib import Path
@@ -68,22 +66,6 @@ def pytest_collection() -> Generator[None, object, object]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(sys.modules, "pyinfra_cli", None)
         return (yield)
-
-
-_NATIVE_LOCK = _thread.allocate_lock
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol() -> Generator[None, object, object]:
-    """Let a worker of pytest-xdist wait for its next test on a lock that gevent has not patched.
-
-    A test may import pyinfra's CLI. gevent would then end the wait as one that blocks forever.
-    """
-    threading._allocate_lock = _thread.allocate_lock  # gevent's, if it has patched the module
-    try:
-        return (yield)
-    finally:
-        threading._allocate_lock = _NATIVE_LOCK
 
 
 def pytest_collection_finish() -> None:

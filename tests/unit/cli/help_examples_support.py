@@ -8,6 +8,8 @@ it, with what `_GIVEN` and `_PREPARED` add, and its examples run there in order:
 - Deploys and commands that query hosts pass their checks of options, settings and inventory, and
   start to connect. The connection fails.
 - Commands that speak Kafka's protocol run until they would connect.
+
+tests/fake/test_help_examples.py runs these cases in a process of their own.
 """
 
 import datetime
