@@ -38,7 +38,7 @@ _LARGEST_IS_SAFE = re.compile(
     r"|(message|socket\.request|replica\.fetch(\.response)?|offset\.metadata)\.max\.bytes"
     r"|group\.max\.(session\.timeout\.ms|size)|log\.message\.timestamp\.\w+\.max\.ms"
 )
-# A topic inherits these from its leader, so a reassignment must be told which value to keep.
+# A topic inherits these from its leader, so a reassignment needs a declared value to keep.
 _TOPIC_DEFAULTS = re.compile(
     r"log\.(retention\.bytes|cleanup\.policy|preallocate|(segment|roll|index)\..*)"
     r"|log\.message\.(timestamp|downconversion)\..*|log\.flush\.interval\..*"

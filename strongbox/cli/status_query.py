@@ -111,7 +111,7 @@ class _Survey:
     @property
     def unread(self) -> set[str]:
         """The hosts that may be up, but could not be inspected."""
-        if not self.observed:  # the fault may as well be in the operator's network
+        if not self.observed:  # the cause may as well be in the operator's network
             return {*self.cluster.nodes}
         return self.cluster.nodes.keys() - self.observed - {*self.dead}
 

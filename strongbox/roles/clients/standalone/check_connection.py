@@ -874,10 +874,10 @@ def _check_acls(
     send: Callable[[bytes], bytes], principal: str, topic: str | None, group: str | None
 ) -> bool:
     if group:
-        rights = {"consumes": topic or "TOPIC", "groups": group}
+        acls = {"consumes": topic or "TOPIC", "groups": group}
     else:
-        rights = {"produces": topic or "TOPIC"}
-    allow = partial(suggest_acl_fix, send, principal, rights)
+        acls = {"produces": topic or "TOPIC"}
+    allow = partial(suggest_acl_fix, send, principal, acls)
     results = []
     if topic:
         topic_check = partial(check_topic_access, send, topic, bool(group), allow)

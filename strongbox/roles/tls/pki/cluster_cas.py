@@ -319,10 +319,10 @@ def load_cluster_cas(authority_dir: str | Path, cluster: str, partial: bool = Fa
         by_name = {name: generations for name, generations in by_name.items() if generations}
 
     _require_issuing_generations(folder, by_name)
-    authorities = ClusterCas(cluster, folder, _GenerationsByCa(folder, by_name), discontinued)
+    cas = ClusterCas(cluster, folder, _GenerationsByCa(folder, by_name), discontinued)
     for name in by_name:
-        _require_key_files(authorities, name)
-    return authorities
+        _require_key_files(cas, name)
+    return cas
 
 
 def _read_ca_generations(
@@ -367,10 +367,10 @@ def _require_issuing_generations(
         raise _make_missing_ca_error(which, folder)
 
 
-def _require_key_files(authorities: ClusterCas, name: CaName) -> None:
+def _require_key_files(cas: ClusterCas, name: CaName) -> None:
     """Raise unless the generations that issue now or next have their key files."""
-    issuing = authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
-    successor = authorities.get_pending_successor(name)
+    issuing = cas.get_newest_at_rotation_stage(name, RotationStage.ISSUING)
+    successor = cas.get_pending_successor(name)
     for ca in (issuing, successor):
         if ca is not None and not ca.key_path.exists():
             raise CaMissingError(f"{ca.key_path} is missing: restore it from a backup")
