@@ -14,8 +14,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check docs libraries \
   test-libraries test test-hosts test-changed test-file test-long bench lock vagrant vagrant-box \
-  vagrant-down vagrant-prerequisites picture for-tests test-scenarios check-packages check-unit \
-  check-fake
+  vagrant-down vagrant-prerequisites picture for-test for-tests test-scenarios check-packages \
+  check-unit check-fake
 
 # A test target that ignored an option would run more than was asked for.
 OPTIONS.test-scenarios := SCENARIO KEEP FROM RESUME MINUTES
@@ -93,8 +93,12 @@ fetched: python
 for-lab:
 	@$(MAKE) --no-print-directory -j2 $(STAMP) fetched
 
-prerequisites:
+prerequisites for-tests:
 	@$(MAKE) --no-print-directory for-lab FOR=tests
+
+# Without the packages that only the other suites need.
+for-test:
+	@$(MAKE) --no-print-directory for-lab FOR=test
 
 # These labs run Kafka 4, so only that release is fetched.
 lab: export STRONGBOX_LAB_KAFKA_4 := $(filter 1 3,$(HOSTS))
@@ -144,14 +148,7 @@ libraries: $(STAMP)
 	  mvn -B -q -f libraries/java install -DskipTests -Drevision="$${version/+/-}"
 	@ls -d dist/kafka_strongbox_messages-*.whl libraries/java/*/target/jars
 
-# After the prerequisites: two Maven runs must not share the local repository.
-KAFKA_4 := .lab/dist/kafka_2.13-4.4.0.tgz
-$(KAFKA_4): | $(STAMP) prerequisites
-	@$(BIN)/python -m lab.dist --release 4.4.0 >/dev/null
-
-for-tests: prerequisites | $(KAFKA_4)
-
-test-libraries: $(STAMP) | $(KAFKA_4)
+test-libraries: for-test
 	@echo '--> message encryption, in Python and in Java'
 	@cd libraries/python && ../../$(BIN)/mypy && ../../$(BIN)/pytest -q
 	@mvn -B -q -f libraries/java verify -Dpython=$(CURDIR)/$(BIN)/python
@@ -168,7 +165,7 @@ endef
 
 test: python
 	@python3 -m lab.preflight test
-	@$(MAKE) --no-print-directory --silent for-tests
+	@$(MAKE) --no-print-directory --silent for-test
 	@$(BIN)/python -m tests.runner.suite test
 
 # .ci/run sets RESUME. After MINUTES, the run is stopped and fails.
@@ -193,7 +190,7 @@ test-changed: $(STAMP)
 NEEDS_LIBRARIES := $(findstring test_database,$(FILE))$(findstring test_messages_clients,$(FILE))
 test-file: export STRONGBOX_THOROUGH := 1
 test-file: export PYTEST_ADDOPTS := -ra $(PYTEST_ADDOPTS)
-test-file: prerequisites $(if $(NEEDS_LIBRARIES),libraries) | $(KAFKA_4)
+test-file: prerequisites $(if $(NEEDS_LIBRARIES),libraries)
 	$(if $(FILE),,$(error name a test file: make test-file FILE=tests/lab/test_kraft.py))
 	$(call on_labs,$(if $(SEED),--hypothesis-seed=$(SEED)) $(JUNIT:%=--junitxml=%) $(FILE),$(or $(JOBS),0))
 

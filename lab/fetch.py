@@ -1,7 +1,7 @@
 """Installs the lab's packages, and fetches its image, kernel and Kafka: ``python3 -m lab.fetch``.
 
-The argument ``tests`` adds the packages for tests. Only the standard library is used, so this can
-run while the virtual environment is created.
+The argument ``test`` adds what `make test` needs, and ``tests`` what all tests need. Only the
+standard library is used, so this can run while the virtual environment is created.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from lab.state import LabError, current
 
 #: 1 puts Kafka 4 into the image of new hosts, and 0 Kafka 3, whichever the lab declares.
 WITH_KAFKA_4 = "STRONGBOX_LAB_KAFKA_4"
+_TEST_PROGRAMS = {"test": prerequisites.LAB | prerequisites.CHECK, "tests": prerequisites.PROGRAMS}
 
 
 def preinstalled_release(has_zookeeper: bool = True) -> dist.Release:
@@ -33,7 +34,7 @@ def kafka(archives: Path, say: Callable[[str], None], release: dist.Release = di
     :raises LabError: if it cannot be built.
     """
     if not (archives / release.archive).exists():
-        say("fetching Kafka's jars (once, about a minute)")
+        say(f"fetching the jars of Kafka {release.version} (once, about a minute)")
     return dist.build(archives, say=lambda _: None, release=release)
 
 
@@ -41,16 +42,21 @@ def main() -> None:
     def say(line: str) -> None:
         print(f"{line}\n", end="", flush=True)  # one write, as several threads print
 
-    programs = prerequisites.PROGRAMS if sys.argv[1:] == ["tests"] else prerequisites.LAB
+    if purpose := "".join(sys.argv[1:2]):
+        programs, releases = _TEST_PROGRAMS[purpose], [dist.KAFKA_3, dist.KAFKA_4]
+    else:
+        programs, releases = prerequisites.LAB, [preinstalled_release()]
     try:
         lab = current()
         prerequisites.main(prerequisites.IMAGE)
-        with ThreadPoolExecutor(3) as pool:
+        # Two Maven runs must not share the local repository at the same time.
+        with ThreadPoolExecutor(2) as pool, ThreadPoolExecutor(1) as maven:
             # It takes longest, so it begins before the other packages are there.
             parts: list[Future[object]] = [pool.submit(image.build, lab.images, say)]
+            prerequisites.main({name: programs[name] for name in ("java", "mvn")})
+            parts += [maven.submit(kafka, lab.archives, say, release) for release in releases]
             prerequisites.main(programs)
             parts.append(pool.submit(kernel.fetch, lab.archives, say))
-            parts.append(pool.submit(kafka, lab.archives, say, preinstalled_release()))
         for part in parts:
             part.result()
     except LabError as error:

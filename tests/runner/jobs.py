@@ -62,6 +62,7 @@ class Job:
     :ivar lab: the job's STRONGBOX_LAB. That lab and those of `lab_beside` are removed before and
         after the job, unless `keeps_lab` is set.
     :ivar estimate: its minutes on an idle machine, if known.
+    :ivar uses_extra_lane: whether it may run beside the usual number of jobs, one such at a time.
     :ivar restrictions: options of the command that make it test less. Its result does not count
         for a run without them.
     :ivar omission: why it did not run, or not to its end.
@@ -76,6 +77,7 @@ class Job:
     keeps_lab: bool = False
     is_continued: bool = False
     runs_alone: bool = False
+    uses_extra_lane: bool = False
     restrictions: Sequence[str] = ()
     result: Result = field(default_factory=Result)
     omission: str = ""
@@ -248,6 +250,22 @@ def measure_slowdown(jobs: Sequence[Job]) -> float:
     return max(1.0, sum(it.result.minutes for it in timed) / sum(it.estimate for it in timed))
 
 
+def _choose_next(
+    waiting: Sequence[Job], running: Sequence[_Run], lanes: int
+) -> tuple[Job, int] | None:
+    """Return a job that can start now, and its lane. The extra lane has the number *lanes*."""
+    if not waiting or any(run.job.runs_alone for run in running):
+        return None
+    taken = {run.lane for run in running}
+    extra = [job for job in waiting if job.uses_extra_lane]
+    if extra and lanes not in taken:
+        return extra[0], lanes
+    free = {*range(lanes)} - taken
+    if not free or (running and waiting[0].runs_alone):
+        return None
+    return waiting[0], min(free)
+
+
 def run_jobs(jobs: Sequence[Job], lanes: int, minutes: float = math.inf) -> bool:
     """Run the jobs that have not passed, in order, and print a summary.
 
@@ -266,13 +284,11 @@ def run_jobs(jobs: Sequence[Job], lanes: int, minutes: float = math.inf) -> bool
         try:
             while (waiting or running) and not signals:
                 spent = (time.monotonic() - began) / 60
-                together = [*(run.job for run in running), *waiting[:1]]
-                width = 1 if any(job.runs_alone for job in together) else lanes
-                if waiting and len(running) < width:
-                    job = waiting.pop(0)
+                if chosen := _choose_next(waiting, running, lanes):
+                    job, lane = chosen
+                    waiting.remove(job)
                     if spent + job.estimate * measure_slowdown(jobs) <= minutes:
-                        free = {*range(lanes)} - {run.lane for run in running}
-                        running.append(_Run(job, min(free)))
+                        running.append(_Run(job, lane))
                     else:
                         job.omission = TIME_LIMIT
                     continue

@@ -110,6 +110,9 @@ def _run_scenarios(scenario: str, keep: bool, step: str, resume: bool) -> None:
             _continue_from(jobs[0], step)
     elif resume:
         reuse_results(jobs)
+    for job in jobs:
+        # Two scenarios leave CPU time unused while they wait, and the other jobs need no cluster.
+        job.uses_extra_lane = not job.has_steps
     prepare("for-tests")
     has_passed = run_jobs(jobs, LANES)
     if keep or step:

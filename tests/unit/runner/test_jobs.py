@@ -55,6 +55,18 @@ def test_job_takes_the_lane_of_the_one_that_ended(project):
     assert [int((project / name).read_text()) for name in scripts] == [0, 1, 1]
 
 
+def test_extra_lane_runs_its_jobs_in_turn_while_the_others_are_busy(project):
+    """The second overtakes `b`, which must wait for the only usual lane."""
+    scripts = {"a": "until [ -e y ]; do sleep 0.01; done", "x": "", "b": "test -e y", "y": ""}
+    note = "echo $STRONGBOX_LAB_LANE >$STRONGBOX_LAB;"
+    planned = [
+        shell(name, note + script, lab=name, uses_extra_lane=name in "xy")
+        for name, script in scripts.items()
+    ]
+    assert run_jobs(planned, 1)
+    assert [int((project / name).read_text()) for name in scripts] == [0, 1, 0, 1]
+
+
 @pytest.mark.parametrize(("took", "outcome"), [(10, PASSED), (20, LEFT_OUT)])
 def test_job_starts_only_if_its_scaled_estimate_fits(took, outcome):
     earlier = shell("earlier", "exit 1", estimate=10, result=Result(PASSED, took))
