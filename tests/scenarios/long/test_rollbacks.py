@@ -31,8 +31,8 @@ from tests.support.execution.thorough import takes_long
 
 __all__ = ["in_lab", "openbao", "release"]
 pytestmark = [pytest.mark.own_kernel, takes_long]
-_RELEASE, _HOST = "638c391c", "kafka1"
-# `test_stored_state.py` goes back to the last release.
+_RELEASE, _HOST = "16005834", "kafka1"
+# `test_stored_state.py` goes back to a later one.
 _EARLIER_RELEASE = "f72c95e8"
 _SIZE = ("--driver", "uml", "--brokers", "1", "--shared-zookeepers", "1", "--data-disks", "2")
 _WORKER = ("--shared-workers", "1")
