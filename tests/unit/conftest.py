@@ -7,12 +7,23 @@ import botocore.session
 import pytest
 from pyinfra.api import connectors
 
+from strongbox.roles.tls.pki import keystores
+
 # Prefer the system's Python, as hosts do. A pyenv shim takes longer than the code that it runs.
 os.environ["PATH"] = f"{os.defpath}:{os.environ['PATH']}"
 # Each pyinfra inventory would search all packages for connectors, and each boto3 session would
 # parse AWS's service models.
 connectors.entry_points = cache(connectors.entry_points)
 botocore.session.create_loader = cache(botocore.session.create_loader)
+
+
+@pytest.fixture(scope="package", autouse=True)
+def pkcs12_rounds():
+    """Derive the keys of PKCS#12 stores in one round. Yield the product's number of rounds."""
+    rounds = keystores._ROUNDS
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(keystores, "_ROUNDS", 1)
+        yield rounds
 
 
 # The fixtures import their mock servers lazily, because those imports are slow.

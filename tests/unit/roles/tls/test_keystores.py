@@ -52,6 +52,17 @@ def one_rsa_key():
         yield
 
 
+@pytest.fixture(autouse=True)
+def real_rounds(pkcs12_rounds, monkeypatch):
+    monkeypatch.setattr(keystores, "_ROUNDS", pkcs12_rounds)
+
+
+def test_pkcs12_keys_are_derived_in_10_000_rounds():
+    store = keystores.encode_pkcs12_truststore([SECOND_CLUSTER.certificate], canary())
+    assert b"\x02\x02" + (10_000).to_bytes(2) in store  # a DER integer
+    assert "-iter 10000 " in " ".join(keystores.pem_to_pkcs12_command("a", "b", "c"))
+
+
 def test_store_paths_follow_the_store_type():
     base = "/srv/strongbox/kafka/tls/internal"
     assert keystores.build_store_paths(base, StoreType.PEM).all_paths() == [

@@ -327,14 +327,6 @@ def test_trust_summary_is_sorted():
 # Arbitrary hosts: each file is absent, damaged, or left from an earlier state.
 
 
-@pytest.fixture(scope="module", autouse=True)
-def _quick_stores():
-    """Speed up key encryption, as thousands of stores are made."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(keystores, "_ROUNDS", 1)
-        yield
-
-
 @dataclass
 class HostStore:
     """The files of one store on a host, seen as the host's own openssl sees them."""
