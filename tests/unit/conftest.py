@@ -26,6 +26,14 @@ def pkcs12_rounds():
         yield rounds
 
 
+@pytest.fixture(scope="package", autouse=True)
+def _no_disk_flush():
+    """Let fsync only check its descriptor, as no test's file has to survive a power cut."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", os.fstat)
+        yield
+
+
 # The fixtures import their mock servers lazily, because those imports are slow.
 @pytest.fixture(scope="module")
 def credentials():

@@ -2,7 +2,6 @@
 
 import datetime
 import io
-import os
 import runpy
 import sys
 from contextlib import redirect_stdout
@@ -19,9 +18,7 @@ LONG_AGO = NOW - 3 * YEAR
 
 @pytest.fixture(scope="module")
 def cluster():
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(os, "fsync", lambda _: None)  # a bundle has a dozen files
-        yield make_cluster(LONG_AGO)
+    return make_cluster(LONG_AGO)
 
 
 def made(cluster, parent, port=1, at=NOW):

@@ -45,7 +45,6 @@ def folder(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyP
     """The folder with the list of issued certificates."""
     here = replace(AUTHORITIES, folder=tmp_path_factory.mktemp("ca"))
     monkeypatch.setattr(f"{__name__}.AUTHORITIES", here)
-    monkeypatch.setattr(os, "fsync", lambda _: None)  # fsync is slow, and not needed here
 
 
 def make(parent: Path, name: str = "orders", **options: Any) -> Bundle:

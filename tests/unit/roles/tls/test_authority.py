@@ -58,7 +58,6 @@ def real(tmp_path_factory):
 
 @pytest.fixture
 def fast(monkeypatch):
-    monkeypatch.setattr(os, "fsync", lambda _: None)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
 
 

@@ -58,7 +58,6 @@ NO_PASSPHRASE = CaKeyring(lambda: pytest.fail("the passphrase was read"))
 
 @pytest.fixture
 def folder(tmp_path, monkeypatch):
-    monkeypatch.setattr(os, "fsync", lambda _: None)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     monkeypatch.setattr(checks, "get_renewal_reference_time", lambda: NOW)
     made = ca_lifecycle.create_initial_cas(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
