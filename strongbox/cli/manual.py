@@ -198,7 +198,8 @@ def _list_keywords(heading: _Passage, title: str, index: str) -> str:
     is_title = heading.text.startswith("# ")
     target = f"]({heading.page}.md)" if is_title else f"]({heading.page}.md#{anchor})"
     words = [title, PAGE_ALIASES.get(heading.page, "")]
-    for row in index.splitlines():
+    rows = index.splitlines() if target in index else []
+    for row in rows:
         if row.startswith("|") and target in row:
             words += [row.split("|")[1], row.partition(target)[0].rpartition("[")[2]]
     return " ".join(words)

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from fractions import Fraction
+from functools import cache
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
@@ -157,4 +158,9 @@ def list_role_settings(role: type[RoleSettings]) -> Iterator[SettingRow]:
 
 def list_setting_rows() -> list[SettingRow]:
     """Return the top-level settings, each with its nested keys."""
-    return [row for role in ROLES for row in list_role_settings(role)]
+    return [*_build_setting_rows()]
+
+
+@cache
+def _build_setting_rows() -> tuple[SettingRow, ...]:
+    return tuple(row for role in ROLES for row in list_role_settings(role))
