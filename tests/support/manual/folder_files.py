@@ -1,7 +1,9 @@
 """The kinds of files in a cluster folder, as the manual's tables list them."""
 
+import os
 import re
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 
 _PAGE = Path(__file__).parents[3] / "docs/folder-files.md"
@@ -17,12 +19,13 @@ class FileKind:
     patterns: tuple[str, ...]
     refused: frozenset[str] | None
 
+    @cached_property
+    def _expression(self):
+        either = "|".join(map(re.escape, self.patterns))
+        return re.compile(re.sub(r"\\\*|\b(CLUSTER|HOST|VOLUME|NAME)\b", "[^/]*", either))
+
     def matches(self, path):
-        expressions = (
-            re.sub(r"\\\*|\b(CLUSTER|HOST|VOLUME|NAME)\b", "[^/]*", re.escape(it))
-            for it in self.patterns
-        )
-        return any(re.fullmatch(it, path.as_posix()) for it in expressions)
+        return bool(self._expression.fullmatch(path.as_posix()))
 
 
 def _read_kinds():
@@ -42,8 +45,11 @@ KINDS = dict(_read_kinds())
 
 def list_files(folder, *below):
     """Return the relative paths of the files in a cluster folder, or in some of its subfolders."""
-    paths = (path for top in below or [""] for path in (folder / top).rglob("*"))
-    return sorted(path.relative_to(folder) for path in paths if not path.is_dir())
+    paths = []
+    for top in below or [""]:
+        for parent, _, names in os.walk(folder / top):
+            paths += map(Path(parent).relative_to(folder).joinpath, names)
+    return sorted(paths)
 
 
 def assert_all_listed(folder, *below):

@@ -1,4 +1,4 @@
-"""Runs `strongbox ca request` and `ca import` in the folder of the fixture `site`."""
+"""Runs `strongbox ca request` and `ca import` in the folder of the fixture `cluster`."""
 
 from pathlib import Path
 
@@ -6,6 +6,7 @@ import pytest
 from cryptography import x509
 
 from tests.unit.ca_directory import snapshot
+from tests.unit.cli.site_support import create_site
 from tests.unit.roles.messages.bundles_support import INVENTORY
 from tests.unit.tls_support import CLUSTER, pem
 
@@ -13,9 +14,8 @@ CA = Path("ca", CLUSTER)
 
 
 @pytest.fixture
-def cluster(site):
-    run_ca(site, "request", "--permit", "localhost")
-    return site
+def cluster(tmp_path, monkeypatch):
+    return create_site(tmp_path, monkeypatch, {}, "request --permit localhost")
 
 
 def run_ca(cluster, *words):

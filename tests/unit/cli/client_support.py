@@ -1,11 +1,9 @@
 """A project folder for the client command, for several test files."""
 
-import pyrage
 import pytest
 
-from strongbox.cli import common
-from tests.unit.roles.messages.bundles_support import INVENTORY, Applications
-from tests.unit.tls_support import FastAge, canary
+from tests.unit.cli.site_support import create_site
+from tests.unit.tls_support import canary
 
 LISTENERS = {
     "EDGE": {"port": 9095},
@@ -16,24 +14,11 @@ LISTENERS = {
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(pyrage, "passphrase", FastAge)
     secret = tmp_path / "secret"
     secret.touch(0o600)
     secret.write_text(canary())
-    users = {"billing": {"sha512_file": str(secret)}}
-    made = Applications(
-        tmp_path,
-        {
-            "custody_recipients": ["age1" + "q" * 58],
-            "kafka_listeners": LISTENERS,
-            "kafka_users": users,
-        },
-    )
-    made.write()
-    monkeypatch.setattr(common, "read_cluster", made.cluster)
-    assert made.run("ca", "init", *INVENTORY).exit_code == 0
-    return made
+    settings = {"kafka_listeners": LISTENERS, "kafka_users": {"billing": {"sha512_file": "secret"}}}
+    return create_site(tmp_path, monkeypatch, settings)
 
 
 def as_released(site):

@@ -6,6 +6,7 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
+import pyrage
 import pytest
 from click.testing import CliRunner
 
@@ -31,7 +32,8 @@ from tests.unit.ca_directory import (
     rotate,
     snapshot,
 )
-from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS, site  # noqa: F401
+from tests.unit.cli.site_support import create_site
+from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
 from tests.unit.tls_support import CLUSTER
 
 CA = Path("ca", CLUSTER)
@@ -42,19 +44,22 @@ SIGN = ("ca", "sign", "--yes")
 REPLACE = ("ca", "init", "--replace-lost")
 CHECK = ("ca", "show", "--check")
 ANCHOR = anchor_of(CA)
+READER = str(pyrage.x25519.Identity.generate().to_public())
 
 
 @pytest.fixture
-def cluster(site):  # noqa: F811
-    Path("password").touch(0o600)
-    Path("password").write_text("a password that is long enough")
-    site.settings |= {
+def cluster(tmp_path, monkeypatch):
+    (tmp_path / "password").touch(0o600)
+    (tmp_path / "password").write_text("a password that is long enough")
+    settings = {
+        "messages_age_recipients": {"orders": [READER]},
+        "messages_age_identity_file": "/etc/orders.age",
+        "messages_topics": {"orders": ORDERS},
         "metrics_port": 9100,
         "kafka_listeners": {"PARTNERS": {"port": 9095, "auth": "scram"}},
         "kafka_users": {"partner": {"sha512_file": "password"}},
     }
-    site.declare(orders=ORDERS)
-    return site
+    return create_site(tmp_path, monkeypatch, settings)
 
 
 def works(cluster, *words):

@@ -41,7 +41,6 @@ from tests.unit.cli.ca_chain_support import (  # noqa: F401
     run_ca,
     save_response,
 )
-from tests.unit.roles.messages.bundles_support import site  # noqa: F401
 from tests.unit.tls_support import pem
 
 FORMER_ROOT = CompanyCa("CN=Former root")

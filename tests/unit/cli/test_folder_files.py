@@ -12,6 +12,7 @@ import subprocess
 import tempfile
 from contextlib import chdir, suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 
 import pyrage
@@ -57,6 +58,7 @@ from tests.support.pki.crls import CrlIssuer
 from tests.unit import ca_directory
 from tests.unit.ca_directory import NOW, snapshot
 from tests.unit.cli.ca_chain_support import csr
+from tests.unit.cli.site_support import read_tree, restore_tree
 from tests.unit.roles.evidence import report_support
 from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS, Applications
 from tests.unit.tls_support import FastAge, pem
@@ -333,6 +335,10 @@ class Copies:
     forged: Path
     trusted: set
 
+    @cached_property
+    def current_tree(self):
+        return read_tree(self.current)
+
 
 @pytest.fixture(scope="module")
 def copies(tmp_path_factory):
@@ -360,8 +366,8 @@ def copies(tmp_path_factory):
 @pytest.fixture
 def folder(copies, monkeypatch):
     work = copies.folder.site.folder
-    shutil.rmtree(work, ignore_errors=True)
-    shutil.copytree(copies.current, work)
+    work.mkdir(exist_ok=True)
+    restore_tree(work, copies.current_tree)
     monkeypatch.chdir(work)
     (copies.folder.beside / "delivered").unlink(missing_ok=True)
     return copies.folder
@@ -440,15 +446,12 @@ def test_nothing_is_written_or_deleted_through_a_linked_folder(copies, folder, t
     below = {parent for path in files for parent in path.parents[:-2]} - {CA}
     followed = []
     for number, path in enumerate(sorted(below)):
-        shutil.copytree(copies.current, ".", dirs_exist_ok=True)
+        restore_tree(Path(), copies.current_tree)
         target = Path(shutil.move(path, tmp_path / str(number)))
         path.symlink_to(target)
         before = snapshot(target)
         run_writers(folder, path)
         followed += [path] if snapshot(target) != before else []
-        path.unlink()
-        for top in ("ca", "ca-trust", "custody", "evidence"):
-            shutil.rmtree(top)
     assert not followed
 
 
@@ -481,6 +484,7 @@ def test_each_module_that_writes_files_is_known():
     found = {
         path.relative_to(package).with_suffix("").as_posix()
         for path in package.rglob("*.py")
-        if re.search(r"(?<!def )\b(write|create)_atomically\(", path.read_text())
+        if "_atomically(" in (source := path.read_text())
+        and re.search(r"(?<!def )\b(write|create)_atomically\(", source)
     }
     assert {it for it in found if not it.startswith("compat/")} == {*WRITING_MODULES.split()}
