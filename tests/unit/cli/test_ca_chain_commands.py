@@ -22,7 +22,6 @@ from strongbox.roles.tls.pki import keystores, name_constraints
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from strongbox.roles.tls.settings import TlsSettings
-from tests.support.execution.java_programs import java_command
 from tests.support.pki.company_ca import (
     ANY_DEPTH,
     DAY,
@@ -36,7 +35,7 @@ from tests.support.pki.company_ca import (
 from tests.unit import ca_directory
 from tests.unit.ca_directory import directory_of, load
 from tests.unit.cli.ca_chain_support import CA, cluster, csr, refused, run_ca, save_response  # noqa: F401
-from tests.unit.roles.messages.bundles_support import INVENTORY, site  # noqa: F401
+from tests.unit.roles.messages.bundles_support import INVENTORY
 from tests.unit.tls_support import CLUSTER, make_authority, pem
 
 DATA = Path(__file__).parents[2] / "data"
@@ -67,7 +66,8 @@ def test_request_has_what_a_pki_team_asks_for(cluster):
     assert "choose from cluster" in refused(cluster, "request", "client")
     for name in ("*.example.com", "10.0.0.1/8", "a.example,b.example", ""):
         assert "give one domain" in refused(cluster, "request", "--permit", name)
-    assert "another --out" in refused(cluster, "request", "--out", "reader.age")
+    Path("file").touch()
+    assert "another --out" in refused(cluster, "request", "--out", "file")
 
 
 def test_proposed_constraints_leave_room_for_hosts_but_no_type_of_name_open():
@@ -123,7 +123,9 @@ def _is_valid_for_openssl(folder, chain, root):
         ),
     ],
 )
-def test_usual_responses_work_with_the_root_and_with_a_bundle(cluster, subject, changes, warning):
+def test_usual_responses_work_with_the_root_and_with_a_bundle(
+    cluster, jvm, subject, changes, warning
+):
     output = run_ca(cluster, *save_response(*ISSUING.sign(csr(), *changes, subject=subject)))
     assert warning in output and ("warning" in output) == bool(warning)
     assert "clients-g1: has no chain yet" in output and "sha256" in output
@@ -139,7 +141,8 @@ def test_usual_responses_work_with_the_root_and_with_a_bundle(cluster, subject, 
         Path(f"{name}.p12").write_bytes(keystores.encode_pkcs12_truststore([trusted], "password"))
     # Both ends present the chain. The server trusts the cluster's CA, and the client the root.
     stores = ("server.p12", "own.p12", "password", "server.p12", "root.p12", "password")
-    subprocess.check_call([*java_command("TlsHandshake.java"), *stores])
+    with jvm.run("TlsHandshake", *(cluster.folder / it for it in stores)) as printed:
+        assert printed.readline().startswith("TLSv1.3 | ")
 
 
 def test_import_takes_several_formats_in_any_order_and_remembers_the_issuers(cluster):

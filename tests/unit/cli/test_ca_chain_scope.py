@@ -18,13 +18,12 @@ from strongbox.cli import main
 from strongbox.roles.tls.pki import certificate_profiles as profiles
 from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.certificate_profiles import CLIENT_AUTH, SERVER_AUTH, CaName
-from tests.support.execution.java_programs import java_command
 from tests.support.execution.speed import HANGS_S
 from tests.support.key_services import vault
 from tests.support.pki.company_ca import ANY_DEPTH, DAY, ISSUING, NOW, ROOT, CompanyCa
 from tests.unit.ca_directory import directory_of, load
 from tests.unit.cli.ca_chain_support import CA, cluster, csr, run_ca, save_response  # noqa: F401
-from tests.unit.roles.messages.bundles_support import INVENTORY, site  # noqa: F401
+from tests.unit.roles.messages.bundles_support import INVENTORY
 from tests.unit.tls_support import CLUSTER, pem
 
 PROJECT = Path(__file__).parents[3]
@@ -53,17 +52,16 @@ def _issue(spec):
     return keystores.encode_pem_keystore(leaf) + pem(*ca.chain[:-1])
 
 
-def _log_in_to_java(root, clients):
+def _log_in_to_java(jvm, root, clients):
     """Return the verdict on each keystore of a Java server that trusts only the root."""
     Path("password").write_text("password")
     Path("server").write_bytes(_issue(profiles.broker_internal(CLUSTER, "localhost")))
     subprocess.check_call(keystores.pem_to_pkcs12_command("password", "server", "server.p12"))
     Path("root.p12").write_bytes(keystores.encode_pkcs12_truststore([root], "password"))
-    program = java_command("MutualTlsServer.java")
-    arguments = ["server.p12", "root.p12", "password", str(len(clients))]
+    stores = Path("server.p12").absolute(), Path("root.p12").absolute()
     verdicts = []
-    with subprocess.Popen([*program, *arguments], stdout=subprocess.PIPE, text=True) as server:
-        address = "127.0.0.1", int(server.stdout.readline())
+    with jvm.run("MutualTlsServer", *stores, "password", len(clients)) as printed:
+        address = "127.0.0.1", int(printed.readline())
         for keystore in clients:
             Path("client").write_bytes(keystore)
             context = ssl.create_default_context(cadata=pem(root).decode())
@@ -74,12 +72,12 @@ def _log_in_to_java(root, clients):
                 suppress(OSError),
             ):
                 tls.recv(1)
-            verdicts.append(server.stdout.readline().strip())
+            verdicts.append(printed.readline().strip())
     return verdicts
 
 
-def _assert_java_accepts_only_servers(root):
-    verdicts = _log_in_to_java(root, [*map(_issue, CLIENTS + SERVERS)])
+def _assert_java_accepts_only_servers(jvm, root):
+    verdicts = _log_in_to_java(jvm, root, [*map(_issue, CLIENTS + SERVERS)])
     *clients, listener = verdicts[: len(CLIENTS)]
     assert all("name constraints" in it for it in clients), verdicts
     assert "Extended key usage does not permit" in listener
@@ -104,7 +102,7 @@ def _network(text):
 
 
 @pytest.mark.parametrize("is_constrained", [False, True])
-def test_java_server_that_trusts_the_root_refuses_client_certificates(cluster, is_constrained):
+def test_java_server_that_trusts_the_root_refuses_client_certificates(cluster, jvm, is_constrained):
     """Below a constrained CA, Java merges the constraints, and loses some permitted names."""
     signer = ISSUING
     if is_constrained:
@@ -113,12 +111,12 @@ def test_java_server_that_trusts_the_root_refuses_client_certificates(cluster, i
         signer = CompanyCa("CN=Servers", ROOT, x509.NameConstraints(domains, None))
     chains = [it for name in CaName for it in signer.sign(csr(f"{name}-g1"))]
     output = run_ca(cluster, *save_response(*chains))
-    _assert_java_accepts_only_servers(ROOT.chain[0])
+    _assert_java_accepts_only_servers(jvm, ROOT.chain[0])
     assert "warning" not in output and "accept as clients the certificates of this" in output
 
 
 @vault.needs_openbao
-def test_openbao_keeps_the_restrictions_with_the_command_of_the_manual(cluster, tmp_path):
+def test_openbao_keeps_the_restrictions_with_the_command_of_the_manual(cluster, jvm, tmp_path):
     page = (PROJECT / "docs/company-root.md").read_text()
     example = "vault write" + page.partition("vault write")[2].partition("```")[0]
     commands = "".join(example.replace("cluster-g1", f"{name}-g1") for name in CaName)
@@ -132,7 +130,9 @@ def test_openbao_keeps_the_restrictions_with_the_command_of_the_manual(cluster, 
         vault.as_printed(bao, f"set -e; export VAULT_ADDR={bao.address}\n{commands}", tmp_path)
     output = run_ca(cluster, "import", "-y", "root", *(f"{name}-g1.pem" for name in CaName))
     assert "warning" not in output
-    _assert_java_accepts_only_servers(*keystores.parse_pem_certificates(Path("root").read_bytes()))
+    _assert_java_accepts_only_servers(
+        jvm, *keystores.parse_pem_certificates(Path("root").read_bytes())
+    )
 
 
 def test_request_is_usable_for_go_and_says_what_it_cannot_prevent(cluster):
@@ -214,12 +214,11 @@ def test_names_are_compared_with_the_inventory_without_the_cas_own_csr(cluster):
     assert "also permits DNS:localhost" in run_ca(cluster, *words)
 
 
-def test_replaced_chain_without_subjects_still_admits_bundles_and_is_reported(cluster):
+def test_replaced_chain_without_subjects_still_admits_bundles_and_is_reported(cluster, jvm):
     former = ISSUING.sign(csr(), _replace_names(x509.DirectoryName))
     run_ca(cluster, *save_response(*former))
-    assert _log_in_to_java(former[-1], [_issue(profiles.operator(CLUSTER, "on_call"))]) == [
-        "accepted"
-    ]
+    operator = _issue(profiles.operator(CLUSTER, "on_call"))
+    assert _log_in_to_java(jvm, former[-1], [operator]) == ["accepted"]
     output = run_ca(cluster, *save_response(*ISSUING.sign(csr())))
     assert "the replaced chain cluster-g1.1.crt" in output and output.count("warning") == 1
     assert f"revoke serial {former[0].serial_number:#x}, and rotate" in output

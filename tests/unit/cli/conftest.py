@@ -1,0 +1,12 @@
+"""Fixtures that last for all tests of the command line."""
+
+import pytest
+
+from tests.unit.cli.java_support import Jvm
+
+
+@pytest.fixture(scope="package")
+def jvm():
+    made = Jvm()
+    yield made
+    made.stop()
