@@ -94,7 +94,7 @@ class Shell:
             return code.exists() and code.read_text().endswith("\n")
 
         try:
-            until(has_ended, f"the end of:\n{example.commands}")
+            until(has_ended, f"the end of:\n{example.commands}", every_s=0.02)
         finally:
             text = output.read_text(errors="replace")
             print(example.commands, text, sep="")

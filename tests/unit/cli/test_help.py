@@ -3,9 +3,11 @@
 import json
 import re
 import shlex
+import sqlite3
 import subprocess
 import sys
 from dataclasses import replace
+from functools import cache, partial
 from importlib import import_module
 from pathlib import Path
 
@@ -30,6 +32,13 @@ PAGES = {
     "tls": "# A page that has another one's other name\n",
     "encryption": "# Encryption\n",
 }
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _split_each_text_once():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(manual, "_split_into_sections", cache(manual._split_into_sections))
+        yield
 
 
 def examples(entry):
@@ -259,30 +268,38 @@ def test_query_syntax_of_sqlite_is_only_text(pages, asked):
     assert shown.exit_code == 0 or shown.stderr.startswith("strongbox: no page mentions")
 
 
-NO_SQLITE = "import sys; sys.modules['_sqlite3'] = None"
-NO_FTS5 = """
-import functools, sqlite3
-class Connection(sqlite3.Connection):
-    def execute(self, statement, *values):
-        return super().execute(statement.replace("fts5", "missing"), *values)
-sqlite3.connect = functools.partial(sqlite3.connect, factory=Connection)
-"""
-
-
-@pytest.mark.parametrize("setup", [NO_SQLITE, NO_FTS5], ids=["sqlite", "fts5"])
-def test_python_without_fts5_shows_pages_and_finds_words_as_typed(setup):
-    def start(line):
-        program = f"{setup}\nfrom strongbox.cli import main; main()"
-        command = [sys.executable, "-c", program, *line.split()]
-        return subprocess.run(command, capture_output=True, text=True, check=False)
-
+def assert_works_without_fts5(start):
+    """*start* returns the exit code, the output and the errors of a command."""
     for line in ("help acls", "settings metrics_port"):
-        shown = start(line)
-        assert (shown.returncode, shown.stderr) == (0, "")
-    found = start("help -s ProxyCommand bastion")
-    assert found.returncode == 0 and "ssh-and-offline-hosts: " in found.stdout
-    (warning,) = found.stderr.splitlines()
+        code, _, errors = start(line)
+        assert (code, errors) == (0, "")
+    code, output, errors = start("help -s ProxyCommand bastion")
+    assert code == 0 and "ssh-and-offline-hosts: " in output
+    (warning,) = errors.splitlines()
     assert "FTS5" in warning
+
+
+def test_python_without_sqlite_shows_pages_and_finds_words_as_typed():
+    def start(line):
+        setup = "import sys; sys.modules['_sqlite3'] = None"
+        command = [sys.executable, "-c", f"{setup}; from strongbox.cli import main; main()"]
+        done = subprocess.run(command + line.split(), capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout, done.stderr
+
+    assert_works_without_fts5(start)
+
+
+def test_python_without_fts5_shows_pages_and_finds_words_as_typed(monkeypatch):
+    class Connection(sqlite3.Connection):
+        def execute(self, statement, *values):
+            return super().execute(statement.replace("fts5", "missing"), *values)
+
+    def start(line):
+        result = run(line)
+        return result.exit_code, result.stdout, result.stderr
+
+    monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Connection))
+    assert_works_without_fts5(start)
 
 
 def test_a_phrase_as_it_was_typed_comes_before_its_words_in_another_order(pages):

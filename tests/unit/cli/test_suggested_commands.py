@@ -25,6 +25,7 @@ from strongbox.operator_io.suggested_commands import (
     rewrite_data_as_flags,
     use_command_form,
 )
+from tests.support.source_scans.string_literals import list_string_literals
 
 PACKAGE = Path(strongbox.__file__).parent
 ONLY = "inventories/pay.py"
@@ -180,14 +181,8 @@ def list_messages():
             continue
         if path.name in ("suggested_commands.py", "command_reference.py", "run_deploy.py"):
             continue
-        nodes = [*ast.walk(ast.parse(path.read_bytes()))]
-        skipped = {id(it.value) for it in nodes if isinstance(it, ast.Expr)}  # docstrings
-        for node in nodes:
-            if isinstance(node, ast.JoinedStr):
-                skipped |= {*map(id, node.values)}
-                texts.add("".join(getattr(it, "s", "x") for it in node.values))
-            elif isinstance(node, ast.Constant) and id(node) not in skipped:
-                texts.add(str(node.value))
+        if re.search("deploys/|INVENTORY|`strongbox", source := path.read_text()):
+            texts |= {it.render("x") for it in list_string_literals(source) if not it.is_docstring}
     named = re.compile(r"deploys/(?!x\.py)\w+\.py| INVENTORY(?! deploys/x\.py)|`strongbox run \w")
     return sorted(filter(named.search, texts))
 
@@ -237,6 +232,8 @@ def test_every_other_suggested_command_takes_the_inventory_where_it_is_put():
 
 def test_no_command_prints_a_suggestion_without_rewriting_it():
     for path in (PACKAGE / "cli").glob("*.py"):
-        for node in ast.walk(ast.parse(path.read_bytes())):
+        if not re.search("deploys/|INVENTORY", source := path.read_text()):
+            continue
+        for node in ast.walk(ast.parse(source)):
             if isinstance(node, ast.Call) and ast.unparse(node.func) == "click.echo":
                 assert not re.search(r"deploys/\w+\.py| INVENTORY", ast.unparse(node)), path.name

@@ -1,6 +1,5 @@
 """Every `strongbox` command in the manual, the templates and the messages parses."""
 
-import ast
 import re
 import shlex
 from collections import defaultdict
@@ -13,6 +12,7 @@ import pytest
 from strongbox.cli import main
 from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.cli.setting_rows import list_setting_rows
+from tests.support.source_scans.string_literals import list_string_literals
 from tests.unit.cli.help_support import run
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -33,18 +33,6 @@ _END_OF_COMMAND = re.compile(r" +(?:#|\||&&|2?>|<|\()| {2,}|(?:[;,:)]|(?<! )\.)(
 _PLACEHOLDER = re.compile(rf"{_VALUE}|\.\.\.|[${{]|^\[?[A-Z]{{2,}}")
 
 
-def _list_texts_of_module(source):
-    nodes = [*ast.walk(ast.parse(source))]
-    parts = {id(part) for it in nodes if isinstance(it, ast.JoinedStr) for part in it.values}
-    for node in nodes:
-        if isinstance(node, ast.JoinedStr):
-            yield "".join(
-                it.value if isinstance(it, ast.Constant) else _VALUE for it in node.values
-            )
-        elif isinstance(node, ast.Constant) and type(node.value) is str and id(node) not in parts:
-            yield node.value
-
-
 def _list_texts():
     """Yield each page, template and string of the source, with its file."""
     folders = ("docs", "strongbox", "lab", "inventories", "group_data", "deploys", "roles")
@@ -56,7 +44,7 @@ def _list_texts():
         if path.suffix != ".py":
             yield name, text
         elif re.search(r"strongbox |deploys/|--data ", text):
-            yield from ((name, it) for it in _list_texts_of_module(text))
+            yield from ((name, it.render(_VALUE)) for it in list_string_literals(text))
             yield from ((name, it) for it in re.findall(r"(?m)^ *# (.*)", text))
 
 

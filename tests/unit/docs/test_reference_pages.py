@@ -1,5 +1,6 @@
 import re
 import subprocess
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -55,6 +56,7 @@ def test_every_setting_has_a_description():
     }
 
 
+@cache
 def _anchors(page):
     """Of its headings, as GitHub makes them."""
     text = re.sub(r"^ *```.*?^ *```", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
