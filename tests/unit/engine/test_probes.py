@@ -188,19 +188,24 @@ def test_malformed_probe_output_gives_an_error_with_the_reason(line, why):
     assert str(KERNEL.arguments["asked"].parse_result(line)).startswith(why)
 
 
+def load(*paths):
+    """Load the programs as a host does, each in its own namespace. Return the exit status."""
+    sent = json.dumps({str(path): bundle_program(path) for path in paths}) + "\n[]\n"
+    dispatcher = bundle_program(PACKAGE / "engine/host/probe_dispatcher.py")
+    words = [sys.executable, "-I", "-S", "-c", dispatcher]
+    return subprocess.run(words, input=sent, text=True, check=False).returncode
+
+
+@pytest.fixture(scope="module")
+def all_programs_load():
+    """If they do not, each test loads its own program, so that only the faulty ones fail."""
+    return load(*PROGRAMS) == 0
+
+
 @pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: str(path.relative_to(PACKAGE)))
-def test_probe_programs_parse_as_python_3_9_and_load_without_site_packages(path):
-    text = bundle_program(path)
-    ast.parse(text, feature_version=(3, 9))
-    sent = json.dumps({"it": text}) + "\n[]\n"
-    words = [
-        sys.executable,
-        "-I",
-        "-S",
-        "-c",
-        bundle_program(PACKAGE / "engine/host/probe_dispatcher.py"),
-    ]
-    subprocess.run(words, input=sent, text=True, check=True)
+def test_probe_programs_parse_as_python_3_9_and_load_without_site_packages(path, all_programs_load):
+    ast.parse(bundle_program(path), feature_version=(3, 9))
+    assert all_programs_load or load(path) == 0
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
