@@ -1,6 +1,7 @@
 """The Python code that is bundled and sent to hosts as source text."""
 
 import ast
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -11,6 +12,7 @@ import pytest
 import vermin
 
 from strongbox.compat.retired.roles_volumes_scripts import get_host_program_source_for_step
+from strongbox.engine import bundler
 from strongbox.engine.bundler import bundle_definitions, bundle_program
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
 from strongbox.roles.volumes.boot.files import PIN_MODULES
@@ -98,13 +100,31 @@ MODULES = [
 ]
 
 
+@pytest.fixture(scope="module")
+def distinct_code():
+    """The program of each of `SENT`. An imported function or class stays in only one of them."""
+    seen = {it for path in SENT for it in bundler._split_statements(path)}
+    programs = {}
+    for path in SENT:
+        text = bundle_program(path)
+        for statement in bundler._imported_statements(path):
+            if re.search("(?m)^(def|class) ", statement.text) and statement.text in text:
+                if statement in seen:
+                    text = text.replace(statement.text, "", 1)
+                seen.add(statement)
+        programs[path] = text
+    return programs
+
+
 @pytest.mark.parametrize(
     "sent", [*SENT, *dict.fromkeys(MODULES)], ids=lambda sent: str(sent).rpartition("strongbox")[2]
 )
-def test_host_code_needs_no_python_newer_than_the_oldest_supported(sent):
+def test_host_code_needs_no_python_newer_than_the_oldest_supported(sent, distinct_code):
     """The analysis is static, so it misses changes in behaviour, such as a socket's exceptions."""
     is_module = isinstance(sent, str)
-    text = Path(find_spec(sent).origin).read_text() if is_module else bundle_program(sent)
-    found = vermin.visit(text)
+    text = Path(find_spec(sent).origin).read_text() if is_module else distinct_code[sent]
+    config = vermin.Config()
+    config.set_parse_comments(False)  # no comment may exempt a line
+    found = vermin.visit(text, config)
     _, python3 = found.minimum_versions()
     assert python3 is None or python3 <= OLDEST, found.output_text()
