@@ -11,6 +11,7 @@ import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
+from functools import cache
 from pathlib import Path
 from pkgutil import resolve_name
 from types import NoneType, SimpleNamespace, UnionType
@@ -34,7 +35,7 @@ SCALARS = {
     bool: st.booleans(),
     int: st.integers(1, 1000),
     float: st.floats(0, 1000),
-    str: st.text("ab", min_size=1, max_size=2),
+    str: st.sampled_from(["a", "b", "aa", "ab", "ba", "bb"]),
     bytes: st.just({"$bytes": "AP8="}),
 }
 
@@ -44,6 +45,7 @@ FUNCTIONS = [*map(resolve_name, subprocess.check_output(_FIND, cwd=PROJECT, text
 every_function = pytest.mark.parametrize("function", FUNCTIONS, ids=lambda it: it.__name__)
 
 
+@cache
 def values_of(hint):
     """Return a strategy for the JSON form of a type. `Any` and untyped containers have none."""
     origin, arguments = get_origin(hint), get_args(hint)
