@@ -71,7 +71,8 @@ class SshHost(paramiko.ServerInterface):
         )
         with socket.create_server(("127.0.0.1", 0)) as listener:
             ours, theirs = socket.create_connection(listener.getsockname()), listener.accept()[0]
-        theirs.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        for end in (ours, theirs):
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.server, self.client = paramiko.Transport(theirs), paramiko.Transport(ours)
         self.server.add_server_key(KEY)
         _start(self.server.start_server, None, self)

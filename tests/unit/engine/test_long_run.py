@@ -22,8 +22,9 @@ from strongbox.services.start_failure import StartCommand
 from strongbox.services.systemd_commands import start_unit_commands
 from strongbox.wiring.prechecks._deployed_commit import _Recorder
 from tests.support.execution import speed
-from tests.support.execution.speed import until
 from tests.support.hosts.ssh_host import SshHost
+
+until = partial(speed.until, every_s=0.01)
 
 
 @pytest.fixture
@@ -59,11 +60,19 @@ def runs(tmp_path, monkeypatch):
         server.close()
 
 
+@pytest.fixture
+def quick_refusals(runs, monkeypatch):
+    """A run that finds another one at work is refused without the usual second of waiting."""
+    script = run_session._HOLD_LOCK.replace("flock -w 1 8 ||", "flock -w 0.1 8 ||")
+    monkeypatch.setattr(run_session, "_HOLD_LOCK", script)
+
+
 def _disconnect(host):
     host.connector.client.close()
 
 
 @pytest.mark.parametrize("name", ["unlock", "access"])
+@pytest.mark.usefixtures("quick_refusals")
 def test_one_urgent_run_at_a_time_is_admitted_and_waited_for(runs, name, monkeypatch):
     move = runs.begin("move_partitions")
     with pytest.raises(SessionError, match=r"holds the lock .*move-partitions"):
@@ -161,6 +170,7 @@ def test_wait_for_a_broker_admits_an_unlock_and_then_stops_the_run(runs, name, m
     assert re.match(r"kafka is ready, but another run .*\(unlock since .*command again", error)
 
 
+@pytest.mark.usefixtures("quick_refusals")
 def test_run_continues_with_its_locks_if_nobody_came_during_its_waits(runs, monkeypatch):
     site = runs.begin("site")
     for _ in range(2):

@@ -155,6 +155,18 @@ def test_pyinfra_timeout_argument_ends_a_slow_command(connect):
         run(connect(), "sleep 5", _timeout=0.1)
 
 
+def pass_start_limit_after(prompt, monkeypatch):
+    """Let the time for the login pass at once, but only after the prompt has arrived."""
+    receive = ssh_frame.FramedCommand._receive
+
+    def receive_late(command):
+        if prompt in command._stdout:
+            command.seconds_left -= ssh_frame.START_LIMIT_S
+        return receive(command)
+
+    monkeypatch.setattr(ssh_frame.FramedCommand, "_receive", receive_late)
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -189,7 +201,7 @@ def test_sudo_or_login_failure_before_a_command_starts_is_reported_with_the_fix(
     connect, monkeypatch, options, message
 ):
     if "read a" in options.get("login", ""):
-        monkeypatch.setattr(ssh_frame, "START_LIMIT_S", 3)
+        pass_start_limit_after(b"Accept?", monkeypatch)
     server = connect(**options)
     with pytest.raises(SessionError, match=f"^kafka1: {message}"):
         begin(server)
@@ -218,7 +230,9 @@ def test_sudo_that_allows_only_some_commands_is_quoted_without_the_command(conne
         ),
     ],
 )
-def test_invalid_reply_from_a_host_gives_a_one_line_error(connect, python, message):
+def test_invalid_reply_from_a_host_gives_a_one_line_error(connect, monkeypatch, python, message):
+    if python == "yes":  # the real limit takes half a million lines, and /dev/zero reaches it too
+        monkeypatch.setattr(ssh_frame, "_MAX_BYTES", 1 << 20)
     server = connect(sudo=PLAIN)
     (server.folder / "python3").write_text(f'#!/bin/sh\n[ "$1" = -c ] && exit\n{python}\n')
     (server.folder / "python3").chmod(0o755)
