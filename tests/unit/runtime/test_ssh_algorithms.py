@@ -23,8 +23,9 @@ from strongbox.runtime.ssh.login_failures import advise_on_login_failure
 from strongbox.runtime.ssh.transport import LimitedTransport
 
 WEAK = re.compile(r"sha1|md5|cbc|ssh-rsa|ssh-dss")
+# The login key is short, as paramiko tests its primes at each login.
 RSA, ECDSA, LOGIN = (
-    paramiko.RSAKey.generate(2048), paramiko.ECDSAKey.generate(), paramiko.RSAKey.generate(2048),
+    paramiko.RSAKey.generate(2048), paramiko.ECDSAKey.generate(), paramiko.RSAKey.generate(1024),
 )  # fmt: skip
 OLD = {
     "kex": ("diffie-hellman-group14-sha1",),
@@ -59,8 +60,16 @@ class Server(paramiko.ServerInterface):
         self.only, self.keys, self.offers, self.signatures = {}, [RSA, ECDSA], [], []
         self.version, self.transports = "SSH-2.0-test", []
         self.listening = socket.create_server(("127.0.0.1", 0))
+        self.listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.port = self.listening.getsockname()[1]
-        Thread(target=self.serve, daemon=True).start()
+        self.thread = Thread(target=self.serve, daemon=True)
+        self.thread.start()
+
+    def close(self):
+        """End the thread first, or it could accept on a later socket with the same descriptor."""
+        self.listening.shutdown(socket.SHUT_RDWR)
+        self.thread.join()
+        self.listening.close()
 
     def serve(self):
         with suppress(OSError):
@@ -86,6 +95,7 @@ class Server(paramiko.ServerInterface):
     def forward(self, transport):
         if channel := transport.accept(20):
             with socket.create_connection(self.destination) as there:
+                there.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 Thread(target=self.copy, args=(there.recv, channel.sendall), daemon=True).start()
                 self.copy(channel.recv, there.sendall)
 
@@ -133,6 +143,7 @@ class Site:
         for name, server in self.servers.items():
             lines += [f"Host {name}", "HostName 127.0.0.1", f"Port {server.port}"]
         lines += ["Host *", "User me", f"IdentityFile {self.home}/key"]
+        lines += ["IgnoreUnknown RequiredRSASize", "RequiredRSASize 1024"]
         self.file.write_text("\n".join([*lines, f"UserKnownHostsFile {self.home}/known\n"]))
         ssh_client.ssh_client.get_ssh_config.cache.clear()
 
@@ -164,7 +175,7 @@ def site(tmp_path, monkeypatch):
     monkeypatch.setattr(ssh_client.ssh_client, "get_host_keys", known_hosts.load_known_hosts)
     yield (made := Site(tmp_path))
     for server in made.servers.values():
-        server.listening.close()
+        server.close()
         for transport in server.transports:
             transport.close()
 

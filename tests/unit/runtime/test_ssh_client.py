@@ -9,6 +9,7 @@ import subprocess
 import sys
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from threading import Event, Thread
 
 import paramiko
@@ -53,7 +54,8 @@ def found(host="kafka1", **arguments):
 
 def new_key(home, name, kind="ed25519"):
     path = home / ".ssh" / name
-    subprocess.run(["ssh-keygen", "-q", "-t", kind, "-N", "", "-f", path], check=True)
+    size = ["-b", "1024"] if kind == "rsa" else []
+    subprocess.run(["ssh-keygen", "-q", "-t", kind, *size, "-N", "", "-f", path], check=True)
     return str(path)
 
 
@@ -181,10 +183,20 @@ class Server(paramiko.ServerInterface):
     """An SSH server that accepts every login, and forwards connections like a jump host."""
 
     def __init__(self):
-        self.key, self.asked = paramiko.ECDSAKey.generate(), []
+        self.key, self.asked, self.transports = paramiko.ECDSAKey.generate(), [], []
         self.listening = socket.create_server(("127.0.0.1", 0))
+        self.listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.port = self.listening.getsockname()[1]
-        Thread(target=self.serve, daemon=True).start()
+        self.thread = Thread(target=self.serve, daemon=True)
+        self.thread.start()
+
+    def close(self):
+        """End the thread first, or it could accept on a later socket with the same descriptor."""
+        self.listening.shutdown(socket.SHUT_RDWR)
+        self.thread.join()
+        self.listening.close()
+        for transport in self.transports:  # their threads would poll until the last test ends
+            transport.close()
 
     def serve(self):
         while True:
@@ -192,6 +204,7 @@ class Server(paramiko.ServerInterface):
                 transport = paramiko.Transport(self.listening.accept()[0])
             except OSError:
                 return
+            self.transports.append(transport)
             transport.add_server_key(self.key)
             transport.start_server(Event(), self)
             Thread(target=self.lead, args=(transport,), daemon=True).start()
@@ -199,12 +212,14 @@ class Server(paramiko.ServerInterface):
     def lead(self, transport):
         if channel := transport.accept(20):
             there = socket.create_connection(self.asked[-1])
+            there.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             Thread(target=self.copy, args=(there.recv, channel.sendall), daemon=True).start()
             self.copy(channel.recv, there.sendall)
 
     def copy(self, read, write):
-        while data := read(65536):
-            write(data)
+        with suppress(OSError, EOFError):
+            while data := read(65536):
+                write(data)
 
     def get_allowed_auths(self, username):
         return "publickey,password"
@@ -229,7 +244,7 @@ def servers():
     made = [Server() for _ in range(3)]
     yield made
     for server in made:
-        server.listening.close()
+        server.close()
 
 
 _LOGIN_WITHOUT_MD5 = """
