@@ -45,6 +45,7 @@ def test_daemon_with_a_commands_pipes_is_neither_awaited_nor_killed(
 
 def test_drift_does_not_wait_for_a_daemon_of_its_dry_run(tmp_path, monkeypatch):
     monkeypatch.setattr(drift_check, "_run_pyinfra_and_exit", lambda it: os.execvp("sh", it))
+    monkeypatch.setattr(drift_check, "_TICK_S", 0.01)
     with Daemon(tmp_path) as daemon:
         words = ["sh", "-c", f"{daemon.start}; echo plan; exit 3"]
         assert drift_check._run_pyinfra(words) == (3, "plan\n", "")
@@ -81,9 +82,11 @@ _STATES = {
 }
 _BODY = """
 import os, signal, sys, time
+from strongbox.operator_io import _child_process
 from strongbox.operator_io.secret_source import run_secret_command
 from strongbox.operator_io.unattended_command import run_unattended
 
+_child_process._LATE_OUTPUT_S = 0
 os.kill(os.getpid(), signal.SIGHUP)
 for script in ("exit 3", "kill -HUP $$", "kill -PIPE $$"):
     print(run_unattended(["sh", "-c", script], dict(), 30, stderr=sys.stderr))

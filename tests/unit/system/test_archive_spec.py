@@ -224,5 +224,6 @@ def test_download_from_a_stalled_mirror_times_out():
         words = [*fetch.split(), "--noproxy", "*", url]
         curl = subprocess.Popen(words, stdout=PIPE, stderr=PIPE)
         with curl, server.accept()[0] as connection:
-            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nhalf")
+            # curl averages the speed, so each further byte would delay the timeout by a second.
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nx")
             assert curl.wait(HANGS_S) == 28  # curl's exit status for a timeout
