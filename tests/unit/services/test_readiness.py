@@ -22,13 +22,22 @@ class Service:
         self.folder, self.now, self.pid, self.used = folder, 0, 7, 0
         self.ticks, self.state, self.step = 200, "S", lambda: None
         self.reads = self.writes = 0  # bytes per second
+        self.write_pid()
 
     def sleep(self, _):
         self.now += 5
         assert self.now < 2000, "it does not end"
         self.used += self.ticks
+        before = self.pid
         self.step()
+        if self.pid != before:
+            self.write_pid()
+
+    def write_pid(self):
         (self.folder / "pid").write_text(f"{self.pid}\n")
+
+    def locate(self, path):
+        """Update the process's files in the fake /proc, and return the one with this path."""
         stat = self.folder / f"proc/{self.pid}/stat"
         stat.parent.mkdir(parents=True, exist_ok=True)
         counts = f"read_bytes: {self.reads * self.now}\nwrite_bytes: {self.writes * self.now}\n"
@@ -36,6 +45,7 @@ class Service:
         stat.write_text(
             f"{self.pid} (java (x) y) {self.state} 1 1 1 0 -1 0 0 0 0 0 {self.used} 0 0"
         )
+        return self.folder / path.lstrip("/")
 
     def error(self, is_ready=lambda: False):
         with pytest.raises(CallError) as raised:
@@ -45,6 +55,7 @@ class Service:
 
 @pytest.fixture
 def service(tmp_path, monkeypatch):
+    """A service whose state is read by running a fake systemctl."""
     made = Service(tmp_path)
     (tmp_path / "systemctl").write_text(
         f"#!/bin/sh\ncd {tmp_path}; if [ $1 = show ]; then cat pid; else test -e failed; fi\n"
@@ -53,8 +64,15 @@ def service(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     clock = SimpleNamespace(monotonic=lambda: made.now, sleep=made.sleep)
     monkeypatch.setattr(readiness, "time", clock)
-    monkeypatch.setattr(readiness, "Path", lambda path: tmp_path / path.lstrip("/"))
+    monkeypatch.setattr(readiness, "Path", made.locate)
     return made
+
+
+@pytest.fixture
+def without_systemctl(service, monkeypatch):
+    """For long waits: calls give the answers, in place of hundreds of processes."""
+    monkeypatch.setattr(readiness, "_has_unit_failed", lambda _: False)
+    monkeypatch.setattr(readiness, "command_stdout", lambda *_: f"{service.pid}\n")
 
 
 def test_wait_for_an_unready_service_without_cpu_activity_ends_at_the_timeout(service):
@@ -72,6 +90,7 @@ def test_a_frozen_process_is_reported_with_the_fix(service):
     assert f"kafka did not come back within 60 s, {why}: look at the log" in service.error()
 
 
+@pytest.mark.usefixtures("without_systemctl")
 def test_a_busy_process_is_waited_for_after_the_timeout(service):
     wait_until_ready(WAIT, lambda: service.now >= 300)
     assert service.now == 300
@@ -86,6 +105,7 @@ def test_a_busy_process_is_waited_for_after_the_timeout(service):
     ],
     ids=["always busy", "crash loop", "becomes idle"],
 )
+@pytest.mark.usefixtures("without_systemctl")
 def test_wait_for_a_busy_or_restarting_process_has_an_upper_limit(service, change, least, most):
     service.step = lambda: vars(service).update(change(service))
     assert "did not come back" in service.error()
@@ -93,6 +113,7 @@ def test_wait_for_a_busy_or_restarting_process_has_an_upper_limit(service, chang
 
 
 @pytest.mark.parametrize(("until", "least", "most"), [(150, 210, 220), (900, 960, 970)])
+@pytest.mark.usefixtures("without_systemctl")
 def test_wait_continues_while_work_decreases_and_says_what_is_left(service, until, least, most):
     def check():
         remaining = 1000 - min(service.now, until)
@@ -103,6 +124,7 @@ def test_wait_continues_while_work_decreases_and_says_what_is_left(service, unti
     assert least <= service.now <= most
 
 
+@pytest.mark.usefixtures("without_systemctl")
 def test_a_process_that_reads_its_disk_is_waited_for_without_a_limit(service):
     service.ticks, service.reads = 50, 1 << 20
     wait_until_ready(WAIT, lambda: service.now >= 600)
@@ -110,6 +132,7 @@ def test_a_process_that_reads_its_disk_is_waited_for_without_a_limit(service):
 
 
 @pytest.mark.parametrize("fault", ["slow crash loop", "only logs", "only serves other partitions"])
+@pytest.mark.usefixtures("without_systemctl")
 def test_disk_activity_that_leads_nowhere_has_an_upper_limit(service, fault):
     def check():
         raise NotReadyError("", 1 if "serves" in fault else None)
@@ -122,6 +145,7 @@ def test_disk_activity_that_leads_nowhere_has_an_upper_limit(service, fault):
 
 
 @pytest.mark.parametrize("serving", [["INTERNAL"], ["INTERNAL", "CLIENT"]], ids=" and ".join)
+@pytest.mark.usefixtures("without_systemctl")
 def test_a_brokers_reads_are_progress_only_until_it_serves(service, monkeypatch, serving):
     """Its CLIENT listener fails, or it is not reported as live, while its peers cause reads."""
 
@@ -135,6 +159,7 @@ def test_a_brokers_reads_are_progress_only_until_it_serves(service, monkeypatch,
         broker_readiness.wait_until_broker_ready(WAIT, ["INTERNAL", "CLIENT"], None)
 
 
+@pytest.mark.usefixtures("without_systemctl")
 def test_wait_continues_while_one_large_partition_is_copied(service):
     def check():
         raise NotReadyError("1 is left", 1, lambda: min(service.now, 600))
@@ -156,6 +181,7 @@ def test_a_failed_unit_is_not_waited_for(service):
     assert service.now == 0
 
 
+@pytest.mark.usefixtures("without_systemctl")
 def test_a_check_that_raises_counts_as_not_ready(service):
     assert "did not come back" in service.error(lambda: {}["answer"])
 
