@@ -143,18 +143,14 @@ def test_apt_install_waits_for_the_dpkg_lock(apt, tmp_path):
         over.join()
 
 
-@pytest.fixture
-def dnf(tmp_path):
-    """The local dnf with its own install root, which has ``old`` and ``kernel-core`` installed.
+def set_up_dnf(folder, old):
+    """Give the local dnf an install root in *folder*, and *old* as its only repository.
 
-    Of the two repositories, only ``first`` is configured; ``later`` has newer versions. Returns a
-    function that runs a command, and returns its output and the installed packages.
+    Returns a function that runs a command, and returns its output and the installed packages.
     """
-    root, tools = tmp_path / "root", tmp_path / "bin"
+    root, tools = folder / "root", folder / "bin"
     tools.mkdir()
-    old = repository(tmp_path / "first", ["old", "kernel-core", "plain", "second"])
-    repository(tmp_path / "later", ["old", "kernel-core"], version=2)
-    config = tmp_path / "dnf.conf"
+    config = folder / "dnf.conf"
     config.write_text(f"[main]\ngpgcheck=0\n[first]\nname=first\nbaseurl=file://{old}\n")
     given = f"--installroot={root} --config={config} --releasever=9"
     for tool, own in (("dnf", given), ("rpm", f"--root={root}")):
@@ -175,8 +171,28 @@ def dnf(tmp_path):
         )
         return result.stdout, sorted(there.stdout.decode().split())
 
-    assert run(Dnf().install(["old", "kernel-core"]))[1] == ["kernel-core=1", "old=1"]
     return run
+
+
+@pytest.fixture(scope="module")
+def dnf_template(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("dnf")
+    old = repository(folder / "first", ["old", "kernel-core", "plain", "second"])
+    repository(folder / "later", ["old", "kernel-core"], version=2)
+    run = set_up_dnf(folder, old)
+    assert run(Dnf().install(["old", "kernel-core"]))[1] == ["kernel-core=1", "old=1"]
+    return folder
+
+
+@pytest.fixture
+def dnf(dnf_template, tmp_path):
+    """The result of `set_up_dnf`, with ``old`` and ``kernel-core`` installed.
+
+    Of the two repositories, only ``first`` is configured; ``later`` has newer versions.
+    """
+    for name in ("root", "first", "later"):
+        shutil.copytree(dnf_template / name, tmp_path / name, symlinks=True)
+    return set_up_dnf(tmp_path, dnf_template / "first")
 
 
 needs_dnf = pytest.mark.skipif(
@@ -242,7 +258,7 @@ def test_dnf_distinguishes_security_updates_from_bug_fixes_also_for_pinned_packa
     dnf, tmp_path, monkeypatch
 ):
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
-    dnf(Dnf().install(["plain"]))
+    dnf(f"rpm -i {tmp_path}/first/noarch/plain-1-1.noarch.rpm")
     newest = repository(tmp_path / "release-10", ["old", "kernel-core", "plain"], version=2)
     kinds = (("old", "bugfix"), ("kernel-core", "bugfix"), ("kernel-core", "security"))
     advisories = "".join(_ADVISORY.format(name=name, kind=kind) for name, kind in kinds)
