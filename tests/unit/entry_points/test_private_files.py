@@ -3,15 +3,16 @@
 import os
 import pwd
 import subprocess
-import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
 
 from strongbox.engine.host.probe_helpers import CallError
+from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.entry_points.host import private_files, service_probe
 from strongbox.entry_points.host.private_files import make_files_private, probe_private_files
+from tests.support.hosts.call_replies import call_locally
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="files need other owners")
 # Debian's own accounts: the group has several members, as Confluent's has.
@@ -37,7 +38,8 @@ def prepare(script, *folders):
 
 
 def can_read(user, path):
-    return subprocess.call(["cat", path], user=user, group=GROUP, extra_groups=[]) == 0
+    account = [f"--reuid={user}", f"--regid={GROUP}", "--clear-groups"]
+    return subprocess.call(["setpriv", *account, "cat", path]) == 0
 
 
 @pytest.mark.parametrize(
@@ -134,10 +136,9 @@ def test_only_the_service_may_write_to_its_folder(owners, is_private):
 def test_bind_mount_keeps_its_owner_and_a_read_only_one_fails_the_repair():
     arguments = prepare("own kafka kafka/ssl kafka/ro; mkdir ssl; touch ssl/key", "kafka")
     script = 'mount --bind ssl kafka/ssl; mount --bind -r kafka/ro kafka/ro; exec "$@"'
-    code = f"from {private_files.__name__} import *; make_files_private{arguments}"
-    command = ["unshare", "--mount", "sh", "-ec", script, "sh", sys.executable, "-c", code]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert "kafka/ro could not be made private" in result.stderr
+    with_mounts = ["unshare", "--mount", "sh", "-ec", script, "sh"]
+    with pytest.raises(HostCallError, match="kafka/ro could not be made private"):
+        call_locally(host_call(make_files_private, *arguments), *with_mounts)
     assert Path("ssl").owner() == Path("ssl/key").owner() == "root"
 
 
