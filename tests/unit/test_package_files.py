@@ -1,8 +1,8 @@
 """Paths of host programs and templates, which neither imports nor type checks verify."""
 
-import subprocess
-import sys
 from pathlib import Path
+
+from tests.support.execution.preloaded import run_preloaded
 
 # Runs in a subprocess, because importing pyinfra's CLI monkey-patches the standard library.
 LIST_PATH_CONSTANTS = """
@@ -21,7 +21,6 @@ for file in package.rglob("*.py"):
 
 
 def test_every_path_constant_names_a_file_of_the_package():
-    listed = subprocess.check_output([sys.executable, "-c", LIST_PATH_CONSTANTS], text=True)
-    paths = [*map(Path, listed.splitlines())]
+    paths = [*map(Path, run_preloaded(LIST_PATH_CONSTANTS).splitlines())]
     assert "jars" in {path.name for path in paths}
     assert [path for path in paths if not path.exists()] == []

@@ -186,12 +186,16 @@ def find_difference(module, path, kind, words):
 
 
 def compare(lines):
+    compared = set()  # most lines are the same in several records
     for line in lines:
         if not line.startswith(" "):
             module = line.strip()
             if module not in sys.modules and not find_spec(module):
                 print(f"{module} (module): is gone")
             continue
+        if (module, line) in compared:
+            continue
+        compared.add((module, line))
         path, kind, *words = line.split()
         if difference := find_difference(module, path, kind, words):
             print(f"{module} {path}: {difference}")

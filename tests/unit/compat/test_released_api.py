@@ -3,9 +3,9 @@
 If this fails after your change, see "Change a released function" in docs/extending.md.
 """
 
-import subprocess
-import sys
 from pathlib import Path
+
+from tests.support.execution.preloaded import run_preloaded
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"
@@ -28,13 +28,7 @@ REORDERED = {
 
 
 def list_differences(record):
-    done = subprocess.run(
-        [sys.executable, "-P", "-W", "error", TOOL, "compare"],
-        cwd=PROJECT, env={"PYTHONPATH": str(PROJECT)}, input=record, capture_output=True,
-        text=True, check=False,
-    )  # fmt: skip
-    assert done.stderr == ""
-    return done.stdout.splitlines()
+    return run_preloaded(TOOL.read_text(), "compare", stdin=record).splitlines()
 
 
 def compare(record):

@@ -18,6 +18,7 @@ from strongbox.engine import operations
 from strongbox.engine.host_role import HostRole
 from strongbox.roles.redaction.rules import RedactionRule
 from strongbox.wiring.verification_inputs import list_all_checks
+from tests.support.execution.preloaded import run_preloaded
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"
@@ -30,12 +31,16 @@ IMPORT = """
 import sys
 import pyinfra_cli
 from importlib import import_module
+from inspect import ismodule
 
 def has(module, path):
     name, _, member = path.partition(".")
     if not hasattr(module, name):
         return False
     if (owner := getattr(module, name)) is None:
+        return False
+    # An import binds a submodule in its package, where it could hide that a name is gone.
+    if ismodule(owner) and owner.__name__ == f"{module.__name__}.{name}":
         return False
     # A property may have become a field.
     return not member or hasattr(owner, member) or member in owner.__annotations__
@@ -62,17 +67,18 @@ def released(kind):
 
 
 def not_importable(lines):
-    result = subprocess.run(
-        [sys.executable, "-W", "error", "-c", IMPORT],
-        cwd=PROJECT, input="\n".join(lines), capture_output=True, text=True, check=False,
-    )  # fmt: skip
-    return result.stdout + result.stderr
+    return run_preloaded(IMPORT, stdin="\n".join(lines))
 
 
 def test_each_module_can_be_imported():
+    """In a new process, so that former paths also lead to modules that are not loaded yet."""
     # Importing a __main__ would run it.
     modules = sorted(name for name in released("module") if not name.endswith("__main__"))
-    assert not_importable(modules) == ""
+    result = subprocess.run(
+        [sys.executable, "-W", "error", "-c", IMPORT],
+        cwd=PROJECT, input="\n".join(modules), capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert result.stdout + result.stderr == ""
 
 
 @pytest.mark.parametrize("file", ["names.txt", "names-8726355.txt"])
@@ -82,7 +88,8 @@ def test_released_modules_still_have_their_released_names(file):
 
 def test_import_check_detects_a_missing_module_or_class_member():
     lines = ["strongbox.site HostSite.nothing nothing", "strongbox.site.nothing"]
-    assert not_importable(lines).splitlines() == [
+    assert not_importable(["strongbox.wiring access", *lines]).splitlines() == [
+        "strongbox.wiring strongbox.wiring access",
         "strongbox.site strongbox.wiring HostSite.nothing nothing",
         "strongbox.site.nothing No module named 'strongbox.site.nothing'",
     ]

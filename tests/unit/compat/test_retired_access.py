@@ -4,7 +4,6 @@ results.
 
 import json
 import subprocess
-import sys
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -27,6 +26,7 @@ from strongbox.services.broker_controller_common import QuorumAccess, ZookeeperA
 from strongbox.services.host import quorum_admin, zookeeper_migration_state
 from strongbox.services.java_service import UnitGuard
 from strongbox.wiring import access as access_wiring
+from tests.support.execution.preloaded import run_preloaded
 from tests.support.hosts.call_replies import answer
 from tests.unit.protocol.kafka_api_support import ACTIVE, CONTROLLERS
 from tests.unit.roles.connect.worker_support import Answers, asked
@@ -156,7 +156,7 @@ print(access_query.query_broker_access(None, ""))
 
 
 def test_queries_of_commands_return_dictionaries():
-    printed = subprocess.check_output([sys.executable, "-c", CLI_QUERIES], text=True)
+    printed = run_preloaded(CLI_QUERIES)
     expected = {"rights": [], "quotas": [], "logins": [("a", "SCRAM-SHA-512")]}
     assert printed == f"{('b', expected)}\n"
 
