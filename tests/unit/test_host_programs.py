@@ -24,6 +24,7 @@ USES = {
     for option in ("", *options.split())
 }
 PROGRAMS = {program for program, _ in USES}
+OPTIONS = {option for _, option in USES} | {*LISTED["own_options"].split()}
 DIRECTIVES = {
     name
     for kind in LISTED["directives"].values()
@@ -40,11 +41,10 @@ def number(version):
 @cache
 def unlisted(file):
     uses, directives = host_commands.scan(file, PROGRAMS)
-    options = {option for _, option in USES} | {*LISTED["own_options"].split()}
     return sorted(directives - DIRECTIVES) + sorted(
         f"{program} {option}".strip()
         for program, option in uses - USES
-        if program not in IGNORED and (program or option not in options)
+        if program not in IGNORED and (program or option not in OPTIONS)
     )
 
 

@@ -103,8 +103,19 @@ def _text(node: ast.AST) -> str:
     return node.value if is_text else _UNKNOWN
 
 
-def in_python(source: str, known: Container[str], runs_on_hosts: bool = False) -> Iterator[Use]:
-    nodes = list(ast.walk(ast.parse(source)))
+def _parse(source: str) -> list[ast.AST]:
+    """Return the nodes that can be a docstring, a text or a command line."""
+    kinds = (ast.Expr, ast.Constant, ast.JoinedStr, ast.Call, ast.List, ast.Tuple, ast.Set)
+    return [node for node in ast.walk(ast.parse(source)) if isinstance(node, kinds)]
+
+
+def _called_name(node: ast.AST) -> str:
+    """Return the name of the function or method that a node calls; empty if it calls none."""
+    function = node.func if isinstance(node, ast.Call) else None
+    return getattr(function, "id", "") or getattr(function, "attr", "")
+
+
+def in_python(nodes: list[ast.AST], known: Container[str], runs_on_hosts: bool) -> Iterator[Use]:
     skipped = {id(node.value) for node in nodes if isinstance(node, ast.Expr)}  # docstrings
     skipped |= {
         id(part) for node in nodes if isinstance(node, ast.JoinedStr) for part in node.values
@@ -112,7 +123,7 @@ def in_python(source: str, known: Container[str], runs_on_hosts: bool = False) -
     run = {
         id(item)
         for node in nodes
-        if isinstance(node, ast.Call) and ast.unparse(node.func).rpartition(".")[2] in _RUNNERS
+        if _called_name(node) in _RUNNERS
         for item in (node, *node.args[:1])
     }
     for node in nodes:
@@ -122,10 +133,11 @@ def in_python(source: str, known: Container[str], runs_on_hosts: bool = False) -
                 yield from in_shell(text, known)
             elif runs_on_hosts and re.match("--[a-z]", text):
                 yield from _options("", text)
-        words = [_text(item) for item in getattr(node, "elts", None) or _arguments(node)]
-        if isinstance(node, ast.Call) and ast.unparse(node.func) == "StringCommand":
-            yield from in_shell(" ".join(words), known)
-        elif runs_on_hosts and words:
+        items = getattr(node, "elts", None) or _arguments(node)
+        if _called_name(node) == "StringCommand":
+            yield from in_shell(" ".join(map(_text, items)), known)
+        elif runs_on_hosts and items:
+            words = [*map(_text, items)]
             first = next((at for at, word in enumerate(words) if word in known), 0)
             yield from _command(words[first:], known, id(node) in run)
 
@@ -144,9 +156,8 @@ def directives(text: str) -> set[str]:
     return set(re.findall(_DIRECTIVE, text))
 
 
-def directives_in_python(source: str) -> set[str]:
-    texts = (_text(node) for node in ast.walk(ast.parse(source)))
-    return {name for text in texts if "\n" in text for name in directives(text)}
+def directives_in_python(nodes: list[ast.AST]) -> set[str]:
+    return {name for text in map(_text, nodes) if "\n" in text for name in directives(text)}
 
 
 def sources(package: Path) -> Iterator[Path]:
@@ -167,5 +178,6 @@ def scan(file: Path, known: Container[str]) -> tuple[set[Use], set[str]]:
         return {*in_shell(shell, known, is_script=True), *in_unit(text, known)}, directives(text)
     if file.suffix == ".py":
         on_hosts = "subprocess" in text or "command_stdout(" in text or file.parent.name == "host"
-        return set(in_python(text, known, on_hosts)), directives_in_python(text)
+        nodes = _parse(text)
+        return set(in_python(nodes, known, on_hosts)), directives_in_python(nodes)
     return set(in_unit(text, known)), directives(text)
