@@ -19,9 +19,7 @@ pytest.register_assert_rewrite(
     "tests.fake", "tests.machine", "tests.scenarios", "tests.support", "tests.unit"
 )
 
-from lab.dist.__main__ import KAFKA_3
 from lab.state import LANE
-from tests.machine.software import jars
 from tests.support.execution.thorough import THOROUGH, examples, takes_long
 
 # No deadline, as the machine may be busy. Only thorough runs use random examples.
@@ -99,4 +97,8 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 @pytest.fixture(scope="session")
 def libs() -> Path:
     """The folder with the jars of Kafka 3."""
+    # Imported here, as this loads much of strongbox.
+    from lab.dist.__main__ import KAFKA_3
+    from tests.machine.software import jars
+
     return jars(KAFKA_3)
