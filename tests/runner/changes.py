@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 
@@ -29,8 +30,11 @@ def list_files(project: Path) -> list[str]:
 
 def find_clean_commit(project: Path) -> str:
     """Return HEAD; empty if the work tree differs from it, or is not a clone."""
-    head = _git(project, "rev-parse", "--quiet", "--verify", "HEAD", check=False)
-    return "" if not head or list_changed(project, head) else head
+    options = ("--porcelain=v2", "--branch", "--untracked-files=normal")
+    status = _git(project, "--no-optional-locks", "status", *options, check=False)
+    # Only headers begin with "#". Any other line is a changed file.
+    found = re.fullmatch(r"# branch\.oid (\w+)(\n#.*)*", status)
+    return found[1] if found else ""
 
 
 def is_shallow(project: Path) -> bool:

@@ -11,7 +11,7 @@ def project(tmp_path, monkeypatch):
     """The tiny project, committed, as the working directory."""
     for path, text in FILES.items():
         write(tmp_path, path, text)
-    git(tmp_path, "init", "-b", "main")
+    git(tmp_path, "init", "-b", "main", "--template=")
     commit(tmp_path, "NOTICE")
     (tmp_path / ".lab").mkdir()
     monkeypatch.chdir(tmp_path)

@@ -78,7 +78,7 @@ def write(project, path, text):
 def commit(project, path, text="text"):
     write(project, path, text)
     git(project, "add", ".")
-    git(project, "commit", "-m", path)
+    git(project, "-c", "maintenance.auto=false", "commit", "-m", path)
     return git(project, "rev-parse", "HEAD")
 
 

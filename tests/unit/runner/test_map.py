@@ -44,6 +44,7 @@ def test_the_map_names_the_program_of_each_long_file_that_can_be_skipped_as_a_wh
     conditions = {
         (path, ast.unparse(call.args[0]))
         for path in MAP.tests & SOURCES.keys()
+        if "pytestmark" in SOURCES[path]
         for statement in ast.parse(SOURCES[path]).body
         if isinstance(statement, ast.Assign) and ast.unparse(statement.targets) == "pytestmark"
         for call in ast.walk(statement)

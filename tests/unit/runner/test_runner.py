@@ -89,7 +89,8 @@ def test_changed_files_are_named_if_they_select_no_test(project):
 
 def test_only_long_selects_the_long_cases_of_a_file_on_real_hosts():
     result = subprocess.run(
-        [sys.executable, "-m", "pytest", "--co", "--only-long", "tests/lab/test_messages.py"],
+        [sys.executable, "-m", "pytest", "--co", "--assert=plain", "--only-long",
+         "tests/lab/test_messages.py"],
         cwd=PROJECT, env=os.environ | {"PYTEST_ADDOPTS": ""}, capture_output=True, text=True,
         check=True,
     )  # fmt: skip
@@ -232,7 +233,7 @@ def test_job_in_which_everything_is_skipped_fails(tmp_path, variable, body, stat
     file = tmp_path / "test_it.py"
     file.write_text(f"import pytest\ndef test_it():\n    {body}\n")
     result = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.conftest", file],
+        [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "tests.conftest", file],
         cwd=PROJECT, env=os.environ | {variable: "1"}, capture_output=True, check=False,
     )  # fmt: skip
     assert result.returncode == status, result.stdout
