@@ -66,9 +66,14 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
 
 
+def pytest_collectstart() -> None:
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Keep the garbage collector from searching the modules and tests, which stay until the end."""
     gc.freeze()
+    gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -23,13 +23,13 @@ def find_called_functions():
     """
     found = set()
     for path in PACKAGE.rglob("*.py"):
-        if not any(f"{caller}(" in path.read_text() for caller in CALLERS):
+        source = path.read_text()
+        if not any(f"{caller}(" in source for caller in CALLERS):
             continue
         name = ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts)
         namespace = vars(import_module(name.removesuffix(".__init__")))
-        nodes = [*ast.walk(ast.parse(path.read_text()))]
-        calls = [it for it in nodes if isinstance(it, ast.Call)]
-        firsts = [it.args[0] for it in calls if it.args and ast.unparse(it.func) in CALLERS]
+        calls = [it for it in ast.walk(ast.parse(source)) if isinstance(it, ast.Call)]
+        firsts = [it.args[0] for it in calls if it.args and getattr(it.func, "id", "") in CALLERS]
         if any(ast.unparse(it).partition(".")[0] not in namespace for it in firsts):
             firsts += [argument for call in calls for argument in call.args]
         for node in firsts:
