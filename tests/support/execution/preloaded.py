@@ -39,7 +39,8 @@ for request in sys.stdin:
 def run_preloaded(code, *arguments, stdin=""):
     """Run code as ``python -W error -c`` does, and return its stdout and stderr together.
 
-    The code must raise no exception, not even `SystemExit`.
+    The code runs in the project's folder with an empty environment. It must raise no exception,
+    not even `SystemExit`.
     """
     server, output = _start_server(), ""
     try:

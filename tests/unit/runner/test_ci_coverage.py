@@ -1,12 +1,10 @@
 """CI runs every short test of tests/lab, and knows every scenario."""
 
-import os
 import re
-import subprocess
-import sys
 
 from lab.state import PROJECT
 from tests.runner import suite
+from tests.support.execution.preloaded import run_preloaded
 
 LIST_SHORT_TESTS = """
 import pytest
@@ -20,17 +18,14 @@ class Plugin:
                 where = _topology(item) if _hosts(item.nodeid) == "cluster" else "own-lab"
                 print("short:", where, item.nodeid)
 
-raise SystemExit(pytest.main(["--collect-only", "-qq", "--assert=plain", "tests/lab"], [Plugin()]))
+assert pytest.main(["--collect-only", "-qq", "--assert=plain", "tests/lab"], [Plugin()]) == 0
 """
 
 
 def test_every_short_lab_test_runs_in_a_scenario():
-    result = subprocess.run(
-        [sys.executable, "-c", LIST_SHORT_TESTS], cwd=PROJECT, capture_output=True, text=True,
-        env=os.environ | {"STRONGBOX_THOROUGH": "", "PYTEST_ADDOPTS": ""}, check=False,
-    )  # fmt: skip
-    short = re.findall(r"^short: (\S+) (.*)", result.stdout, re.M)
-    assert result.returncode == 0 and short, result.stdout + result.stderr
+    output = run_preloaded(LIST_SHORT_TESTS)
+    short = re.findall(r"^short: (\S+) (.*)", output, re.M)
+    assert short, output
     scenarios = "".join(it.read_text() for it in PROJECT.glob("tests/scenarios/test_*.py"))
     covered = re.findall(r'^ +cluster\.run_short_tests\("?(\w+)', scenarios.lower(), re.M)
     missing = [test for topology, test in short if topology not in covered]

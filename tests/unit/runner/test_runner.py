@@ -9,6 +9,7 @@ import pytest
 from lab.state import PROJECT
 from tests.runner import changes
 from tests.runner.long import main
+from tests.support.execution.preloaded import run_preloaded
 from tests.unit.runner.project_support import (
     MAP,
     QUICK,
@@ -88,14 +89,10 @@ def test_changed_files_are_named_if_they_select_no_test(project):
 
 
 def test_only_long_selects_the_long_cases_of_a_file_on_real_hosts():
-    result = subprocess.run(
-        [sys.executable, "-m", "pytest", "--co", "--assert=plain", "--only-long",
-         "tests/lab/test_messages.py"],
-        cwd=PROJECT, env=os.environ | {"PYTEST_ADDOPTS": ""}, capture_output=True, text=True,
-        check=True,
-    )  # fmt: skip
-    assert "test_100_000_messages" in result.stdout
-    assert "test_packet_capture" not in result.stdout
+    options = ("--co", "--assert=plain", "--only-long", "tests/lab/test_messages.py")
+    output = run_preloaded("import pytest; assert pytest.main() == 0", *options)
+    assert "test_100_000_messages" in output
+    assert "test_packet_capture" not in output
 
 
 def test_no_job_starts_after_the_time_limit(project):
