@@ -1,8 +1,10 @@
 """Helpers that convert a CA directory to an earlier format or change it without the passphrase."""
 
 import datetime
+import os
 import shutil
 from dataclasses import replace
+from pathlib import Path
 
 from strongbox.cli.ca_chain_commands import _store_chains
 from strongbox.roles.tls.pki import (
@@ -93,7 +95,8 @@ def rotate(folder, name, stage):
 
 
 def snapshot(folder):
-    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+    paths = (Path(parent, name) for parent, _, names in os.walk(folder) for name in names)
+    return {path: path.read_bytes() for path in paths if path.is_file()}
 
 
 def store_chain(folder, ca, chain):
