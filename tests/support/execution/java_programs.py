@@ -20,5 +20,7 @@ def _compile(source: str) -> TemporaryDirectory[str]:
     """Compile a program once for all tests, as that takes longer than running it."""
     classes = TemporaryDirectory(prefix="classes-")
     compiler = [*JAVA, "-m", "jdk.compiler/com.sun.tools.javac.Main", "-proc:none"]
-    subprocess.run([*compiler, "-d", classes.name, _DATA / source], check=True)
+    subprocess.run(
+        [*compiler, "-sourcepath", _DATA, "-d", classes.name, _DATA / source], check=True
+    )
     return classes
