@@ -5,9 +5,7 @@ The functions are found in the source, and their replies are generated from thei
 
 import builtins
 import json
-import subprocess
 import symtable
-import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
@@ -25,6 +23,7 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 from strongbox.engine.call_codec import MAX_REPLY_BYTES
 from strongbox.engine.facts import END
 from strongbox.engine.host_calls import CallPayload, HostCall, HostCallError
+from tests.support.execution.preloaded import run_preloaded
 from tests.support.execution.thorough import examples
 
 PROJECT = Path(__file__).parents[3]
@@ -40,8 +39,8 @@ SCALARS = {
 }
 
 
-_FIND = [sys.executable, "-m", "tests.support.source_scans.called_functions"]
-FUNCTIONS = [*map(resolve_name, subprocess.check_output(_FIND, cwd=PROJECT, text=True).split())]
+_FIND = (PROJECT / "tests/support/source_scans/called_functions.py").read_text()
+FUNCTIONS = [*map(resolve_name, run_preloaded(_FIND).split())]
 every_function = pytest.mark.parametrize("function", FUNCTIONS, ids=lambda it: it.__name__)
 
 

@@ -1,8 +1,6 @@
 """Host queries outside a deploy."""
 
-import subprocess
-import sys
-from pathlib import Path
+from tests.support.execution.preloaded import run_preloaded
 
 # Runs in a subprocess, because pyinfra monkey-patches the standard library.
 ASK = """
@@ -24,8 +22,5 @@ for error in (EOFError(), OSError("Bad file"), SSHException("not active")):
 
 
 def test_lost_ssh_connection_to_one_host_does_not_stop_the_other_queries():
-    output = subprocess.run(
-        [sys.executable, "-c", ASK],
-        cwd=Path(__file__).parents[3], capture_output=True, text=True, check=True,
-    ).stdout  # fmt: skip
+    output = run_preloaded(ASK)
     assert output.count("its SSH connection was lost") == 3

@@ -1,8 +1,6 @@
 """Only a host that was not reached gets the advice to make it reachable."""
 
-import subprocess
-import sys
-from pathlib import Path
+from tests.support.execution.preloaded import run_preloaded
 
 # Runs in a subprocess, because pyinfra monkey-patches the standard library.
 _QUERY = """
@@ -27,9 +25,6 @@ for error in (HostIdentityError({"a": "no proof"}, BY_REPEATING), EOFError()):
 
 
 def test_failed_tpm_proof_keeps_its_own_advice():
-    lines = subprocess.run(
-        [sys.executable, "-c", _QUERY],
-        cwd=Path(__file__).parents[3], capture_output=True, text=True, check=True,
-    ).stdout.splitlines()  # fmt: skip
+    lines = run_preloaded(_QUERY).splitlines()
     assert ["no proof" in line for line in lines] == [True, True, False, False]
     assert ["make it reachable" in line for line in lines] == [False, False, True, True]
