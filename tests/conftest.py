@@ -19,9 +19,7 @@ pytest.register_assert_rewrite(
     "tests.fake", "tests.machine", "tests.scenarios", "tests.support", "tests.unit"
 )
 
-from lab.dist.__main__ import KAFKA_3
 from lab.state import LANE
-from tests.machine.software import jars
 from tests.support.execution.thorough import THOROUGH, examples, takes_long
 
 # No deadline, as the machine may be busy. Only thorough runs use random examples.
@@ -68,9 +66,14 @@ def pytest_collection() -> Generator[None, object, object]:
         return (yield)
 
 
+def pytest_collectstart() -> None:
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Keep the garbage collector from searching the modules and tests, which stay until the end."""
     gc.freeze()
+    gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -99,4 +102,8 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 @pytest.fixture(scope="session")
 def libs() -> Path:
     """The folder with the jars of Kafka 3."""
+    # Imported here, as this loads much of strongbox.
+    from lab.dist.__main__ import KAFKA_3
+    from tests.machine.software import jars
+
     return jars(KAFKA_3)
