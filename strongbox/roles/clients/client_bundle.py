@@ -834,6 +834,8 @@ def render_java_properties(comments: Iterable[str], values: Mapping[str, str]) -
 
 
 def _escape_non_ascii(text: str) -> str:
+    if text.isascii() and text.isprintable():
+        return text
     units = text.encode("utf-16-be")
     codes = (int.from_bytes(units[at : at + 2]) for at in range(0, len(units), 2))
     return "".join(chr(code) if 32 <= code < 127 else f"\\u{code:04x}" for code in codes)
