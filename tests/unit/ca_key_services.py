@@ -42,7 +42,8 @@ def hsm(tmp_path, monkeypatch):
 
 
 @pytest.fixture
-def transit(bao, tmp_path):
+def transit(bao, tmp_path, monkeypatch):
+    monkeypatch.setattr("strongbox.roles.custody.vault.client.WAIT_S", 0)
     bao.call("sys/mounts/transit", "DELETE")
     bao.call("sys/mounts/transit", type="transit")
     token = softhsm.secret_file(tmp_path / "token", vault.ROOT)

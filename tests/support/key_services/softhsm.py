@@ -1,6 +1,11 @@
 """A real SoftHSM token in a temporary folder."""
 
+import os
+import shutil
 import subprocess
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -23,13 +28,30 @@ def secret_file(path, text):
     return str(path)
 
 
-def new_token(folder, monkeypatch):
-    """Return the value of tls_ca_key_service for a new token."""
-    (folder / "tokens").mkdir()
+def _configure(folder):
     (folder / "softhsm2.conf").write_text(f"directories.tokendir = {folder}/tokens\n")
-    monkeypatch.setenv("SOFTHSM2_CONF", str(folder / "softhsm2.conf"))
-    words = ["--init-token", "--free", "--label", "kafka", "--pin", PIN, "--so-pin", "so-pin"]
-    subprocess.run(["softhsm2-util", *words], check=True, capture_output=True)
+    return str(folder / "softhsm2.conf")
+
+
+@cache
+def _initialize(labels):
+    """Return a temporary folder with an empty token for each label, to be copied."""
+    made = TemporaryDirectory(prefix="softhsm-")
+    Path(made.name, "tokens").mkdir()
+    variables = os.environ | {"SOFTHSM2_CONF": _configure(Path(made.name))}
+    for label in labels:
+        words = ["--init-token", "--free", "--label", label, "--pin", PIN, "--so-pin", "so-pin"]
+        subprocess.run(["softhsm2-util", *words], env=variables, check=True, capture_output=True)
+    return made
+
+
+def new_token(folder, monkeypatch, others=()):
+    """Return the value of tls_ca_key_service for an empty token.
+
+    :param others: the labels of further tokens.
+    """
+    shutil.copytree(Path(_initialize(("kafka", *others)).name, "tokens"), folder / "tokens")
+    monkeypatch.setenv("SOFTHSM2_CONF", _configure(folder))
     return {"pkcs11": LIBRARY, "token": "kafka", "pin_file": secret_file(folder / "pin", PIN)}
 
 

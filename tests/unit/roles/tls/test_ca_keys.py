@@ -150,7 +150,6 @@ def test_unreachable_key_service_leaves_the_ca_directory_unchanged(
     tmp_path, service, away, monkeypatch
 ):
     monkeypatch.setattr(aws_kms, "ATTEMPTS", 1)
-    monkeypatch.setattr("strongbox.roles.custody.vault.client.WAIT_S", 0)
     with refused("PKCS#11 token|transit engine|AWS KMS"):
         Ca(tmp_path, service | away).init()
     assert not snapshot(tmp_path / "ca")

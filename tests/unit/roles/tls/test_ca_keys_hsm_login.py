@@ -1,19 +1,12 @@
 """Selecting a token by its PKCS#11 URI, and what is never sent to it or printed."""
 
 # ruff: noqa: F811 - imported fixtures
-import subprocess
-
 import pkcs11
 import pytest
 
 from strongbox.roles.tls.settings import TlsSettings
-from tests.support.key_services.softhsm import LIBRARY, PIN, secret_file
+from tests.support.key_services.softhsm import LIBRARY, PIN, new_token, secret_file
 from tests.unit.ca_key_services import Ca, hsm, new_process, refused  # noqa: F401
-
-
-def add_token(label):
-    words = ["--init-token", "--free", "--label", label, "--pin", PIN, "--so-pin", "so-pin"]
-    subprocess.run(["softhsm2-util", *words], check=True, capture_output=True)
 
 
 def tokens(label="kafka"):
@@ -38,8 +31,8 @@ def has_failed_login():
         f"pkcs11:token=Kafka%20CA?module-path={LIBRARY}&pin-source=file:{{pin}}",
     ],
 )
-def test_pkcs11_uri_selects_the_same_token_as_its_label(tmp_path, hsm, settings):
-    add_token("Kafka CA")
+def test_pkcs11_uri_selects_the_same_token_as_its_label(tmp_path, monkeypatch, settings):
+    hsm = new_token(tmp_path, monkeypatch, ["Kafka CA"])
     (token,) = tokens("Kafka CA")
     values = {"serial": token.serial.decode(), "slot": token.slot.slot_id, "pin": hsm["pin_file"]}
     if isinstance(settings, str):
@@ -106,8 +99,8 @@ def test_wrong_pin_counts_as_a_failed_login(tmp_path, hsm):
     assert has_failed_login()
 
 
-def test_two_tokens_with_one_label_are_told_apart_by_uri(tmp_path, hsm):
-    add_token("kafka")
+def test_two_tokens_with_one_label_are_told_apart_by_uri(tmp_path, monkeypatch):
+    hsm = new_token(tmp_path, monkeypatch, ["kafka"])
     token = tokens()[1]
     uri = f"pkcs11:serial={token.serial.decode()}"
     with refused(f"matches several tokens .* no PIN was tried.*{uri}"):

@@ -125,7 +125,8 @@ def test_rsa_only_vault_role_is_reported_with_the_fix(bao, tmp_path):
 
 
 @pytest.mark.parametrize("mount", ["pki", "empty"])
-def test_missing_vault_issuer_is_reported_as_a_permanent_error(bao, tmp_path, mount):
+def test_missing_vault_issuer_is_reported_as_a_permanent_error(bao, tmp_path, monkeypatch, mount):
+    monkeypatch.setattr("strongbox.roles.custody.vault.client.WAIT_S", 0)
     if mount == "empty":
         bao.call("sys/mounts/empty", type="pki")
     reference = {"issuer_ref": "gone"} if mount == "pki" else {}
