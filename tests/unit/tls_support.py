@@ -14,12 +14,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox.roles.tls.pki import ca_lifecycle, keystores, private_keys
+from strongbox.roles.tls.pki import ca_lifecycle, keystores
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, CertificateAuthority, ClusterCas
 from strongbox.roles.tls.pki.keystores import StoreType
-from strongbox.roles.tls.pki.private_keys import KeyType
+from strongbox.roles.tls.pki.private_keys import KeyType, generate_private_key
 
 CLUSTER = "payments"
 NOW = datetime.datetime(2030, 5, 1, 12, 0, tzinfo=datetime.UTC)
@@ -31,8 +31,19 @@ def canary():
     return f"canary-{secrets.token_hex(12)}"
 
 
+@cache
+def rsa_key():
+    """One RSA key for all tests, as generating one is slow."""
+    return generate_private_key(KeyType.RSA_3072)
+
+
+def make_key(key_type):
+    """Return a new EC key, or the shared RSA key."""
+    return rsa_key() if key_type is KeyType.RSA_3072 else generate_private_key(key_type)
+
+
 def make_authority(name, generation=1, days=3650, now=NOW, key_type=KeyType.EC_P256):
-    key = private_keys.generate_private_key(key_type)
+    key = make_key(key_type)
     certificate = ca_lifecycle.build_ca_certificate(CLUSTER, name, generation, key, days, now)
     path = Path(f"{name}-g{generation}.key.age")
     return CertificateAuthority(name, generation, certificate, path), key

@@ -7,7 +7,6 @@ import stat
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
-from functools import cache
 from itertools import chain, repeat
 from pathlib import Path
 from unittest.mock import Mock
@@ -37,7 +36,7 @@ from strongbox.roles.tls.pki.cluster_cas import (
     WrongPassphraseError,
 )
 from strongbox.roles.tls.pki.private_keys import KeyType
-from tests.unit.tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, FastAge, canary, make_authority, make_key
 
 DAY = datetime.timedelta(days=1)
 FIRST = next(iter(CaName))
@@ -180,9 +179,7 @@ def test_ca_certificate_has_the_expected_subject_and_extensions():
 
 
 def test_ca_can_be_created_with_an_rsa_key_and_custom_lifetime(tmp_path, fast, monkeypatch):
-    monkeypatch.setattr(
-        private_keys, "generate_private_key", cache(private_keys.generate_private_key)
-    )  # three RSA keys would take seconds
+    monkeypatch.setattr(private_keys, "generate_private_key", make_key)
     made = ca_lifecycle.create_initial_cas(
         tmp_path, CLUSTER, Passphrase(canary()), NOW, key_type=KeyType.RSA_3072, days=30
     )

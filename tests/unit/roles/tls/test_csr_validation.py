@@ -12,11 +12,10 @@ from cryptography.x509.oid import AttributeOID, ExtendedKeyUsageOID
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import private_keys
 from strongbox.roles.tls.pki.csr_validation import UndeclaredCsrError, encode_declared_csr
-from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.plan import decide_keystore_action
 from tests.support.pki.signing_ca import pem
 from tests.unit.roles.tls.external_ca_support import IN_USE, ISSUING, NEW_KEY, SPEC, wanted
-from tests.unit.tls_support import NOW
+from tests.unit.tls_support import NOW, rsa_key
 
 NAMES = SPEC.subject_alt_names
 TEMPLATE = x509.ObjectIdentifier("1.3.6.1.4.1.311.20.2")  # selects a template in AD CS
@@ -49,7 +48,7 @@ REFUSED = {
     "codeSigning": csr(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING])),
     TEMPLATE.dotted_string: csr(x509.UnrecognizedExtension(TEMPLATE, b"\x0c\x05SubCA")),
     "has the attributes": csr(attribute=AttributeOID.UNSTRUCTURED_NAME),
-    "not for a key of the type": csr(key=private_keys.generate_private_key(KeyType.RSA_3072)),
+    "not for a key of the type": csr(key=rsa_key()),
     "not signed by its own key": with_broken_signature(),
     "more than one PEM block": csr() + ANOTHER_NAME,
     "not a valid PKCS#10 request": csr()[:200],

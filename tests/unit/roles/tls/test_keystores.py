@@ -5,7 +5,7 @@ import shutil
 import ssl
 import subprocess
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -30,7 +30,7 @@ from tests.unit.roles.tls.keystores_support import (
     issue,
     java_compiles,
 )
-from tests.unit.tls_support import CLUSTER, build, canary, make_authority
+from tests.unit.tls_support import CLUSTER, build, canary, make_authority, make_key
 
 SECOND_CLUSTER, _ = make_authority(CaName.CLUSTER, 2, now=NOW)
 
@@ -38,26 +38,17 @@ needs_keytool = pytest.mark.skipif(not shutil.which("keytool"), reason="no keyto
 needs_openssl = pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl")
 
 
-@pytest.fixture(scope="module", autouse=True)
-def one_rsa_key():
-    """Generating an RSA key takes a second."""
-    made = {
-        KeyType.EC_P256: private_keys.generate_private_key,
-        KeyType.RSA_3072: cache(private_keys.generate_private_key),
-    }
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(
-            certificate_profiles, "generate_private_key", lambda key_type: made[key_type](key_type)
-        )
-        yield
-
-
 @pytest.fixture(autouse=True)
+def one_rsa_key(monkeypatch):
+    monkeypatch.setattr(certificate_profiles, "generate_private_key", make_key)
+
+
+@pytest.fixture
 def real_rounds(pkcs12_rounds, monkeypatch):
     monkeypatch.setattr(keystores, "_ROUNDS", pkcs12_rounds)
 
 
-def test_pkcs12_keys_are_derived_in_10_000_rounds():
+def test_pkcs12_keys_are_derived_in_10_000_rounds(real_rounds):
     store = keystores.encode_pkcs12_truststore([SECOND_CLUSTER.certificate], canary())
     assert b"\x02\x02" + (10_000).to_bytes(2) in store  # a DER integer
     assert "-iter 10000 " in " ".join(keystores.pem_to_pkcs12_command("a", "b", "c"))
@@ -137,7 +128,7 @@ def test_unreadable_pkcs12_shows_no_password():
 
 @needs_keytool
 @needs_openssl
-def test_host_builds_pkcs12_stores_with_its_local_password(tmp_path):
+def test_host_builds_pkcs12_stores_with_its_local_password(tmp_path, real_rounds, monkeypatch):
     """The password exists only on the host, so the host converts the uploaded stores."""
     made, password = (
         issue(certificate_profiles.broker_internal(CLUSTER, "kafka1")),
@@ -150,6 +141,7 @@ def test_host_builds_pkcs12_stores_with_its_local_password(tmp_path):
         "trust": keystores.encode_truststore_for_upload(StoreType.PKCS12, trusted),
     }
     java = shutil.which("java") or ""
+    monkeypatch.setenv("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
     for name, command in (
         ("key", partial(keystores.pem_to_pkcs12_command, str(password))),
         ("trust", partial(keystores.truststore_import_command, java, str(password))),
@@ -173,8 +165,7 @@ def test_host_builds_pkcs12_stores_with_its_local_password(tmp_path):
 
 def keytool(path, password_file):
     result = subprocess.run(
-        "keytool -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC -J-Duser.language=en "
-        f"-list -storetype PKCS12 -storepass:file {password_file} "
+        f"keytool -J-Duser.language=en -list -storetype PKCS12 -storepass:file {password_file} "
         f"-keystore {path}".split(),
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -56,13 +56,23 @@ LIVE = [RotationStage.ANNOUNCED, RotationStage.OFFERED, RotationStage.ISSUING]
 NO_PASSPHRASE = CaKeyring(lambda: pytest.fail("the passphrase was read"))
 
 
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    """A project folder with a CA directory of data format 5, which each test copies."""
+    project = tmp_path_factory.mktemp("original")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pyrage, "passphrase", FastAge)
+        made = ca_lifecycle.create_initial_cas(project / "ca", CLUSTER, PASSPHRASE, NOW)
+        as_format_5(made.folder)
+    return project
+
+
 @pytest.fixture
-def folder(tmp_path, monkeypatch):
+def folder(original, tmp_path, monkeypatch):
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     monkeypatch.setattr(checks, "get_renewal_reference_time", lambda: NOW)
-    made = ca_lifecycle.create_initial_cas(tmp_path / "ca", CLUSTER, PASSPHRASE, NOW).folder
-    as_format_5(made)
-    return made
+    shutil.copytree(original, tmp_path, dirs_exist_ok=True)
+    return tmp_path / "ca" / CLUSTER
 
 
 def rotate(folder, name, stage):
@@ -84,10 +94,10 @@ class Host:
         settings = TlsSettings.load({"tls_ca_dir": str(folder.parent)})
         stores = {str(name): StoreSpec(spec) for name, spec in SPECS.items()}
         self.certificates = HostCertificates("a", CLUSTER, "a", "java", settings, "kafka", stores)
+        cas = None if new else load(folder)
         self.seen = {
             str(name): ObservedStore(
-                trusted=() if new else load(folder).trusted_certificates(name, NOW),
-                ca_signed=ca_signed,
+                trusted=cas.trusted_certificates(name, NOW) if cas else (), ca_signed=ca_signed
             )
             for name in SPECS
         }

@@ -23,7 +23,7 @@ from strongbox.roles.tls.pki.keystores import StoreError, StoreType
 from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.plan import decide_keystore_action, describe_ca_directory_mismatch
 from tests.support.execution.thorough import examples
-from tests.unit.tls_support import CLUSTER, NOW, YEAR, build, make_authority
+from tests.unit.tls_support import CLUSTER, NOW, YEAR, build, make_authority, make_key
 
 DAY = datetime.timedelta(days=1)
 FIRST, FIRST_KEY = make_authority(CaName.CLUSTER, 1)
@@ -75,7 +75,12 @@ def test_valid_keystore_is_not_rewritten():
 
 def issued(**change):
     """Return an installed store that was issued for a different spec."""
-    return observe(issue(replace(SPEC, **change)))
+    spec = replace(SPEC, **change)
+    key = make_key(spec.key_type)
+    certificate = certificate_profiles.issue_leaf_for_key(
+        spec, key.public_key(), FIRST.certificate, FIRST_KEY, YEAR, NOW
+    )
+    return observe(IssuedLeaf(key, certificate))
 
 
 SECOND_ISSUES = {"issuer": SECOND.certificate, "known": (FIRST.certificate, SECOND.certificate)}
