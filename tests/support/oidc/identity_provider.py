@@ -40,12 +40,16 @@ class Provider:
     """An identity provider that serves HTTPS between `start` and `stop`.
 
     :param address: the IP address to listen on; loopback by default.
+    :param key: the first key that signs tokens; a new one by default.
     :ivar claims: by client ID, claims that add to or override the defaults. None removes a claim.
     :ivar lifetime_s: the lifetime of each token.
     :ivar pending: how many more device code requests get ``authorization_pending``.
+    :ivar interval_s: how long a client waits before each of these requests.
     """
 
-    def __init__(self, folder: Path, address: str = "") -> None:
+    def __init__(
+        self, folder: Path, address: str = "", key: rsa.RSAPrivateKey | None = None
+    ) -> None:
         name, self.address = address or NAME, address or "127.0.0.1"
         # Reserve the port, also while the server is stopped.
         self._taken = socket.socket()
@@ -54,12 +58,12 @@ class Provider:
         self.port = self._taken.getsockname()[1]
         self.issuer = f"https://{name}:{self.port}"
         self.claims: dict[str, dict[str, Any]] = {}
-        self.lifetime_s, self.pending = 300, 0
+        self.lifetime_s, self.pending, self.interval_s = 300, 0, 1
         self.person = "Anna@example.com"
         self.keys: list[tuple[str, rsa.RSAPrivateKey]] = []
         self._given: dict[str, dict[str, str]] = {}  # the grant of each code and refresh token
         self._server: ThreadingHTTPServer | None = None
-        self.rotate()
+        self.rotate(key=key)
         start = datetime.datetime.now(datetime.UTC) - DAY
         web = signing_ca.root("Company web root", start)
         self.root = web.certificate
@@ -81,8 +85,8 @@ class Provider:
             "audience": "kafka", "claim": "azp", "authorities": str(self.authorities), **more,
         }  # fmt: skip
 
-    def rotate(self, keep: bool = False) -> None:
-        new = uuid.uuid4().hex[:8], rsa.generate_private_key(65537, 2048)
+    def rotate(self, keep: bool = False, key: rsa.RSAPrivateKey | None = None) -> None:
+        new = uuid.uuid4().hex[:8], key or rsa.generate_private_key(65537, 2048)
         self.keys = [new, *(self.keys if keep else ())]
 
     def start(self) -> None:
@@ -90,7 +94,7 @@ class Provider:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(self._identity)
         server.socket = tls.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         self._server = server
 
     def stop(self) -> None:
@@ -123,8 +127,8 @@ class Provider:
         if path == "/device":
             code = self.give(client=form["client_id"], challenge=form["code_challenge"])
             return 200, {
-                "device_code": code, "user_code": "WDJB-MJHT", "interval": 1, "expires_in": 600,
-                "verification_uri": f"{self.issuer}/activate",
+                "device_code": code, "user_code": "WDJB-MJHT", "interval": self.interval_s,
+                "expires_in": 600, "verification_uri": f"{self.issuer}/activate",
             }  # fmt: skip
         kind, client = form.get("grant_type", ""), form.get("client_id", "")
         if kind == "client_credentials":

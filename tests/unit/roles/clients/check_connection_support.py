@@ -2,10 +2,10 @@
 
 import datetime
 import io
-import runpy
 import sys
 from contextlib import redirect_stdout
 from dataclasses import replace
+from functools import cache
 
 import pytest
 
@@ -30,6 +30,11 @@ def made(cluster, parent, port=1, at=NOW):
     ).folder
 
 
+@cache
+def _compile(source):
+    return compile(source, "check.py", "exec")
+
+
 def check(bundle, *arguments):
     """Return the exit code and output. Runs in this process, as a subprocess starts slowly."""
     with (
@@ -38,8 +43,9 @@ def check(bundle, *arguments):
         pytest.MonkeyPatch.context() as patch,
     ):
         patch.setattr(sys, "argv", ["check.py", *arguments])
+        script = bundle / "check.py"
         with pytest.raises(SystemExit) as ended:
-            runpy.run_path(str(bundle / "check.py"), run_name="__main__")
+            exec(_compile(script.read_bytes()), {"__name__": "__main__", "__file__": str(script)})
         output.seek(0)
         text = output.read()
     store = bundle / "keystore.pem"

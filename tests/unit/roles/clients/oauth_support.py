@@ -12,7 +12,7 @@ from strongbox.roles.clients.oauth_config import OAuthClientConfig
 from tests.support.execution.speed import HANGS_S, nobody
 from tests.support.oidc.identity_provider import Provider
 from tests.unit.roles.clients.check_connection_support import NOW
-from tests.unit.tls_support import YEAR, make_cluster
+from tests.unit.tls_support import YEAR, make_cluster, rsa_key
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +22,8 @@ def cluster():
 
 @pytest.fixture
 def provider(tmp_path):
-    made = Provider(tmp_path)
+    made = Provider(tmp_path, key=rsa_key())
+    made.interval_s = 0
     made.start()
     yield made
     made.stop()
@@ -58,7 +59,7 @@ PEOPLE = {"claim": "preferred_username", "values": ["@example.com"], "person_cli
 def log_in(bundle, provider, *command):
     """Run login.py with a simulated browser whose user is already logged in."""
     return subprocess.run(
-        [sys.executable, "-I", bundle / "login.py", *command],
+        [sys.executable, "-I", "-S", bundle / "login.py", *command],
         env={**os.environ, "BROWSER": provider.browser, "XDG_RUNTIME_DIR": str(bundle.parent)},
         capture_output=True, text=True, check=False, timeout=HANGS_S,
     )  # fmt: skip

@@ -28,14 +28,13 @@ from strongbox.roles.tls.pki.keystores import (
     encode_pem_certificates,
     encode_pem_keystore,
 )
-from strongbox.roles.tls.pki.private_keys import KeyType, generate_private_key
 from tests.support.execution.speed import HANGS_S
 from tests.support.pki import signing_ca
 from tests.unit.protocol.kafka_api_support import cluster_answer
 from tests.unit.roles.clients.check_connection_support import LONG_AGO, NOW, change, check, made
 from tests.unit.roles.clients.check_connection_support import cluster as cluster
 from tests.unit.roles.kafka.partition_state_support import METADATA, broker
-from tests.unit.tls_support import CLUSTER, YEAR, make_cluster
+from tests.unit.tls_support import CLUSTER, YEAR, make_cluster, rsa_key
 
 SASL_HANDSHAKE, NO_LOGIN = 17, struct.pack(">ihi", 1, 34, 0)
 
@@ -122,9 +121,7 @@ def no_certificate(bundle):
 
 def issuer_first(bundle):
     key, certificate = blocks(bundle)
-    issuer = signing_ca.root(
-        "Company root", NOW, key=generate_private_key(KeyType.RSA_3072)
-    ).certificate
+    issuer = signing_ca.root("Company root", NOW, key=rsa_key()).certificate
     (bundle / "keystore.pem").write_text(key + signing_ca.pem(issuer).decode() + certificate)
 
 
@@ -328,7 +325,7 @@ def test_port_that_does_not_speak_kafka_over_tls_is_reported(cluster, tmp_path, 
             f"_ANSWERED_S, _AT_ONCE = 5, {1 if 'in 1 s' in message else HANGS_S},",
         )
         program = subprocess.Popen(
-            [sys.executable, bundle / "check.py"], stdout=subprocess.PIPE, text=True
+            [sys.executable, "-S", bundle / "check.py"], stdout=subprocess.PIPE, text=True
         )
         with server.accept()[0] as client:
             # Closing with unread bytes would send a TCP reset.

@@ -344,6 +344,8 @@ def test_write_failure_at_any_step_leaves_a_complete_bundle_or_none(
     while not finished:
         at += 1
         parent = tmp_path / str(at)
+        for superseded in AUTHORITIES.folder.glob("issued/superseded/*"):  # each renewal reads all
+            superseded.unlink()
         old = contents(make(parent).folder) if existing else {}
         with pytest.MonkeyPatch.context() as patch:
             faulty = Faulty(patch, at, error)

@@ -107,7 +107,7 @@ print(json.dumps([str(folder), {path.name: path.read_text() for path in folder.i
 def test_user_login_leaves_no_tokens_or_temporary_files_behind(cluster, provider, tmp_path, how):
     provider.pending = 1
     bundle = made(cluster, provider, tmp_path, **PEOPLE)
-    result = log_in(bundle, provider, *how, sys.executable, "-c", TELL)
+    result = log_in(bundle, provider, *how, sys.executable, "-S", "-c", TELL)
     assert (result.returncode, "You are Anna@example.com." in result.stderr) == (0, True), result
     folder, files = json.loads(result.stdout)
     assert "YOUR-SECRET" not in str(files) and "eyJ" not in str(files)
@@ -119,7 +119,7 @@ def test_clients_get_the_users_token_only_during_the_login_session(cluster, prov
     bundle = made(cluster, provider, tmp_path, **PEOPLE)
     code, output = check(bundle)
     assert (code, "nobody is logged in\n      run login.py" in output) == (1, True)
-    login_command = f"{sys.executable} {bundle}/check.py $KAFKA_LOGIN/"
+    login_command = f"{sys.executable} -S {bundle}/check.py $KAFKA_LOGIN/"
     result = log_in(
         bundle,
         provider,
