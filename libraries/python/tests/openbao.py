@@ -28,6 +28,8 @@ needs_openbao = pytest.mark.skipif(
     not IS_OPENBAO, reason="Vault's free edition has no namespaces or soft deletion"
 )
 ROOT = "root-token"
+#: One thread and rare garbage collections take the least CPU time.
+GO_RUNTIME = {"GOMAXPROCS": "1", "GOGC": "800"}
 _TIMEOUT = 1800  # seconds; a generous limit
 
 
@@ -42,7 +44,7 @@ class OpenBao:
     def call(
         self, path: str, method: str = "POST", caller: str = ROOT, **body: Any
     ) -> dict[str, Any]:
-        """Call the API with the token *caller*. Faster than `ask`, which starts a program."""
+        """Call the API with the token *caller*."""
         http_request = request.Request(
             f"{self.address}/v1/{path}",
             json.dumps(body).encode() if body else None,
@@ -53,27 +55,15 @@ class OpenBao:
         with request.urlopen(http_request, timeout=_TIMEOUT, context=tls) as answer:
             return dict(json.loads(answer.read() or "{}"))
 
-    def ask(self, *words: str, token: str = ROOT, stdin: str | None = None) -> dict[str, Any]:
-        """Return the output of a CLI command, such as ``("read", "transit/keys/orders")``."""
-        its_own = {"VAULT_ADDR": self.address, "VAULT_CACERT": str(self.ca), "VAULT_TOKEN": token}
-        result = subprocess.run(
-            [PROGRAM, *words],
-            env=_environment() | its_own | {"VAULT_FORMAT": "json"},
-            input=stdin,
-            stdout=subprocess.PIPE,
-            text=True,
-            timeout=_TIMEOUT,
-            check=True,
-        ).stdout
-        return dict(json.loads(result)) if result.startswith("{") else {}
-
     def token(self, *options: str) -> str:
-        """A new token, with options of ``bao token create``, such as ``-policy=NAME``."""
-        return str(self.ask("token", "create", *options)["auth"]["client_token"])
+        """Return a new token with the policies in *options*, each given as ``-policy=NAME``."""
+        policies = [option.removeprefix("-policy=") for option in options]
+        return str(self.call("auth/token/create", policies=policies)["auth"]["client_token"])
 
 
 def _environment() -> dict[str, str]:
-    return {name: value for name, value in os.environ.items() if name in {"PATH", "HOME"}}
+    inherited = {name: value for name, value in os.environ.items() if name in {"PATH", "HOME"}}
+    return inherited | GO_RUNTIME
 
 
 @contextmanager

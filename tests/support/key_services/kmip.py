@@ -172,6 +172,8 @@ class Platform:
                 plain, address = self._socket.accept()
             except OSError:
                 return
+            # Nagle's algorithm would delay a response until the session tickets are acknowledged.
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             connection = self.tls.wrap_socket(
                 plain, server_side=True, do_handshake_on_connect=False
             )

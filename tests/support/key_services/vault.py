@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
 
 sys.path.append(str(Path(__file__).parents[3] / "libraries" / "python" / "tests"))
-from openbao import IS_OPENBAO, PROGRAM, ROOT, OpenBao, needs_openbao, running
+from openbao import GO_RUNTIME, IS_OPENBAO, PROGRAM, ROOT, OpenBao, needs_openbao, running
 from servers import Answer, Headers, certificate, serving
 
 __all__ = [
@@ -37,7 +37,7 @@ def as_printed(server: OpenBao, commands: str, folder: Path) -> subprocess.Compl
     return subprocess.run(
         ["sh", "-c", commands],
         cwd=folder,
-        env=variables,
+        env=variables | GO_RUNTIME,
         capture_output=True,
         text=True,
         check=True,
