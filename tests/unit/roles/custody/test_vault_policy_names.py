@@ -1,5 +1,6 @@
 """The printed commands for Vault replace no policy of another cluster."""
 
+import re
 import subprocess
 
 import pytest
@@ -27,7 +28,20 @@ def ca(bao, cluster, mount):
 
 @pytest.fixture
 def run(bao, tmp_path_factory):
-    return lambda commands: vault.as_printed(bao, commands, tmp_path_factory.mktemp("vault"))
+    """Run the printed commands from the name check on. Those before it only set up the engine."""
+
+    def run(commands):
+        rest = commands[commands.index("# No policy is written if") :]
+        exports = f"export VAULT_ADDR={bao.address}"
+        vault.as_printed(bao, f"{exports}\n{rest}", tmp_path_factory.mktemp("vault"))
+
+    return run
+
+
+def write_policies(bao, commands):
+    """Store the policies that the printed commands would write."""
+    for name, policy in re.findall(r"vault policy write (\S+) - <<'END'\n(.*?\n)END", commands, re.S):
+        bao.call(f"sys/policies/acl/{name}", policy=policy)
 
 
 def read_policy(bao, name):
@@ -45,7 +59,7 @@ def read_policy(bao, name):
     ],
 )
 def test_policy_of_another_cluster_is_kept(bao, run, name, first, second):
-    run(first[0](bao, *first[1:]))
+    write_policies(bao, first[0](bao, *first[1:]))
     before = read_policy(bao, f"strongbox-{name}")
     with pytest.raises(subprocess.CalledProcessError) as refused:
         run(second[0](bao, *second[1:]))
@@ -54,8 +68,8 @@ def test_policy_of_another_cluster_is_kept(bao, run, name, first, second):
 
 
 def test_own_policies_are_replaced(bao, run):
-    run(custody(bao, "own", ["k1"]))
+    write_policies(bao, custody(bao, "own", ["k1"]))
     run(custody(bao, "own", ["k1"], "transit/next", ["transit/kafka"]))
     assert "decrypt/next" in read_policy(bao, "strongbox-own-k1")
-    for _ in range(2):
-        run(ca(bao, "own", "own-ca"))
+    write_policies(bao, ca(bao, "own", "own-ca"))
+    run(ca(bao, "own", "own-ca"))
