@@ -5,12 +5,11 @@ The functions are found in the source, and their replies are generated from thei
 
 import builtins
 import json
-import subprocess
 import symtable
-import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, is_dataclass
 from enum import Enum
+from functools import cache
 from pathlib import Path
 from pkgutil import resolve_name
 from types import NoneType, SimpleNamespace, UnionType
@@ -24,6 +23,7 @@ from pyinfra.connectors.util import CommandOutput, OutputLine
 from strongbox.engine.call_codec import MAX_REPLY_BYTES
 from strongbox.engine.facts import END
 from strongbox.engine.host_calls import CallPayload, HostCall, HostCallError
+from tests.support.execution.preloaded import run_preloaded
 from tests.support.execution.thorough import examples
 
 PROJECT = Path(__file__).parents[3]
@@ -34,16 +34,17 @@ SCALARS = {
     bool: st.booleans(),
     int: st.integers(1, 1000),
     float: st.floats(0, 1000),
-    str: st.text("ab", min_size=1, max_size=2),
+    str: st.sampled_from(["a", "b", "aa", "ab", "ba", "bb"]),
     bytes: st.just({"$bytes": "AP8="}),
 }
 
 
-_FIND = [sys.executable, "-m", "tests.support.source_scans.called_functions"]
-FUNCTIONS = [*map(resolve_name, subprocess.check_output(_FIND, cwd=PROJECT, text=True).split())]
+_FIND = (PROJECT / "tests/support/source_scans/called_functions.py").read_text()
+FUNCTIONS = [*map(resolve_name, run_preloaded(_FIND).split())]
 every_function = pytest.mark.parametrize("function", FUNCTIONS, ids=lambda it: it.__name__)
 
 
+@cache
 def values_of(hint):
     """Return a strategy for the JSON form of a type. `Any` and untyped containers have none."""
     origin, arguments = get_origin(hint), get_args(hint)

@@ -45,7 +45,6 @@ def folder(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyP
     """The folder with the list of issued certificates."""
     here = replace(AUTHORITIES, folder=tmp_path_factory.mktemp("ca"))
     monkeypatch.setattr(f"{__name__}.AUTHORITIES", here)
-    monkeypatch.setattr(os, "fsync", lambda _: None)  # fsync is slow, and not needed here
 
 
 def make(parent: Path, name: str = "orders", **options: Any) -> Bundle:
@@ -345,6 +344,8 @@ def test_write_failure_at_any_step_leaves_a_complete_bundle_or_none(
     while not finished:
         at += 1
         parent = tmp_path / str(at)
+        for superseded in AUTHORITIES.folder.glob("issued/superseded/*"):  # each renewal reads all
+            superseded.unlink()
         old = contents(make(parent).folder) if existing else {}
         with pytest.MonkeyPatch.context() as patch:
             faulty = Faulty(patch, at, error)
