@@ -560,8 +560,10 @@ def map_checks_to_requirements(
     all_checks, coverage = list(checks), dict[str, list[RequirementCoverage]]()
     for name in (name for text in texts for name in FRAMEWORKS[text]):
         for code, requirement in REQUIREMENTS.items():
+            if requirement.text != name:
+                continue
             supporting = [check for check in all_checks if requirement.is_evidenced_by(code, check)]
-            if requirement.text == name and supporting:
+            if supporting:
                 coverage.setdefault(name, []).append(
                     RequirementCoverage(code, requirement, supporting)
                 )

@@ -146,7 +146,7 @@ class CheckSummary:
         holds = sum(answer.outcome is CheckOutcome.HOLDS for answer in self.answers)
         return f"{holds} of {len({answer.host for answer in self.answers})}"
 
-    @property
+    @cached_property
     def disabling_settings(self) -> list[str]:
         """The settings that switch the check off on any host."""
         off = (answer for answer in self.answers if answer.outcome is CheckOutcome.OFF)
@@ -410,20 +410,28 @@ class VerificationReport:
         return sorted(summaries, key=lambda claim: (order.index(claim.outcome), claim.check.id))
 
     @cached_property
+    def _summaries_by_check(self) -> dict[Check, CheckSummary]:
+        return {summary.check: summary for summary in self.check_summaries}
+
+    @cached_property
     def requirements_by_framework(self) -> dict[str, list[RequirementCoverage]]:
         """The compliance requirements for which the report has evidence, by framework."""
         return map_checks_to_requirements(
             self.texts, (claim.check for claim in self.check_summaries)
         )
 
+    @cached_property
+    def _requirement_codes_by_check(self) -> dict[Check, list[str]]:
+        codes: dict[Check, list[str]] = {}
+        for items in self.requirements_by_framework.values():
+            for item in items:
+                for check in item.checks:
+                    codes.setdefault(check, []).append(item.code)
+        return codes
+
     def requirement_codes_for_check(self, check: Check) -> list[str]:
         """Return the codes of the compliance requirements for which a check is evidence."""
-        return [
-            item.code
-            for items in self.requirements_by_framework.values()
-            for item in items
-            if check in item.checks
-        ]
+        return [*self._requirement_codes_by_check.get(check, ())]
 
     @property
     def may_lack_servers(self) -> bool:
@@ -456,7 +464,8 @@ class VerificationReport:
 
     def checks_for_requirement(self, requirement: RequirementCoverage) -> list[CheckSummary]:
         """Return the checks, with their answers, that are evidence for a requirement."""
-        return [claim for claim in self.check_summaries if claim.check in requirement.checks]
+        summaries = map(self._summaries_by_check.get, requirement.checks)
+        return [summary for summary in summaries if summary]
 
     def settings_disabling_requirement(self, requirement: RequirementCoverage) -> list[str]:
         """Return the settings that switch off a requirement or any of its checks."""
