@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterable
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -144,7 +144,7 @@ def load_redaction_rules(more: Path | None = None) -> tuple[RedactionRule, ...]:
     :raises RedactionRuleError: if a file or a rule is invalid.
     """
     added = _read_rules_file(more) if more else []
-    rules = [*map(_fill_placeholders, _read_rules_file(DEFAULT)), *added]
+    rules = [*_load_default_rules(), *added]
     problems = [
         f"rule {rule.name!r} {problem}"
         for rule in added
@@ -159,6 +159,11 @@ def load_redaction_rules(more: Path | None = None) -> tuple[RedactionRule, ...]:
     if problems:
         raise RedactionRuleError("\n".join(f"{more or DEFAULT}: {problem}" for problem in problems))
     return tuple(rules)
+
+
+@cache
+def _load_default_rules() -> tuple[RedactionRule, ...]:
+    return tuple(map(_fill_placeholders, _read_rules_file(DEFAULT)))
 
 
 def _fill_placeholders(rule: RedactionRule) -> RedactionRule:
