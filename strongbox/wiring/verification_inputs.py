@@ -419,6 +419,8 @@ def _find_switched_off_checks(
         ids["kafka_joins (ZooKeeper without TLS)"] = (
             checks_lost_to_weak_settings.BY_PLAINTEXT_ZOOKEEPER
         )
+    if not ids:
+        return {}
     # A role can cite fewer requirements for a check on this host, or on the broker that makes it.
     role_checks = [*context.role_checks]
     if _takeover_plaintext_ports(context) and context.brokers:
