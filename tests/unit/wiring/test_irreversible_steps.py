@@ -38,8 +38,9 @@ def hosts(monkeypatch):
 
 
 def in_migration(cluster, phase):
+    phased = replace(cluster, migration=phase)
     names = [*cluster.brokers, *(cluster.controllers if phase else ())]
-    return {name: rendered_properties(replace(cluster, migration=phase), name) for name in names}
+    return {name: rendered_properties(phased, name) for name in names}
 
 
 def in_takeover(cluster, phase):

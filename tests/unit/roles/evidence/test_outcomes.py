@@ -176,6 +176,18 @@ def required(report):
     return {item["code"]: item for item in json.loads(report.as_json())["requirements"]}
 
 
+@pytest.fixture(scope="module")
+def strict(tmp_path_factory):
+    """The best report of a cluster without weaker settings."""
+    with pytest.MonkeyPatch.context() as patch:
+        return best_report(hosts(tmp_path_factory.mktemp("strict")), patch)
+
+
+@pytest.fixture(scope="module")
+def strict_requirements(strict):
+    return required(strict)
+
+
 WEAKER = {
     role.full_key(name): field
     for role in ROLES
@@ -214,11 +226,10 @@ def without(setting):
     + [(name, without(name)) for name in STRICT if name.endswith(("_days", "_servers"))],
 )
 def test_requirement_shows_as_switched_off_when_a_setting_disables_its_check(
-    tmp_path, monkeypatch, setting, settings
+    tmp_path, monkeypatch, strict, strict_requirements, setting, settings
 ):
-    strict = best_report(hosts(tmp_path), monkeypatch)
     weak = best_report(hosts(tmp_path, **settings), monkeypatch)
-    before, after = required(strict), required(weak)
+    before, after = strict_requirements, required(weak)
     assert after.keys() == before.keys()
     assert weak.exit_code == 0
     # Whatever passed before, and no longer does on every host, is switched off by this setting.
@@ -329,13 +340,12 @@ def test_partly_weakened_check_stays_listed_among_the_active_checks(
 
 
 def test_cluster_without_luks_lists_luks_checks_as_switched_off_and_keeps_all_requirements(
-    tmp_path, monkeypatch
+    tmp_path, monkeypatch, strict_requirements
 ):
-    luks = best_report(hosts(tmp_path), monkeypatch)
     ebs = best_report(hosts(tmp_path, volumes_layout={"main": EBS}), monkeypatch)
     assert {"volumes.keys", "volumes.tried"} <= {*ids(ebs, "switched_off")}
     found = required(ebs)
-    assert found.keys() == required(luks).keys()
+    assert found.keys() == strict_requirements.keys()
     assert (found["PCI 3.6.1.2"]["outcome"], found["SC-28(1)"]["outcome"]) == (
         "switched off", "holds",
     )  # fmt: skip

@@ -62,7 +62,7 @@ def screen(report):
 
 
 def unticked(report):
-    text = screen(report)
+    text = screen(replace(report, texts=(), risks=()))  # their sections are slow to render
     return {title for title in TITLES if f"{title} ✓" not in text}
 
 
