@@ -35,7 +35,7 @@ def small_pages(monkeypatch):
 
 def test_log_larger_than_one_reply_is_verified_in_pages(tmp_path):
     writer, calls = HashChainWriter(str(tmp_path), "kafka1", 1), []
-    writer.append([EVENT | {"message": os.urandom(3500).hex()} for _ in range(5000)], "")
+    writer.append([EVENT | {"message": "x" * 7000}] * 5000, "")
     assert writer.file.stat().st_size > 32 << 20
     host = local_host(lambda call: calls.append(call) or call_locally(call))
     checkpoints = {"kafka1 host": (5000, writer.previous)}

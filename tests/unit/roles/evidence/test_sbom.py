@@ -1,6 +1,7 @@
 """The SBOM of real jars, and the state of the root file system."""
 
 import hashlib
+import io
 import json
 import zipfile
 
@@ -33,10 +34,12 @@ def report_of(**hosts):
 @pytest.mark.parametrize(("classes", "comment"), [(0, 65535), (3000, 0), (66000, 1)])
 def test_pom_is_found_before_many_classes_or_a_long_comment(tmp_path, classes, comment):
     make_jar(tmp_path / "a.jar", "io.netty netty-common 4.1")
-    with zipfile.ZipFile(tmp_path / "a.jar", "a") as jar:
+    content = io.BytesIO((tmp_path / "a.jar").read_bytes())
+    with zipfile.ZipFile(content, "a") as jar:
         jar.comment = b"x" * comment
         for number in range(classes):
-            jar.writestr(f"io/netty/{number}.class", "")
+            jar.writestr(zipfile.ZipInfo(f"io/netty/{number}.class"), b"")
+    (tmp_path / "a.jar").write_bytes(content.getvalue())
     assert list_jars([tmp_path])[0].artifacts == [("io.netty", "netty-common", "4.1")]
 
 

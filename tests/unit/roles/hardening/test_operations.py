@@ -1,22 +1,10 @@
 """The command that turns swap off, run with a fake swap list and a fake `swapoff`."""
 
 import subprocess
-import sys
-from functools import cache
 
 import pytest
 
-SCRIPT = """
 from strongbox.roles.hardening.operations import _build_swapoff_command
-print(_build_swapoff_command("/PATH").get_raw_value())
-"""
-
-
-@cache
-def command():
-    """Built in a subprocess, as pyinfra monkey-patches the standard library."""
-    words = [sys.executable, "-c", SCRIPT]
-    return subprocess.run(words, capture_output=True, text=True, check=True).stdout
 
 
 @pytest.mark.parametrize(
@@ -33,7 +21,7 @@ def test_swap_is_turned_off_only_if_in_use_and_it_fits_into_memory(
     swaps, called = tmp_path / "swaps", tmp_path / "called"
     swaps.write_text(f"Filename Type Size Used Priority\n/swap file 307196 {used} -1\n")
     called.touch()
-    made = command().replace("/proc/swaps", str(swaps)).replace("/PATH", path)
+    made = _build_swapoff_command(path).get_raw_value().replace("/proc/swaps", str(swaps))
     script = f'swapoff() {{ echo "$*" >>{called}; }}\n{made}'
     result = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
     assert message in result.stderr
