@@ -172,7 +172,9 @@ def test_negative_length_is_null_only_for_nullable_fields():
                 ResponseReader(answer).read_value(fields)
 
 
-TEXT, NUMBER = st.none() | st.text(), st.integers(-(2**31), 2**31 - 1)
+# The default alphabet is the same, but Hypothesis finds it by encoding every code point.
+TEXT = st.none() | st.text(st.characters(exclude_categories=["Cs"]))
+NUMBER = st.integers(-(2**31), 2**31 - 1)
 VALUES = st.tuples(TEXT, st.none() | st.lists(NUMBER), st.lists(st.tuples(st.binary(), NUMBER)))
 
 

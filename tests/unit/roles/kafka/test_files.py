@@ -280,7 +280,10 @@ def test_certificate_subjects_map_to_the_expected_principals(listener, name, pri
     assert names(properties(host()), listener, name) == principal
 
 
-@given(st.text(min_size=1), st.sampled_from(["clients", "brokers", "operators", "x"]))
+@given(
+    st.text(st.characters(exclude_categories=["Cs"]), min_size=1),
+    st.sampled_from(["clients", "brokers", "operators", "x"]),
+)
 def test_no_client_certificate_maps_to_a_super_user(common_name, unit):
     escaped = re.sub(r'([,+"\\<>;=#])', r"\\\1", common_name)
     config = properties(host())
