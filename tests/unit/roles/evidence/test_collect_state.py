@@ -17,6 +17,7 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.engine.host.path_probes import read_path_state
 from strongbox.engine.host_calls import host_call
+from strongbox.protocol.polling import poll
 from strongbox.roles.evidence.host import collect_state
 from strongbox.roles.evidence.host.host_state import (
     Anomalies,
@@ -283,6 +284,7 @@ def test_reload_of_keystores_is_awaited_until_it_has_a_result(tmp_path, monkeypa
     digest = collect_state.compute_keystores_digest([str(store)])
     texts = iter([f"refused {'0' * 64} an earlier file\n", last.format(digest)])
     monkeypatch.setattr(collect_state, "read_runtime_file", lambda *_: next(texts))
+    monkeypatch.setattr(collect_state, "poll", lambda timeout_s, _pause_s: poll(timeout_s, 0))
     assert collect_state.explain_unloaded_keystores("kafka", [str(store)], 600) == found
 
 

@@ -219,7 +219,7 @@ def speechless(end):
 
 
 def test_silent_port_is_unknown_not_a_refusal(identities, monkeypatch):
-    monkeypatch.setattr(peer_tls_port_scan, "SCAN_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(peer_tls_port_scan, "SCAN_TIMEOUT_S", 0.1)
     with speechless(lambda raw: None) as target:
         answer = asked(target, identities)
     assert answer.met.let_in is answer.plain.let_in is answer.other.let_in is None

@@ -78,6 +78,7 @@ def broker(stores, answers):
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_verify_locations(folder / "trusted.pem")
     server = socket.create_server(("127.0.0.1", 0))
+    server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # no reply waits for an ACK
 
     def converse(raw):
         raw.settimeout(HANGS_S)

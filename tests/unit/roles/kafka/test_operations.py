@@ -19,6 +19,7 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.engine.call_codec import decode_reply
 from strongbox.engine.fact_cache import clear_fact_cache
 from strongbox.engine.next_steps import collect_next_steps
+from strongbox.protocol.polling import poll
 from strongbox.roles.kafka import deploy, operations
 from strongbox.roles.kafka.facts import ClusterReport, ObservedBroker, build_cluster_report
 from strongbox.roles.kafka.files import expected_start_digests
@@ -641,6 +642,7 @@ def test_stop_check_waits_briefly_for_replicas_to_catch_up(
         ClusterReport([replace(lagging, isr=frozenset({1, 2, 3}))], 1),
     ]
     monkeypatch.setattr(lifecycle, "SETTLES_S", 60.0)
+    monkeypatch.setattr(lifecycle, "poll", lambda timeout_s, *_: poll(timeout_s, 0))
     monkeypatch.setattr(
         operations, "fetch_cluster_partition_state", lambda _name, _brokers: reports.pop(0)
     )
