@@ -11,10 +11,13 @@ from tests.scenarios.scenario_support import applied_deploy
 from tests.unit.runner.project_support import ONE_HOST, assert_refused, commit, invoke
 
 STEPS = """
+import gc
 from pathlib import Path
 import pytest
 from lab.state import Lab
 from tests.scenarios import conftest
+
+gc.freeze()  # as tests/conftest.py does
 
 class WithoutHosts(conftest.Scenario):
     def __init__(self, lab, **_):
