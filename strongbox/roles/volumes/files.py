@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.compliance.cryptoperiods import Cryptoperiods
@@ -40,7 +41,7 @@ class LuksVolume:
     device: str
     confirmed: bool = field(default=False, compare=False)
 
-    @property
+    @cached_property
     def uuid(self) -> str:
         return luks_uuid(self.cluster, self.host, self.volume)
 
