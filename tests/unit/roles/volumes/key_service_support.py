@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import base64
+import io
 import json
 import os
+import py_compile
 import shutil
 import socket
 import subprocess
 import sys
 import tempfile
+import zipfile
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -85,6 +89,21 @@ def wrap(
     return WrappedKey("aws-kms", arn, base64.b64encode(blob["CiphertextBlob"]).decode())
 
 
+@cache
+def _with_bytecode(modules: bytes) -> bytes:
+    """Add bytecode to a zip file of modules. Another version of Python uses the sources."""
+    buffer = io.BytesIO(modules)
+    with tempfile.TemporaryDirectory() as folder, zipfile.ZipFile(buffer, "a") as archive:
+        for name in archive.namelist():
+            compiled = py_compile.compile(
+                archive.extract(name, folder),
+                f"{folder}/compiled",
+                invalidation_mode=py_compile.PycInvalidationMode.CHECKED_HASH,
+            )
+            archive.write(compiled, f"{name}c")
+    return buffer.getvalue()
+
+
 @dataclass
 class Host:
     """A folder that simulates a host: the disk, and the service's configuration.
@@ -116,7 +135,7 @@ class Host:
             if isinstance(item, ManagedFile)
         }
         modules = self.folder / "modules.zip"
-        modules.write_bytes(content[files.MODULES])
+        modules.write_bytes(_with_bytecode(content[files.MODULES]))
         here = {"modules": str(modules), "refused": str(self.folder / "refused")}
         self.configure(custody=json.loads(content[files.CONFIG])["custody"] | here)
 
@@ -188,7 +207,9 @@ class Asked:
 
 
 @pytest.fixture
-def host(tmp_path: Path, formatted: Path, aws: FakeAws) -> Host:
+def host(tmp_path: Path, formatted: Path, aws: FakeAws, monkeypatch: pytest.MonkeyPatch) -> Host:
+    # The service loads the system's trust store for each attempt.
+    monkeypatch.setenv("SSL_CERT_FILE", os.devnull)
     made = Host(tmp_path, tmp_path / "key-service.json", [])
     shutil.copy(formatted, made.disk)
     made.configure(

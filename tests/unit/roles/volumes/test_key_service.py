@@ -493,6 +493,7 @@ def test_kms_certificate_must_be_trusted(
             assert asked.key() == CANARY
             asked.ended(0)
         else:
+            monkeypatch.delenv("SSL_CERT_FILE")
             line = gives_nothing(host.ask())
             assert "the certificate of KMS at " in line and "is not trusted" in line
 
