@@ -40,7 +40,9 @@ def run(bao, tmp_path_factory):
 
 def write_policies(bao, commands):
     """Store the policies that the printed commands would write."""
-    for name, policy in re.findall(r"vault policy write (\S+) - <<'END'\n(.*?\n)END", commands, re.S):
+    for name, policy in re.findall(
+        r"vault policy write (\S+) - <<'END'\n(.*?\n)END", commands, re.S
+    ):
         bao.call(f"sys/policies/acl/{name}", policy=policy)
 
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import atexit
 import tempfile
+from functools import cache
 from pathlib import Path
 
 from strongbox.roles.volumes.keys import plan
@@ -27,3 +29,17 @@ def run(
     done = [str(step) for step in volume.make_executor().run_key_steps_until_done(goal)]
     assert done == listed
     return done
+
+
+@cache
+def _complete_volume() -> SimulatedVolume:
+    folder = in_memory()
+    atexit.register(folder.cleanup)
+    volume = SimulatedVolume.formatted(Path(folder.name))
+    run(volume)
+    return volume
+
+
+def copy_complete_volume(folder: str | Path) -> SimulatedVolume:
+    """Return a volume after its first run, with its key backups in *folder*."""
+    return _complete_volume().copy(folder)

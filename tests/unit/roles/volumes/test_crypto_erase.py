@@ -1,5 +1,6 @@
 """Which disk is erased, and when the volume's key backups are deleted with it."""
 
+import shutil
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -40,11 +41,11 @@ def pinned(metadata, *epochs):
 class Erasure:
     """A volume with key backups, on a host that records what it is told to erase."""
 
-    def __init__(self, folder):
-        self.folder, self.volume = folder, SimulatedVolume.formatted(folder / "custody")
+    def __init__(self, folder, original, trust_folder):
+        self.folder, self.volume = folder, original.copy(folder / "custody")
+        shutil.copytree(trust_folder, folder / "trust")
         self.store = KeyBackupStore(folder / "custody", self.volume.custody, folder / "trust")
         self.volume.records, self.keys = self.store, self.volume.keys
-        run(self.volume)
         self.header, self.erased, self.decrypts = self.volume.header(), [], False
         self.log = ErasureLog(str(folder), "payments", Mock(is_in_use=False, key=""))
         self.volume.run = self._answer
@@ -78,9 +79,19 @@ class Erasure:
         return crypto_erase.crypto_erase_volume(self.volume.make_executor(), confirm, self.log)
 
 
+@pytest.fixture(scope="module")
+def backed_up(tmp_path_factory):
+    """Return a volume after its first run, and the trust anchor that lists its header backup."""
+    folder = tmp_path_factory.mktemp("original")
+    volume = SimulatedVolume.formatted(folder / "custody")
+    volume.records = KeyBackupStore(folder / "custody", volume.custody, folder / "trust")
+    run(volume)
+    return volume, folder / "trust"
+
+
 @pytest.fixture
-def disk(tmp_path):
-    return Erasure(tmp_path)
+def disk(tmp_path, backed_up):
+    return Erasure(tmp_path, *backed_up)
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ from __future__ import annotations
 import itertools
 import json
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -24,7 +24,7 @@ from strongbox.roles.volumes.keys.step_executor import KeyExecutor, predict_keys
 from strongbox.roles.volumes.scripts import ScriptError
 from strongbox.roles.volumes.token import TokenError, parse_luks_token
 from tests.support.execution.thorough import examples
-from tests.unit.roles.volumes.keys_executor_support import in_memory, run
+from tests.unit.roles.volumes.keys_executor_support import copy_complete_volume, in_memory, run
 from tests.unit.simulated_volume import Killed, SimulatedVolume
 
 BOTH = frozenset(Purpose)
@@ -32,9 +32,15 @@ MACHINE, RECOVERY = frozenset({Purpose.VOLUME}), frozenset({Purpose.RECOVERY})
 
 
 @pytest.fixture
-def volume() -> Iterator[SimulatedVolume]:
+def formatted() -> Iterator[SimulatedVolume]:
     with in_memory() as folder:
         yield SimulatedVolume.formatted(Path(folder))
+
+
+@pytest.fixture
+def volume() -> Iterator[SimulatedVolume]:
+    with in_memory() as folder:
+        yield copy_complete_volume(folder)
 
 
 def known_keys(volume: SimulatedVolume) -> dict[int, bytes]:
@@ -81,16 +87,15 @@ def assert_complete(volume: SimulatedVolume, others: int = 0) -> None:
 
 
 def test_new_volume_gets_a_recovery_key_and_backups_of_key_and_header(
-    volume: SimulatedVolume,
+    formatted: SimulatedVolume,
 ) -> None:
-    assert run(volume)
-    assert_complete(volume)
+    assert run(formatted)
+    assert_complete(formatted)
 
 
 def test_volume_with_all_keys_in_place_needs_no_change_and_no_unwrap(
     volume: SimulatedVolume,
 ) -> None:
-    run(volume)
     asked, before = volume.custody.unwrapped, volume.image()
     assert run(volume) == []
     assert (volume.custody.unwrapped, volume.image()) == (asked, before)
@@ -100,7 +105,6 @@ def test_volume_with_all_keys_in_place_needs_no_change_and_no_unwrap(
 def test_rotation_replaces_only_the_requested_keyslot_key_or_recovery_key(
     volume: SimulatedVolume, rotate: frozenset[Purpose]
 ) -> None:
-    run(volume)
     before, old = epochs(volume), set(volume.slots.values())
     run(volume, rotate)
     assert_complete(volume)
@@ -113,7 +117,6 @@ def test_rotation_replaces_only_the_requested_keyslot_key_or_recovery_key(
 
 
 def test_unknown_keyslot_is_left_alone_and_reported(volume: SimulatedVolume) -> None:
-    run(volume)
     volume.slots[7] = b"the admin's own key, which nobody told us of"
     for rotate in (frozenset(), BOTH):
         run(volume, rotate)
@@ -125,21 +128,18 @@ def test_unknown_keyslot_is_left_alone_and_reported(volume: SimulatedVolume) -> 
 
 
 def test_unknown_keyslot_is_removed_when_it_is_named(volume: SimulatedVolume) -> None:
-    run(volume)
     volume.slots[7] = b"x" * 64
     run(volume, kill=frozenset({7}))
     assert_complete(volume)
 
 
 def test_known_keyslot_is_kept_even_if_named_for_removal(volume: SimulatedVolume) -> None:
-    run(volume)
     before = dict(volume.slots)
     run(volume, kill=frozenset({0, 1}))
     assert volume.slots == before
 
 
 def test_copy_of_a_current_token_is_removed_without_its_keyslot(volume):
-    run(volume)
     before = dict(volume.slots)
     volume.tokens[9] = dict(volume.tokens[0])
     _, seen = volume.make_executor().fetch_header_and_keys()
@@ -151,7 +151,6 @@ def test_copy_of_a_current_token_is_removed_without_its_keyslot(volume):
 
 
 def test_header_is_backed_up_before_the_old_keyslot_is_removed(volume):
-    run(volume)
     steps = run(volume, MACHINE)
     removal = steps.index("remove keyslot 0, after testing the machine key")
     assert steps[removal - 1] == "back up the LUKS header"
@@ -159,7 +158,6 @@ def test_header_is_backed_up_before_the_old_keyslot_is_removed(volume):
 
 @pytest.mark.parametrize("slot", [0, 1], ids=["machine key", "recovery key"])
 def test_header_with_a_corrupt_keyslot_does_not_replace_the_backup(volume, slot):
-    run(volume)
     intact, context = volume.image(), volume.keys.make_encryption_context("header")
     volume.slots[slot] = b"corrupt"
     with pytest.raises(OperatorError, match=f"keyslot {slot}, so the header is not backed up"):
@@ -168,20 +166,19 @@ def test_header_with_a_corrupt_keyslot_does_not_replace_the_backup(volume, slot)
     assert volume.records.decrypt_header(context, backup.path) == intact
 
 
-def test_key_rotation_keeps_a_keyslot_of_another_program(volume: SimulatedVolume) -> None:
-    volume.slots[3] = b"y" * 64
-    volume.tokens[5] = {"type": "systemd-recovery", "keyslots": ["3"]}
-    run(volume, BOTH)
-    run(volume, BOTH)
-    assert volume.slots[3] == b"y" * 64
-    assert volume.tokens.pop(5)["type"] == "systemd-recovery"
+def test_key_rotation_keeps_a_keyslot_of_another_program(formatted: SimulatedVolume) -> None:
+    formatted.slots[3] = b"y" * 64
+    formatted.tokens[5] = {"type": "systemd-recovery", "keyslots": ["3"]}
+    run(formatted, BOTH)
+    run(formatted, BOTH)
+    assert formatted.slots[3] == b"y" * 64
+    assert formatted.tokens.pop(5)["type"] == "systemd-recovery"
 
 
 @pytest.mark.parametrize("ciphertext", ["", "not base64!", "AAA"])
 def test_damaged_token_is_replaced_using_the_recovery_key(
     volume: SimulatedVolume, ciphertext: str
 ) -> None:
-    run(volume)
     run(volume, MACHINE)
     lost = next(number for number, data in volume.tokens.items() if data["type"] == "strongbox")
     volume.tokens[lost]["ciphertext"] = ciphertext
@@ -195,17 +192,16 @@ def test_damaged_token_is_replaced_using_the_recovery_key(
     assert_complete(volume)
 
 
-def test_volume_without_any_known_key_is_refused(volume: SimulatedVolume) -> None:
-    volume.tokens.clear()
+def test_volume_without_any_known_key_is_refused(formatted: SimulatedVolume) -> None:
+    formatted.tokens.clear()
     with pytest.raises(OperatorError, match="no key for the volume is available"):
-        run(volume)
-    assert list(volume.slots) == [0]
+        run(formatted)
+    assert list(formatted.slots) == [0]
 
 
 def test_recovery_key_without_a_backup_is_refused_until_it_is_rotated(
     volume: SimulatedVolume,
 ) -> None:
-    run(volume)
     volume.records.delete_volume_backups(volume.keys.make_encryption_context("recovery"))
     before = volume.image()
     for rotate in (frozenset(), MACHINE):
@@ -219,7 +215,6 @@ def test_recovery_key_without_a_backup_is_refused_until_it_is_rotated(
 def test_token_whose_key_does_not_open_its_keyslot_is_refused_without_changes(
     volume: SimulatedVolume,
 ) -> None:
-    run(volume)
     volume.slots[0] = b"not the key that the token has"
     before = volume.image()
     _, seen = volume.make_executor().fetch_header_and_keys()
@@ -233,7 +228,6 @@ def test_token_whose_key_does_not_open_its_keyslot_is_refused_without_changes(
 
 
 def test_token_removal_is_not_advised_during_a_reencryption(volume: SimulatedVolume) -> None:
-    run(volume)
     volume.slots[0] = b"not the key that the token has"
     executor = volume.make_executor()
     found, _ = executor.fetch_header_and_keys()
@@ -246,16 +240,15 @@ def test_token_removal_is_not_advised_during_a_reencryption(volume: SimulatedVol
     assert "restore_header" not in str(refused.value)
 
 
-def test_header_with_no_free_keyslot_is_refused(volume: SimulatedVolume) -> None:
-    volume.slots |= {slot: bytes([slot]) * 64 for slot in range(1, 32)}
+def test_header_with_no_free_keyslot_is_refused(formatted: SimulatedVolume) -> None:
+    formatted.slots |= {slot: bytes([slot]) * 64 for slot in range(1, 32)}
     with pytest.raises(OperatorError, match="all keyslots of the LUKS header are in use"):
-        run(volume)
+        run(formatted)
 
 
 def test_header_changed_since_it_was_read_is_not_modified(
     volume: SimulatedVolume,
 ) -> None:
-    run(volume)
     _, seen = volume.make_executor().fetch_header_and_keys()
     before = dict(volume.slots), dict(volume.tokens)
 
@@ -273,7 +266,6 @@ def test_header_changed_since_it_was_read_is_not_modified(
 def test_unexpected_header_change_after_a_step_stops_the_run(
     volume: SimulatedVolume,
 ) -> None:
-    run(volume)
     _, seen = volume.make_executor().fetch_header_and_keys()
 
     def interfering(when: str) -> None:
@@ -357,60 +349,70 @@ def test_kill_at_any_point_leaves_a_known_key_and_the_rerun_finishes(
 
 
 def _killed_at(volume, chance, rotate):
-    """Return whether the run was killed at that opportunity, rather than finishing before."""
+    """Do a run that is killed at that opportunity, unless it finishes before."""
     volume.at = killer = _Killer(chance)
     _hook_records(volume, killer)
-    try:
+    with suppress(Killed):
         run(volume, rotate)
-    except Killed:
-        return True
-    finally:
-        volume.at = lambda _: None
-        _hook_records(volume, volume.at)
-    return False
+    volume.at = lambda _: None
+    _hook_records(volume, volume.at)
+
+
+def _stored_state(volume):
+    """Return all that a later run can read from the host and from the key backups."""
+    paths = volume.records._folder.rglob("*")
+    return volume.header(), {path: path.is_file() and path.read_bytes() for path in paths}
 
 
 @pytest.fixture(scope="module")
-def rotation_killed_at():
-    """Yield a function that returns a copy of a volume whose rotation was killed, its old keys, and
-    whether the rotation got as far as the kill. Each such rotation runs once.
+def rotation_states():
+    """Yield the volume that a kill would leave at each opportunity of one rotation, followed by the
+    rotated volume. Consecutive opportunities that leave the same state share an object.
+
+    Tests must work on copies.
     """
     with in_memory() as top:
-        complete = SimulatedVolume.formatted(Path(top, "complete"))
-        run(complete)
+        volume = copy_complete_volume(Path(top, "rotated"))
+        states, previous = [], None
 
-        @cache
-        def kill(chance):
-            volume = complete.copy(Path(top, str(chance)))
-            return volume, _killed_at(volume, chance, BOTH)
+        def save_state(_):
+            nonlocal previous
+            stored = _stored_state(volume)
+            if stored == previous:
+                states.append(states[-1])
+            else:
+                states.append(volume.copy(Path(top, str(len(states)))))
+                states[-1].at = lambda _: None
+            previous = stored
 
-        def copy(folder, chance):
-            volume, was_killed = kill(chance)
-            return volume.copy(folder), set(complete.slots.values()), was_killed
+        volume.at = save_state
+        _hook_records(volume, save_state)
+        run(volume, BOTH)
+        volume.at = lambda _: None
+        yield [*states, volume]
 
-        yield copy
 
-
-def test_a_rotation_killed_at_any_step_is_finished_by_the_same_command(rotation_killed_at):
-    for chance in itertools.count():
+def test_a_rotation_killed_at_any_step_is_finished_by_the_same_command(rotation_states):
+    *killed, _ = rotation_states
+    old = set(killed[0].slots.values())
+    assert len(killed) > 40
+    for state, _ in itertools.groupby(killed):
         with in_memory() as folder:
-            volume, old, was_killed = rotation_killed_at(folder, chance)
-            if not was_killed:
-                break
+            volume = state.copy(folder)
             run(volume, BOTH)
             assert_complete(volume)
             assert not old & set(volume.slots.values())
             assert describe_header_pin_update(volume.keys, volume.header(), volume.records) == []
-    assert chance > 40
 
 
 @given(rotation=st.integers(0, 60), adoption=st.integers(0, 12))
 @examples(25, most=300)
 def test_interrupted_key_rotation_finishes_even_if_pinning_its_header_is_interrupted_too(
-    rotation_killed_at, rotation, adoption
+    rotation_states, rotation, adoption
 ):
+    old = set(rotation_states[0].slots.values())
     with in_memory() as folder:
-        volume, old, _ = rotation_killed_at(folder, rotation)
+        volume = rotation_states[min(rotation, len(rotation_states) - 1)].copy(folder)
         volume.pins, volume.declared = {}, ("luks /srv/strongbox strongbox-main",)
         _killed_at(volume, adoption, BOTH)
         assert known_keys(volume)
@@ -421,7 +423,6 @@ def test_interrupted_key_rotation_finishes_even_if_pinning_its_header_is_interru
 
 
 def test_token_of_an_abandoned_rotation_is_refused_after_the_next_rotation(volume):
-    run(volume)
     for _ in range(2):
         executor = volume.make_executor()
         next(
@@ -438,7 +439,6 @@ def test_token_of_an_abandoned_rotation_is_refused_after_the_next_rotation(volum
 
 
 def test_rotation_warns_if_the_old_recovery_key_has_no_backup_to_test(volume):
-    run(volume)
     volume.records.delete_volume_backups(volume.keys.make_encryption_context("recovery"))
     warnings = []
     executor = replace(volume.make_executor(), warn=warnings.append)
@@ -476,7 +476,6 @@ def _damage(volume: SimulatedVolume, which: int) -> None:
 def test_luks_token_written_before_its_keyslot_contains_no_plaintext_key(
     volume: SimulatedVolume,
 ) -> None:
-    run(volume)
     volume.at = lambda when: (
         (_ for _ in ()).throw(Killed()) if when == "after write_token" else None
     )
@@ -490,7 +489,6 @@ def test_luks_token_written_before_its_keyslot_contains_no_plaintext_key(
 
 
 def test_replaced_disk_gets_none_of_the_old_disks_keys(volume: SimulatedVolume) -> None:
-    run(volume)
     for _ in range(2):
         run(volume, BOTH)
     old = set(volume.slots.values())
@@ -514,7 +512,6 @@ def test_replaced_disk_gets_none_of_the_old_disks_keys(volume: SimulatedVolume) 
 def test_recovery_keyslot_dropped_by_a_reencryption_is_added_again_with_the_same_key(
     volume: SimulatedVolume,
 ) -> None:
-    run(volume)
     before = dict(volume.slots)
     (slot,) = {0, 1} - {
         token.slot
@@ -536,7 +533,6 @@ def test_recovery_keyslot_dropped_by_a_reencryption_is_added_again_with_the_same
 
 
 def test_rotation_fails_while_the_old_key_opens_another_keyslot(volume):
-    run(volume)
     old = volume.slots[7] = volume.slots[0]
     with pytest.raises(OperatorError, match="still opens keyslot 7"):
         run(volume, MACHINE)
@@ -550,7 +546,6 @@ def test_keys_are_not_changed_during_a_reencryption():
 
 
 def test_leftover_staged_token_does_not_remove_the_unknown_keyslot_that_it_names(volume):
-    run(volume)
     run(volume, MACHINE)
     _, seen = volume.make_executor().fetch_header_and_keys()
     leftover = replace(seen.machine_key_token, id=9, slot=7, epoch=1, staged=True)

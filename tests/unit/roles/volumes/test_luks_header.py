@@ -26,17 +26,14 @@ from strongbox.roles.volumes.luks2_header import LuksHeader, parse_header_backup
 from strongbox.roles.volumes.token import Purpose
 from tests.support.execution.thorough import examples
 from tests.support.hosts.call_replies import answer, call_locally
-from tests.unit.roles.volumes.keys_executor_support import in_memory, run
+from tests.unit.roles.volumes.keys_executor_support import copy_complete_volume, in_memory, run
 from tests.unit.simulated_volume import SimulatedVolume
 
 
 @pytest.fixture
 def volume() -> Iterator[SimulatedVolume]:
     with in_memory() as folder:
-        made = SimulatedVolume.formatted(Path(folder))
-        _, seen = made.make_executor().fetch_header_and_keys()
-        list(made.make_executor().run_key_steps_until_done(plan.compute_target_key_epochs(seen)))
-        yield made
+        yield copy_complete_volume(folder)
 
 
 @pytest.fixture
