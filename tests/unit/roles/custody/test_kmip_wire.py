@@ -30,7 +30,9 @@ leaves = st.one_of(
         st.builds(TtlvItem, tags, st.just(kind), st.integers(*ends))
         for kind, ends in _INTEGERS.items()
     ),
-    st.builds(TtlvItem, tags, st.just(ItemType.TEXT), st.text()),
+    st.builds(
+        TtlvItem, tags, st.just(ItemType.TEXT), st.text(st.characters(exclude_categories=["Cs"]))
+    ),
     st.builds(TtlvItem, tags, st.sampled_from((ItemType.BYTES, 3, 4, 6, 9)), st.binary()),
 )
 items = st.recursive(
