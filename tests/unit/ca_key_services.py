@@ -79,8 +79,7 @@ class Ca:
         uses_files = self.settings.ca_old_key_files or not self.service
         return CaKeyring(lambda: PASSPHRASE if uses_files else pytest.fail("read"), self.settings)
 
-    def init(self, **options):
-        names = [NAME, CaName.CLIENTS]
+    def init(self, names=(NAME, CaName.CLIENTS), **options):
         ca_lifecycle.create_initial_cas(
             self.folder.parent, CLUSTER, self.keyring(), NOW, names=names, **options
         )

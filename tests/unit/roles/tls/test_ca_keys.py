@@ -48,9 +48,13 @@ from tests.unit.tls_support import CLUSTER, YEAR
 @EVERYWHERE
 @pytest.mark.parametrize("key_type", KeyType)
 def test_key_service_ca_issues_without_a_key_file_in_the_directory(tmp_path, service, key_type):
-    ca = Ca(tmp_path, service).init(key_type=key_type)
-    ca.issue()
+    ca = Ca(tmp_path, service)
+    # Only the CA that issues here gets that type, as generating an RSA key is slow.
+    with pytest.raises(cluster_cas.CaMissingError):
+        ca.init(names=[CaName.CLIENTS])
+    ca.init(key_type=key_type).issue()
     own, key = ca.current.certificate, ca.keyring().get_private_key(ca.current)
+    assert private_keys.detect_key_type(own.public_key()) is key_type
     request = build_ca_request(own, key, propose_name_constraints([SPEC]))
     assert request.is_signature_valid and request.public_key() == own.public_key()
     ca.authenticate()
