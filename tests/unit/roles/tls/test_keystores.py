@@ -394,19 +394,17 @@ def test_java_handshake_with_pkcs12_stores_succeeds_only_for_a_trusted_client(tm
             )
         )
     result = subprocess.run(
-        [
-            *java_command("TlsHandshake.java"),
-            *server.paths.all_paths(),
-            *client.paths.all_paths(),
-        ],
+        java_command("ProgramRunner.java"),  # compiled once, for the CLI's tests too
+        input="\t".join(["TlsHandshake", *server.paths.all_paths(), *client.paths.all_paths()]),
         stdout=subprocess.PIPE,
         text=True,
         check=False,
     )
     if accepted:
-        assert result.stdout.strip() == (
-            "TLSv1.3 | CN=admin,OU=operators,O=payments | CN=localhost,OU=brokers,O=payments"
-        )
+        assert result.stdout.splitlines() == [
+            "TLSv1.3 | CN=admin,OU=operators,O=payments | CN=localhost,OU=brokers,O=payments",
+            "done",
+        ]
     else:
         assert result.returncode == 3
         assert result.stdout.startswith("refused: ")
