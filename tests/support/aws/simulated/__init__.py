@@ -1,7 +1,6 @@
 """EC2, KMS and STS for tests, as strict by default as AWS's documentation allows.
 
-moto validates parameters, creates resources and speaks the wire protocols. This package adds what
-moto lacks:
+moto speaks the wire protocols. This package keeps the resources, and adds what moto lacks:
 
 - Every call is evaluated against the IAM table in docs/aws.md and the key's policy (`iam`).
 - Changes take time, and a response can be older than the previous one (`timeline`).

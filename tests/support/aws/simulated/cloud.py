@@ -17,9 +17,8 @@ from botocore import xform_name
 from botocore.awsrequest import AWSResponse
 from botocore.retries.standard import ExponentialBackoff
 from moto.core.botocore_stubber import MockRawResponse
-from moto.moto_api._internal import mock_random
 
-from tests.support.aws.simulated import wire
+from tests.support.aws.simulated import sessions, wire
 from tests.support.aws.simulated.disks import Disks
 from tests.support.aws.simulated.ec2 import Ec2
 from tests.support.aws.simulated.iam import Role, printed_policy
@@ -55,7 +54,7 @@ class Call:
 
 
 class SimulatedAws:
-    """One empty account in one region. Creating another ends this one, as they share moto's state.
+    """One empty account in one region.
 
     The account's other region, `ec2.other_region`, has only copies of snapshots.
 
@@ -68,14 +67,12 @@ class SimulatedAws:
 
     def __init__(self, seed=0, *, lag_s=5, busy=0.05, page_size=3, region=REGION):
         self.account, self.region = ACCOUNT, region
-        self.partition = wire.get_partition(region)
+        self.partition = sessions.get_partition(region)
         self.random, self.clock = Random(seed), Clock()
-        wire.reset_moto(self.account, region)
-        mock_random.seed(seed)
+        self._ids = Random(f"{seed}/ids")
         self.timeline = Timeline(self.clock, self.random, lag_s)
         self.throttle, self.pages = Throttle(self.clock, seed, busy), Pages(self.random, page_size)
         self.disks = Disks(self.random)
-        self._moto_calls = []
         self.kms = Kms(self)
         self.ec2 = Ec2(self)
         self.calls, self.denied, self.roles, self.url = [], [], {}, ""
@@ -88,6 +85,10 @@ class SimulatedAws:
     def arn(self, service, resource, account=None):
         region = "" if service in ("iam", "sts") else self.region
         return f"arn:{self.partition}:{service}:{region}:{account or self.account}:{resource}"
+
+    def new_id(self, digits=17):
+        """Return hexadecimal digits for a resource's ID."""
+        return f"{self._ids.getrandbits(4 * digits):0{digits}x}"
 
     def add_role(self, name, policy=(), account=None):
         """Create an IAM role. Its name is its access key."""
@@ -162,8 +163,7 @@ class SimulatedAws:
             status, headers, body = self.respond(name, region, service, headers, body)
             return AWSResponse(request.url, status, headers, MockRawResponse(body))
 
-        # Signing takes a tenth of each request's time, and nothing here verifies it.
-        session = wire.new_session(name, self.region, is_signing=False)
+        session = sessions.new_session(name, self.region)
         session.events.register("before-send", send)
         return session
 
@@ -212,14 +212,11 @@ class SimulatedAws:
     def save(self, file):
         """Finish all changes, and write the account's resources to a file."""
         self.settle()
-        file.write_bytes(pickle.dumps((self._moto_calls, self.timeline.current, self.disks.state)))
+        file.write_bytes(pickle.dumps((self._ids, self.timeline.current, self.disks.state)))
 
     def restore(self, file):
         """Give this empty account the resources that `save` wrote."""
-        calls, resources, disks = pickle.loads(file.read_bytes())
-        for random_state, arguments, parameters in calls:
-            mock_random.setstate(random_state)  # so that moto chooses the same IDs
-            self.call_moto(*arguments, **parameters)
+        self._ids, resources, disks = pickle.loads(file.read_bytes())
         with self._lock, self._immediately(True):
             for kind, by_name in resources.items():
                 for name, resource in by_name.items():
@@ -228,12 +225,6 @@ class SimulatedAws:
             own.update(saved)
 
     # Requests
-
-    def call_moto(self, service, operation, account=None, /, **parameters):
-        account, random_state = account or self.account, mock_random.getstate()
-        result = wire.call_moto(service, account, self.region, operation, **parameters)
-        self._moto_calls.append((random_state, (service, operation, account), parameters))
-        return result
 
     def respond(self, name, region, service, headers, body):
         """Return the status, headers and body of the response to a request of the role *name*."""

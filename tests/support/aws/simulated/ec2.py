@@ -3,6 +3,7 @@
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
+from ipaddress import IPv4Address
 
 from tests.support.aws.simulated.disks import DiskInUseError
 from tests.support.aws.simulated.kms import AWS_MANAGED_ALIAS
@@ -15,6 +16,7 @@ _TO_ENCRYPT = (*_TO_ATTACH, "DescribeKey", "GenerateDataKeyWithoutPlaintext")
 _TO_READ = (*_TO_ATTACH, "DescribeKey", "ReEncryptFrom")
 KEY_NOT_ACCESSIBLE = "Given key ID is not accessible"
 _COPIED_VOLUME_ID = "vol-ffffffff"
+_ROOT_DEVICE, _FIRST_ADDRESS = "/dev/sda1", IPv4Address("172.31.0.10")
 _SNAPSHOT_INTERVAL_S = 15
 _MODIFICATIONS_PER_DAY, _DAY_S = 4, 24 * 3600
 _KINDS = {"vol": "volume", "snap": "snapshot", "i": "instance"}
@@ -51,6 +53,14 @@ def tags_of(item):
 
 def _listed(tags):
     return [{"Key": key, "Value": value} for key, value in tags.items()]
+
+
+def _requested_tags(kind, specifications):
+    """Return the tags for a new resource."""
+    for item in specifications:
+        if item.get("ResourceType") != kind or not item.get("Tags"):
+            raise ApiError("InvalidParameterValue", f"Tags must be given, and be for the {kind}.")
+    return [{"Value": ""} | tag for item in specifications for tag in item["Tags"]]
 
 
 def _kind(name):
@@ -175,19 +185,33 @@ class Ec2:
 
     # Instances
 
-    def run_instances(self, role, **parameters):
-        reservation = self._cloud.call_moto("ec2", "RunInstances", **parameters)
-        for instance in reservation["Instances"]:
-            instance["State"] = {"Name": "running", "Code": 16}
-            self._timeline.publish("instance", instance["InstanceId"], instance)
-            for mapping in instance["BlockDeviceMappings"]:
-                name = mapping["Ebs"]["VolumeId"]
-                (root,) = self._cloud.call_moto("ec2", "DescribeVolumes", VolumeIds=[name])[
-                    "Volumes"
-                ]
-                root["Attachments"][0]["DeleteOnTermination"] = True
-                self._timeline.publish("volume", name, root)
-        return reservation
+    def run_instances(
+        self, role, ImageId, MinCount, MaxCount, Placement=None, TagSpecifications=(),
+        BlockDeviceMappings=(), ClientToken=None,
+    ):  # fmt: skip
+        assert MinCount == MaxCount == 1, "only one instance at a time is simulated"
+        name, region = f"i-{self._cloud.new_id()}", self._cloud.region
+        zone = Placement["AvailabilityZone"] if Placement else f"{region}a"
+        address = str(_FIRST_ADDRESS + len(self._timeline.current["instance"]))
+        disks = {item["DeviceName"]: item["Ebs"] for item in BlockDeviceMappings}
+        mappings = []
+        for device, disk in (disks or {_ROOT_DEVICE: {"VolumeSize": 8}}).items():
+            key = self._kms.resolve(AWS_MANAGED_ALIAS) if disk.get("Encrypted") else None
+            volume = self._new_volume(key, zone, disk["VolumeSize"])
+            common = {"VolumeId": volume["VolumeId"], "DeleteOnTermination": True}
+            attachment = common | {"InstanceId": name, "Device": device, "State": "attached"}
+            volume |= {"State": "in-use", "Attachments": [attachment]}
+            self._timeline.publish("volume", volume["VolumeId"], volume)
+            mappings.append({"DeviceName": device, "Ebs": common | {"Status": "attached"}})
+        instance = {
+            "InstanceId": name, "ImageId": ImageId, "State": {"Name": "running", "Code": 16},
+            "Placement": {"AvailabilityZone": zone}, "PrivateIpAddress": address,
+            "PrivateDnsName": f"ip-{address.replace('.', '-')}.{region}.compute.internal",
+            "RootDeviceName": _ROOT_DEVICE, "BlockDeviceMappings": mappings,
+            "Tags": _requested_tags("instance", TagSpecifications),
+        }  # fmt: skip
+        self._timeline.publish("instance", name, instance)
+        return {"Instances": [instance]}
 
     def describe_instances(self, role, InstanceIds=(), Filters=()):
         found = self._describe("instance", InstanceIds, Filters)
@@ -216,6 +240,26 @@ class Ec2:
                     self._finish_detaching(name, attachment["InstanceId"])
         return {"Volumes": self._describe("volume", VolumeIds, Filters)}
 
+    def _new_volume(
+        self, key, AvailabilityZone, Size=None, SnapshotId="", VolumeType="gp2", Iops=None,
+        Throughput=None, TagSpecifications=(),
+    ):  # fmt: skip
+        if AvailabilityZone[:-1] != self._cloud.region:
+            raise ApiError("InvalidZone.NotFound", f"The zone '{AvailabilityZone}' does not exist.")
+        if Size is None:
+            raise ApiError("MissingParameter", "The request must contain a size or a snapshot.")
+        if VolumeType == "gp3":
+            Iops = Iops or 3000
+        elif Throughput or bool(Iops) != (VolumeType in ("io1", "io2")):
+            raise ApiError("InvalidParameterDependency", f"Wrong Iops or Throughput: {VolumeType}")
+        return {
+            "VolumeId": f"vol-{self._cloud.new_id()}", "AvailabilityZone": AvailabilityZone,
+            "Size": Size, "SnapshotId": SnapshotId, "VolumeType": VolumeType, "Iops": Iops,
+            "Throughput": Throughput, "Encrypted": bool(key), "KmsKeyId": key,
+            "State": "creating", "CreateTime": datetime.now(UTC), "Attachments": [],
+            "Tags": _requested_tags("volume", TagSpecifications),
+        }  # fmt: skip
+
     def create_volume(self, role, ClientToken=None, **parameters):
         if ClientToken and (len(ClientToken) > 64 or not ClientToken.isascii()):
             raise ApiError("InvalidParameterValue", "A client token is up to 64 ASCII characters.")
@@ -228,12 +272,10 @@ class Ec2:
         source = self._completed(parameters["SnapshotId"]) if "SnapshotId" in parameters else {}
         if parameters.get("Size", float("inf")) < source.get("VolumeSize", 0):
             raise ApiError("InvalidParameterValue", "The volume is smaller than its snapshot.")
-        plain = dict(parameters)
+        plain = {"Size": source.get("VolumeSize")} | parameters
         wanted = plain.pop("Encrypted", False), plain.pop("KmsKeyId", None)
         key, is_usable = self._choose_key(role, source, *wanted)
-        volume = self._cloud.call_moto("ec2", "CreateVolume", **plain)
-        volume |= {"State": "creating", "Encrypted": bool(key), "KmsKeyId": key, "Attachments": []}
-        volume |= {"SnapshotId": parameters.get("SnapshotId", "")}
+        volume = self._new_volume(key, **plain)
         name = volume["VolumeId"]
         self._timeline.publish("volume", name, volume)
         self._cloud.disks.copy(parameters.get("SnapshotId"), name)
@@ -404,24 +446,24 @@ class Ec2:
                     "The maximum per volume CreateSnapshot request rate has been exceeded.",
                 )
             self._last_snapshot[VolumeId] = now
-        made = self._cloud.call_moto("ec2", "CreateSnapshot", VolumeId=VolumeId, **parameters)
-        return self._begin_snapshot(made, VolumeId, volume.get("KmsKeyId"), True)
+        made = {"VolumeId": VolumeId, "VolumeSize": volume["Size"]}
+        return self._begin_snapshot(made, VolumeId, volume.get("KmsKeyId"), True, **parameters)
 
     def copy_snapshot(
-        self, role, SourceSnapshotId, Encrypted=False, KmsKeyId=None, PresignedUrl="", **parameters
-    ):
-        source = self._completed(SourceSnapshotId, parameters["SourceRegion"])
+        self, role, SourceSnapshotId, SourceRegion, Encrypted=False, KmsKeyId=None,
+        PresignedUrl="", DestinationRegion="", **parameters,
+    ):  # fmt: skip
+        source = self._completed(SourceSnapshotId, SourceRegion)
         key, is_usable = self._choose_key(role, source, Encrypted, KmsKeyId, ["GenerateDataKey"])
-        parameters.pop("DestinationRegion", None)
-        made = self._cloud.call_moto(
-            "ec2", "CopySnapshot", SourceSnapshotId=SourceSnapshotId, **parameters
-        )
-        copy = source | {"Tags": [], "Description": parameters.get("Description", "")} | made
-        copy |= {"VolumeId": _COPIED_VOLUME_ID, "Region": self.requested_region, "Shared": []}
-        return self._begin_snapshot(copy, SourceSnapshotId, key, is_usable)
+        copy = {"VolumeId": _COPIED_VOLUME_ID, "VolumeSize": source["VolumeSize"]}
+        copy |= {"Region": self.requested_region}
+        return self._begin_snapshot(copy, SourceSnapshotId, key, is_usable, **parameters)
 
-    def _begin_snapshot(self, snapshot, source, key, is_usable):
-        name = snapshot["SnapshotId"]
+    def _begin_snapshot(
+        self, snapshot, source, key, is_usable, Description="", TagSpecifications=()
+    ):
+        name, tags = f"snap-{self._cloud.new_id()}", _requested_tags("snapshot", TagSpecifications)
+        snapshot |= {"SnapshotId": name, "Description": Description, "Tags": tags}
         # With the time that was skipped, so that snapshots sort in the order of their creation.
         began = datetime.now(UTC) + timedelta(seconds=self._timeline.clock.slept)
         snapshot |= {"State": "pending", "Progress": "0%", "StartTime": began}

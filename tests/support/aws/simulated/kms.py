@@ -1,6 +1,10 @@
 """KMS keys and aliases. A method that is named like an API action implements it."""
 
 import json
+from datetime import UTC, datetime
+from uuid import UUID
+
+from moto.core.utils import get_service_model
 
 from tests.support.aws.simulated.iam import allow, as_list, principals
 from tests.support.aws.simulated.wire import ApiError
@@ -12,9 +16,19 @@ class Kms:
     def __init__(self, cloud):
         self._cloud, self._timeline = cloud, cloud.timeline
 
-    def _create(self, account, policy, tags, **parameters):
-        parameters.setdefault("KeyUsage", "ENCRYPT_DECRYPT")  # as in KMS; moto has no default
-        metadata = self._cloud.call_moto("kms", "CreateKey", account, **parameters)["KeyMetadata"]
+    def _create(
+        self, account, policy, tags, Description="", KeySpec="SYMMETRIC_DEFAULT",
+        KeyUsage="ENCRYPT_DECRYPT",
+    ):  # fmt: skip
+        if KeySpec not in get_service_model("kms").shape_for("KeySpec").enum:
+            raise ApiError("ValidationException", f"{KeySpec} is not a key spec.")
+        name = str(UUID(self._cloud.new_id(32), version=4))
+        metadata = {
+            "AWSAccountId": account, "KeyId": name, "Arn": self._arn(account, name),
+            "CreationDate": datetime.now(UTC), "Description": Description, "Enabled": True,
+            "KeyState": "Enabled", "KeyManager": "CUSTOMER", "KeySpec": KeySpec,
+            "KeyUsage": KeyUsage, "MultiRegion": False, "Origin": "AWS_KMS",
+        }  # fmt: skip
         key = {"KeyMetadata": metadata, "Policy": policy, "Tags": tags, "RotationDays": None}
         return self._publish(key)
 
