@@ -109,7 +109,7 @@ class Role:
 
 
 def as_list(value):
-    return list(value) if isinstance(value, list | tuple) else [value]
+    return value if isinstance(value, (list, tuple)) else [value]
 
 
 def principals(statement):

@@ -32,7 +32,7 @@ class _ModelLoader(Loader):
 
 @cache
 def _load_simulated_part(service):
-    model = Loader().load_service_model(service, "service-2")
+    model = Loader.load_service_model(_LOADER, service, "service-2")
     operations = {
         name: operation
         for name, operation in model["operations"].items()

@@ -22,11 +22,16 @@ class ApiError(Exception):
 
 def parse_request(service, headers, body):
     """Return the operation's name and its parameters, as they were passed to boto3."""
+    return pickle.loads(_parse_request(service, headers.get("x-amz-target", ""), body))
+
+
+@lru_cache(maxsize=256)  # a client that polls sends the same request many times
+def _parse_request(service, target, body):
     model = get_service_model(service)
     values = MultiDict(parse_qsl(body.decode(), keep_blank_values=True))
-    name = headers.get("x-amz-target", "").rpartition(".")[2] or values["Action"]
+    name = target.rpartition(".")[2] or values["Action"]
     parser = PROTOCOL_PARSERS[model.protocol](model.operation_model(name))
-    return name, parser.parse({"values": values, "body": body})
+    return pickle.dumps((name, parser.parse({"values": values, "body": body})))
 
 
 def serialize_result(service, operation, result):
@@ -34,7 +39,7 @@ def serialize_result(service, operation, result):
     return _serialize_result(service, operation, pickle.dumps(result))
 
 
-@lru_cache(maxsize=256)  # a client that polls gets the same response many times
+@lru_cache(maxsize=1024)  # and it gets the same response
 def _serialize_result(service, operation, pickled_result):
     model = get_service_model(service)
     serializer = get_serializer_class(service, model.protocol)(model.operation_model(operation))
