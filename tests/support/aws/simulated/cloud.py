@@ -7,6 +7,7 @@ import threading
 import traceback
 from collections import defaultdict
 from contextlib import contextmanager
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -125,6 +126,13 @@ class SimulatedAws:
         roots = [item["Ebs"]["VolumeId"] for item in instance["BlockDeviceMappings"]]
         self.disks.add_instance(name, roots)
         return instance
+
+    def copy_from(self, other):
+        """Continue exactly where another simulation has settled. Call `patch` again afterwards."""
+        assert other.timeline.is_idle
+        own = ("_lock", "_admins", "calls")
+        state = {name: value for name, value in vars(other).items() if name not in own}
+        vars(self).update(deepcopy(state, {id(other): self}))
 
     def fail_next(self, operation, code="InternalError", status=500, *, after_effect=False):
         """Fail the next call of an action. Repeat this to fail more of them.

@@ -45,6 +45,10 @@ class Timeline:
     def now(self):
         return self.clock.monotonic() if self._event_time is None else self._event_time
 
+    @property
+    def is_idle(self):
+        return not self._events
+
     def publish(self, kind, name, resource):
         """Record a new version of a resource, or with None its deletion."""
         if resource is None:

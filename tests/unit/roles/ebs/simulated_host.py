@@ -5,11 +5,16 @@ broker's unit are files in it.
 """
 
 import os
+import shutil
 import subprocess
 from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from tempfile import mkdtemp
 from types import SimpleNamespace
 from unittest.mock import patch
 
+import pytest
 from pyinfra.api.command import FunctionCommand, StringCommand
 
 from strongbox.engine.file_plan import ManagedFile
@@ -19,7 +24,7 @@ from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
 from strongbox.roles.ebs.plan import find_free_device_name
 from strongbox.roles.ebs.scripts.host import disk_probe
 from strongbox.roles.ebs.settings import EbsSettings, EbsVolume
-from tests.support.aws.simulated import REGION
+from tests.support.aws.simulated import REGION, SimulatedAws
 
 CLUSTER, NAME, TARGET = "payments", "kafka1", "/srv/strongbox"
 PROGRAMS = """
@@ -48,6 +53,18 @@ def listed(tags):
     return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 
+@cache
+def _prepare_once(folder, prepare, *arguments):
+    """Return a new host in a new account after *prepare* has run on it, and that call's result."""
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        cloud = SimulatedAws()
+        cloud.patch(monkeypatch)
+        host = SimulatedHost(cloud, monkeypatch, Path(mkdtemp(dir=folder)))
+        result = prepare(host, *arguments)
+        cloud.settle()
+    return host, result
+
+
 class SimulatedHost:
     """
     :ivar messages: what the runs have logged.
@@ -58,6 +75,7 @@ class SimulatedHost:
         self.cloud, self.ec2, self.root = cloud, cloud.admin("ec2"), root
         self.instance = cloud.launch()["InstanceId"]
         self.messages, self.kill_at, self.aws = [], None, None
+        self.monkeypatch, self._boto_clients = monkeypatch, {}
         settings = EbsSettings(
             instance=self.instance, region=REGION, volumes={"main": EbsVolume(size_gib=8)},
             key_users=(cloud.provisioner.arn,), tags={"cost": "42"},
@@ -100,6 +118,20 @@ class SimulatedHost:
             monkeypatch.setattr(module, name, value)
 
     # Setting up
+
+    def start_from(self, prepare, *arguments):
+        """Stand in for `prepare(self, *arguments)` as a test's first step, and return its result.
+
+        The call runs only once. This host and its account become copies of those that it ran on.
+        """
+        assert not self.cloud.calls
+        original, result = _prepare_once(self.root.parent, prepare, *arguments)
+        assert original.instance == self.instance
+        self.cloud.copy_from(original.cloud)
+        self.cloud.patch(self.monkeypatch)
+        without_sysfs = shutil.ignore_patterns("sys")
+        shutil.copytree(original.root, self.root, ignore=without_sysfs, dirs_exist_ok=True)
+        return result
 
     def declare(self, **settings):
         self.node = replace(self.node, settings=self.node.settings.model_copy(update=settings))
@@ -215,6 +247,7 @@ class SimulatedHost:
 
     def _begin_run(self, others=None):
         self.aws = EbsAwsClient(REGION, dry=False)
+        self.aws._clients = self._boto_clients  # slow to create, and they know no resource
         send = self.aws.send_request
 
         def send_or_die(service, operation, **arguments):

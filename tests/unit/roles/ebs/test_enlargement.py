@@ -20,7 +20,7 @@ def provision(broker):
 
 @pytest.fixture
 def volume(broker):
-    return provision(broker)
+    return broker.start_from(provision)
 
 
 def enlarge(broker, size):

@@ -18,13 +18,22 @@ from tests.support.aws.simulated.iam import deny
 from tests.unit.roles.ebs.provisioning_support import launch_cluster, load_inventory
 
 
-@pytest.fixture
-def verify(cloud, broker, monkeypatch, tmp_path):
-    """Returns the check's lines by outcome, for a cluster whose first broker is `broker`."""
-    first = launch_cluster(cloud, monkeypatch)[0]
+def become_first_broker(broker):
+    first = launch_cluster(broker.cloud, broker.monkeypatch)[0]
     broker.instance = first["InstanceId"]
     broker.node = replace(broker.node, hostname=first["PrivateDnsName"])
     broker.declare(instance=broker.instance)
+
+
+def provision_first_broker(broker):
+    become_first_broker(broker)
+    broker.provision()
+
+
+@pytest.fixture
+def verify(cloud, broker, monkeypatch, tmp_path):
+    """Returns the check's lines by outcome, for a cluster whose first broker is `broker`."""
+    become_first_broker(broker)
     results = {}
 
     def once_per_run(key, compute):
@@ -85,7 +94,7 @@ def test_check_fails_until_the_unencrypted_volume_and_its_snapshots_are_deleted(
 
 @pytest.mark.parametrize("stage", ["waits for a new instance", "snapshot taken", "not in sync yet"])
 def test_finding_does_not_advise_deleting_a_volume_that_may_be_the_only_copy(broker, verify, stage):
-    broker.provision()
+    broker.start_from(provision_first_broker)
     place = VolumeRef("payments", "gone.test", "main").tags()
     old = broker.create_volume(place)
     broker.tag(broker.ec2.create_snapshot(VolumeId=old)["SnapshotId"], {**place, COPY_OF: old})
@@ -114,7 +123,7 @@ def test_encryption_is_verified_with_aws_not_taken_from_the_hosts_record(cloud, 
 
 
 def test_unencrypted_volumes_of_a_removed_host_are_reported_once(broker, verify):
-    broker.provision()
+    broker.start_from(provision_first_broker)
     gone = VolumeRef("payments", "gone.test", "data1").tags()
     volume, given_up = broker.create_volume(gone), broker.create_volume(gone)
     broker.untag(given_up, HOST)
@@ -133,7 +142,7 @@ def test_unencrypted_volumes_of_a_removed_host_are_reported_once(broker, verify)
 
 
 def test_of_a_luks_volume_only_the_attached_disk_and_its_snapshots_are_exempt(broker, verify):
-    broker.provision()
+    broker.start_from(provision_first_broker)
     place = replace(broker.place, volume="data1").tags()
     in_use = broker.create_volume(place)
     broker.ec2.create_snapshot(VolumeId=in_use)
@@ -151,7 +160,7 @@ def test_of_a_luks_volume_only_the_attached_disk_and_its_snapshots_are_exempt(br
 def test_second_disk_with_the_tags_of_a_luks_volume_is_not_exempt(
     broker, verify, is_attached, is_first_encrypted
 ):
-    broker.provision()
+    broker.start_from(provision_first_broker)
     tags = replace(broker.place, volume="data1").tags()
     in_use, other = (
         broker.create_volume(tags, Encrypted=is_first_encrypted),
@@ -175,7 +184,7 @@ def test_check_is_unknown_when_aws_denies_access_or_is_unreachable(cloud, broker
         else:
             aws_client._get_boto_session("").events.register_first("before-send", away)
 
-    broker.provision()
+    broker.start_from(provision_first_broker)
     found = verify(before=cut_off)
     assert [*found] == ["UNKNOWN"]
     assert why in found["UNKNOWN"][0]

@@ -72,7 +72,7 @@ def test_printed_iam_permissions_suffice_for_reencryption(cloud, broker, is_encr
 
 
 def test_volume_that_is_still_in_use_is_not_detached_by_a_repeated_run(cloud, broker):
-    key, old = begin(broker)
+    key, old = broker.start_from(begin)
     (broker.root / "held").touch()
     for _ in range(2):
         with pytest.raises(AssertionError, match=f"{broker.device_of(old)} .* is still in use"):
@@ -88,7 +88,7 @@ def test_volume_that_the_host_does_not_show_is_not_detached(
     cloud, broker, monkeypatch, is_seen_by_the_probe
 ):
     """As if ebs_instance named another instance, which may have the volume mounted."""
-    begin(broker)
+    broker.start_from(begin)
     for name in ("mounted", "running"):
         (broker.root / name).unlink()
     if is_seen_by_the_probe:
@@ -107,7 +107,7 @@ def test_volume_that_the_host_does_not_show_is_not_detached(
     "action", ["DetachVolume", "CreateSnapshot", "CreateVolume", "AttachVolume", "CreateTags"]
 )
 def test_missing_permission_is_found_before_the_broker_stops(cloud, broker, action):
-    _, old = begin(broker)
+    _, old = broker.start_from(begin)
     cloud.provisioner.policy.append(deny(f"ec2:{action}"))
     with pytest.raises(AwsError, match=f"did not stop the broker: .* perform: ec2:{action}"):
         broker.reencrypt()
@@ -116,7 +116,7 @@ def test_missing_permission_is_found_before_the_broker_stops(cloud, broker, acti
 
 
 def test_iam_permissions_are_checked_again_after_a_killed_reencryption(cloud, broker):
-    _, old = begin(broker)
+    _, old = broker.start_from(begin)
     assert broker.is_killed(broker.reencrypt, TRIED)
     cloud.settle()
     cloud.provisioner.policy.append(deny("ec2:CreateSnapshot"))
@@ -138,14 +138,14 @@ def test_cluster_health_is_checked_again_before_the_broker_stops(cloud, broker):
         if cloud.changes:
             raise EbsRefusedError("another broker went down")
 
-    _, old = begin(broker)
+    _, old = broker.start_from(begin)
     with pytest.raises(EbsRefusedError, match="another broker went down"):
         broker.reencrypt(gate)
     assert broker.runs_on(old)
 
 
 def test_reencryption_works_without_the_delete_volume_permission(cloud, broker):
-    key, old = begin(broker)
+    key, old = broker.start_from(begin)
     cloud.provisioner.policy = printed_policy(without=["ec2:DeleteVolume"])
     broker.reencrypt()
     new = assert_moved(broker, key, old)
@@ -181,7 +181,7 @@ def halfway(broker, at):
 
 @pytest.mark.parametrize("of", ["another volume", "the same volume, earlier"])
 def test_foreign_snapshot_with_matching_tags_is_neither_used_nor_deleted(broker, of):
-    key, old = halfway(broker, DETACHED)
+    key, old = broker.start_from(halfway, DETACHED)
     if of == "another volume":
         source = {
             "VolumeId": broker.create_volume({}),
@@ -198,7 +198,7 @@ def test_foreign_snapshot_with_matching_tags_is_neither_used_nor_deleted(broker,
 
 
 def test_outdated_snapshot_cannot_be_hidden_by_removing_its_tags(broker):
-    _, old = halfway(broker, SNAPSHOT)
+    _, old = broker.start_from(halfway, SNAPSHOT)
     *_, outdated = broker.truth("Snapshot")
     broker.run_on(old)
     broker.untag(outdated, *broker.place.tags())
@@ -209,7 +209,7 @@ def test_outdated_snapshot_cannot_be_hidden_by_removing_its_tags(broker):
 
 @pytest.mark.parametrize("tag", ["", "vol-", "vol-1|e id|", "snap-0123"])
 def test_copy_of_tag_that_is_no_volume_id_is_refused_before_any_step(broker, tag):
-    _, old = halfway(broker, LAST - 2)
+    _, old = broker.start_from(halfway, LAST - 2)
     (new,) = broker.truth().keys() - {old}
     broker.tag(new, {COPY_OF: tag})
     with pytest.raises(EbsRefusedError, match=f"{new}: the tag strongbox:copy-of is no volume ID"):
@@ -219,7 +219,7 @@ def test_copy_of_tag_that_is_no_volume_id_is_refused_before_any_step(broker, tag
 @pytest.mark.parametrize("stage", ["copy", "swapped"])
 @pytest.mark.parametrize("from_trial", [False, True])
 def test_foreign_volume_tagged_as_the_copy_is_refused(broker, stage, from_trial):
-    key, old = halfway(broker, DETACHED)
+    key, old = broker.start_from(halfway, DETACHED)
     source = {"SnapshotId": next(iter(broker.truth("Snapshot")))} if from_trial else {}
     tags = {**broker.place.tags(), COPY_OF: old, STATE: stage}
     planted = broker.create_volume(tags, Encrypted=True, KmsKeyId=key, **source)
@@ -228,7 +228,7 @@ def test_foreign_volume_tagged_as_the_copy_is_refused(broker, stage, from_trial)
 
 
 def test_foreign_volume_tagged_as_the_original_is_refused(broker):
-    _, old = halfway(broker, DETACHED)
+    _, old = broker.start_from(halfway, DETACHED)
     broker.untag(old, *broker.place.tags())
     planted = broker.create_volume()
     with pytest.raises(EbsRefusedError, match=f"its tags are on {planted}, .* lists {old}"):
@@ -236,7 +236,7 @@ def test_foreign_volume_tagged_as_the_original_is_refused(broker):
 
 
 def test_reencryption_reuses_the_volume_copy_that_an_earlier_release_created(cloud, broker):
-    key, old = halfway(broker, SNAPSHOT)
+    key, old = broker.start_from(halfway, SNAPSHOT)
     (final,) = [
         name
         for name, item in broker.truth("Snapshot").items()
@@ -253,7 +253,7 @@ def test_reencryption_reuses_the_volume_copy_that_an_earlier_release_created(clo
 
 
 def test_all_units_of_a_shared_host_stop_before_the_volume_is_unmounted(broker, monkeypatch):
-    begin(broker)
+    broker.start_from(begin)
     broker.node = replace(broker.node, stop_order=("kafka", "kafka-controller", "host-audit"))
     commands, run = [], broker._shell
 
