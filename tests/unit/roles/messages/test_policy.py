@@ -1,11 +1,12 @@
 """The printed KMS and Vault policies for topic keys, as AWS and Vault evaluate them."""
 
 import json
+import ssl
 from base64 import b64decode, b64encode
-from contextlib import suppress
+from contextlib import closing
 from fnmatch import fnmatchcase
+from http.client import HTTPSConnection
 from string import ascii_letters, digits
-from urllib.error import HTTPError
 
 import pytest
 from hypothesis import given
@@ -15,6 +16,7 @@ from strongbox_messages.custody.protocol import DeniedError
 from strongbox_messages.custody.vault import Vault
 
 from strongbox.roles.messages import kms_vault_policies
+from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import examples
 from tests.unit.custody_support import bao
 from tests.unit.roles.messages.bundles_support import INVENTORY, site
@@ -161,8 +163,16 @@ def list_base64_spellings(data):
     return [*(item for item in changed if b64decode(item) == data), *broken]
 
 
+@pytest.fixture
+def connection(bao):
+    """One connection to Vault for many requests."""
+    address, tls = bao.address.removeprefix("https://"), ssl.create_default_context(cafile=bao.ca)
+    with closing(HTTPSConnection(address, timeout=HANGS_S, context=tls)) as opened:
+        yield opened
+
+
 @pytest.mark.parametrize("excluded", ["shop.a", "shop.ab", "shop.abc", "shop.a*", "shop.ab*"])
-def test_vault_policy_denies_an_excluded_topic_in_every_base64_spelling(bao, excluded):
+def test_vault_policy_denies_an_excluded_topic_in_every_base64_spelling(bao, connection, excluded):
     key = {"keys": ["vault:transit/spelled"]}
     topics = {"shop*": ORDERS | key, excluded: ORDERS | key | {"readers": ["till"]}}
     settings = load(topics)
@@ -177,8 +187,13 @@ def test_vault_policy_denies_an_excluded_topic_in_every_base64_spelling(bao, exc
         body = {"ciphertext": sealed["data"]["ciphertext"]}
         accepted = []
         for text in spellings:
-            with suppress(HTTPError):
-                bao.call("transit/decrypt/spelled", caller=token, **body, associated_data=text)
+            request = json.dumps(body | {"associated_data": text})
+            connection.request(
+                "POST", "/v1/transit/decrypt/spelled", request, {"X-Vault-Token": token}
+            )
+            response = connection.getresponse()
+            response.read()
+            if response.status == 200:
                 accepted.append(text)
         return accepted
 
