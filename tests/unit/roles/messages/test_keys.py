@@ -33,11 +33,14 @@ class Impatient(AdminClient):
 
 
 @pytest.fixture
-def broker(site):
+def broker(site, monkeypatch):
     """librdkafka's mock broker. It cannot report compaction; tests/lab covers that."""
+    monkeypatch.setattr(topic_scan, "_GATHER", 0.02)  # a scan waits this long for a full batch
     producer = Producer({"test.mock.num.brokers": 1, "log_level": 0})
     (found,) = producer.list_topics("orders", 30).brokers.values()
-    (site.folder / CLIENT).write_text(f"bootstrap.servers={found.host}:{found.port}\n")
+    (site.folder / CLIENT).write_text(
+        f"bootstrap.servers={found.host}:{found.port}\nfetch.wait.max.ms=10\n"
+    )
     return producer
 
 
