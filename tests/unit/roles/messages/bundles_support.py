@@ -1,5 +1,7 @@
 """A project with message encryption, for several test files."""
 
+import shutil
+
 import pyrage
 import pytest
 from click.testing import CliRunner
@@ -8,10 +10,13 @@ from strongbox_messages import load as library_load
 from strongbox_messages.custody import age
 
 from strongbox.cli import common, main
+from strongbox.compliance.cryptoperiods import today_utc
 from tests.unit.roles.custody.cli_support import Site
 from tests.unit.tls_support import FastAge
 
 INVENTORY = ("-i", "cluster.py")
+# What `ca init` has written, by date, as tests expect CAs that were created today.
+_initialized = {}
 
 
 class Applications(Site):
@@ -49,8 +54,14 @@ class Applications(Site):
 ORDERS = {"keys": ["age:orders"], "writers": ["payments"], "readers": ["billing"]}
 
 
+def _copy_cas(source, target):
+    for name in ("ca", "ca-trust"):
+        shutil.copytree(source / name, target / name)
+    return target
+
+
 @pytest.fixture
-def site(tmp_path, monkeypatch):
+def site(tmp_path, tmp_path_factory, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(pyrage, "passphrase", FastAge)
     recipient = age.create_identity(tmp_path / "reader.age")
@@ -64,5 +75,9 @@ def site(tmp_path, monkeypatch):
     )
     made.declare(orders=ORDERS)
     monkeypatch.setattr(common, "read_cluster", made.cluster)
-    assert made.run("ca", "init", *INVENTORY).exit_code == 0
+    if (today := today_utc()) in _initialized:
+        _copy_cas(_initialized[today], tmp_path)
+    else:
+        assert made.run("ca", "init", *INVENTORY).exit_code == 0
+        _initialized[today] = _copy_cas(tmp_path, tmp_path_factory.mktemp("cas"))
     return made
