@@ -122,7 +122,8 @@ class SimulatedHost:
     def start_from(self, prepare, *arguments):
         """Stand in for `prepare(self, *arguments)` as a test's first step, and return its result.
 
-        The call runs only once. This host and its account become copies of those that it ran on.
+        The call runs only once. This host and its account become copies of those that it ran on,
+        after AWS has settled.
         """
         assert not self.cloud.calls
         original, result = _prepare_once(self.root.parent, prepare, *arguments)

@@ -76,10 +76,17 @@ def verify(cloud, broker, monkeypatch, tmp_path):
     return run
 
 
-def test_check_fails_until_the_unencrypted_volume_and_its_snapshots_are_deleted(broker, verify):
+def back_up_and_reencrypt(broker):
+    """Return the first broker's former volume, and a snapshot of it."""
+    become_first_broker(broker)
     old = broker.run_on(broker.create_volume())
     backup = broker.ec2.create_snapshot(VolumeId=old)["SnapshotId"]
     broker.reencrypt()
+    return old, backup
+
+
+def test_check_fails_until_the_unencrypted_volume_and_its_snapshots_are_deleted(broker, verify):
+    old, backup = broker.start_from(back_up_and_reencrypt)
     left = {old, backup, *broker.truth("Snapshot")}
     findings = verify()["FINDING"]
     assert sorted(line.split()[0] for line in findings) == sorted(left)
@@ -283,9 +290,7 @@ def test_finding_says_with_whom_an_unencrypted_snapshot_is_shared(cloud, broker,
         (found,) = [it for it in verify(**more)["FINDING"] if it.startswith(backup)]
         return found
 
-    old = broker.run_on(broker.create_volume())
-    backup = broker.ec2.create_snapshot(VolumeId=old)["SnapshotId"]
-    broker.reencrypt()
+    _, backup = broker.start_from(back_up_and_reencrypt)
     assert "shared" not in line()
     for added, message in (
         ({"UserId": "210987654321"}, "with 210987654321"),

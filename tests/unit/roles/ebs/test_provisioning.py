@@ -134,9 +134,7 @@ def test_a_lost_response_makes_no_second_volume(cloud, broker):
 
 
 def test_known_volume_is_not_recreated_while_aws_listings_lag(cloud, broker, monkeypatch):
-    broker.provision()
-    cloud.settle()
-    cloud.calls.clear()
+    broker.start_from(SimulatedHost.provision)
     view = cloud.timeline.view
 
     def outdated(kind):
@@ -173,8 +171,7 @@ def test_rerun_after_a_kill_at_any_step_leaves_one_key_and_one_volume(
 
 def killed(broker, at):
     """Kill a run, and return the key and the tags of the volume that it requested."""
-    key = broker.ensure_key()
-    broker.cloud.settle()
+    key = broker.start_from(SimulatedHost.ensure_key)
     assert broker.is_killed(broker.provision, at)
     broker.cloud.settle()
     return key, {**broker.place.tags(), REQUEST: broker.observe().requests["main"].token}
@@ -239,7 +236,7 @@ def test_request_tag_is_ignored_once_the_volume_id_is_recorded(broker):
 
 def test_just_released_volume_is_not_zeroed_as_a_new_one(cloud, broker):
     """AWS returns the same volume for the same client token."""
-    broker.provision()
+    broker.start_from(SimulatedHost.provision)
     (old,) = broker.truth()
     broker.untag(old, HOST)
     broker.ec2.detach_volume(VolumeId=old)
