@@ -12,7 +12,15 @@ from botocore.exceptions import ClientError
 
 from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.kms_key_policy import build_ebs_key_policy
-from tests.support.aws.simulated import ACCOUNT, REGION, SimulatedAws, allow, deny, printed_policy
+from tests.support.aws.simulated import (
+    ACCOUNT,
+    REGION,
+    SimulatedAws,
+    allow,
+    deny,
+    printed_policy,
+    sessions,
+)
 from tests.support.aws.simulated.disks import DiskInUseError
 from tests.support.execution.speed import HANGS_S
 
@@ -235,6 +243,20 @@ def test_same_seed_gives_the_same_simulation(monkeypatch):
         return aws.calls, aws.clock.slept
 
     assert run(1) == run(1) != run(2)
+
+
+def test_responses_in_this_process_equal_those_over_loopback(aws):
+    aws.launch({"a": ""})
+    volume = aws.admin("ec2").create_volume(**NEW, Encrypted=True)["VolumeId"]
+    aws.admin("ec2").create_snapshot(VolumeId=volume)
+    with aws.serve():
+        session = sessions.new_session(f"admin-{ACCOUNT}", REGION)
+        session.events.register_first("choose-signer", lambda **_: "v4")
+        remote = session.client("ec2", endpoint_url=aws.url, config=Config(proxies={}))
+        for name in ("describe_instances", "describe_volumes", "describe_snapshots"):
+            direct, served = (getattr(it, name)() for it in (aws.admin("ec2"), remote))
+            del direct["ResponseMetadata"], served["ResponseMetadata"]
+            assert direct == served
 
 
 def test_simulated_aws_is_reachable_from_another_process_over_loopback(aws):

@@ -168,11 +168,14 @@ class SimulatedAws:
                 for name, value in request.headers.items()
             }
             region, service = request.context["client_region"], event_name.split(".")[1]
-            status, headers, body = self.respond(name, region, service, headers, body)
+            status, headers, body = self.respond(
+                name, region, service, headers, body, wire.pickle_result
+            )
             return AWSResponse(request.url, status, headers, MockRawResponse(body))
 
         session = sessions.new_session(name, self.region)
         session.events.register("before-send", send)
+        session.events.register("before-parse.ec2", wire.unpickle_result)
         return session
 
     def patch(self, monkeypatch, role=None):
@@ -234,7 +237,7 @@ class SimulatedAws:
 
     # Requests
 
-    def respond(self, name, region, service, headers, body):
+    def respond(self, name, region, service, headers, body, serialize=wire.serialize_result):
         """Return the status, headers and body of the response to a request of the role *name*."""
         operation, parameters = wire.parse_request(service, headers, body)
         role, code = self.roles.get(name), ""
@@ -250,7 +253,7 @@ class SimulatedAws:
                 with self._immediately(role.is_unlimited):
                     handle = self._execute if role.is_unlimited else self._execute_within_limits
                     result = handle(role, service, operation, dict(parameters))
-                return wire.serialize_result(service, operation, result)
+                return serialize(service, operation, result)
             except ApiError as error:
                 code = error.code
                 if code in ("UnauthorizedOperation", "AccessDeniedException"):

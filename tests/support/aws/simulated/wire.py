@@ -47,6 +47,39 @@ def _serialize_result(service, operation, pickled_result):
     return response["status_code"], dict(response["headers"]), response["body"].encode()
 
 
+def pickle_result(service, operation, result):
+    """Like `serialize_result`, for a client in this process that has `unpickle_result`.
+
+    EC2's XML is slow to write and to read. Errors and the other services keep their protocol.
+    """
+    if service != "ec2":
+        return serialize_result(service, operation, result)
+    shape = get_service_model(service).operation_model(operation).output_shape
+    return 200, {}, pickle.dumps(_select_modelled(shape, result) if shape else {})
+
+
+def _select_modelled(shape, value):
+    """Return the part of a value that a response of this shape carries."""
+    if shape.type_name == "list":
+        return [_select_modelled(shape.member, item) for item in value]
+    if shape.type_name == "timestamp":
+        return value.replace(microsecond=0)
+    if shape.type_name != "structure":
+        return value
+    return {
+        name: _select_modelled(shape.members[name], item)
+        for name, item in value.items()
+        if name in shape.members and item is not None
+    }
+
+
+def unpickle_result(response_dict, customized_response_dict, **_more):
+    """Handle botocore's event ``before-parse.ec2``."""
+    if response_dict["status_code"] == 200:
+        customized_response_dict.update(pickle.loads(response_dict["body"]))
+        response_dict["body"] = b"<Response/>"
+
+
 def serialize_error(service, error):
     fields = f"<Error><Code>{error.code}</Code><Message>{escape(error.message)}</Message></Error>"
     body = {
