@@ -18,7 +18,6 @@ import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -158,8 +157,9 @@ def read_key_backup(path: Path, body_limit: int = _LONGEST_FILE) -> tuple[KeyBac
             line = file.readline(_LONGEST_HEAD)
             body = file.read(body_limit)
     try:
-        metadata = _parse_first_line(path, line)
-        if bool(body) != (metadata.context.purpose == HEADER):
+        metadata = replace(_parse_metadata(json.loads(line)), path=path)
+        check_backup_metadata(metadata)
+        if path.name != metadata.file_name or bool(body) != (metadata.context.purpose == HEADER):
             raise ValueError
     except (ValueError, TypeError, KeyError, KeyBackupError, CustodyError, RecursionError):
         raise damaged_backup_error(path) from None
@@ -171,16 +171,6 @@ def read_backup_metadata(path: Path) -> KeyBackupMetadata:
     damaged.
     """
     return read_key_backup(path, 1)[0]
-
-
-# Each step of a key change reads the same files several times. The line holds no plaintext key.
-@lru_cache(maxsize=32)
-def _parse_first_line(path: Path, line: bytes) -> KeyBackupMetadata:
-    metadata = replace(_parse_metadata(json.loads(line)), path=path)
-    check_backup_metadata(metadata)
-    if path.name != metadata.file_name:
-        raise ValueError
-    return metadata
 
 
 def _parse_metadata(data: Any) -> KeyBackupMetadata:
