@@ -5,6 +5,8 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 PIP := $(BIN)/pip install --quiet --disable-pip-version-check
 export STRONGBOX_LAB ?= lab
+# The argument of lab.fetch, which the environment must not set.
+FOR :=
 # A plain `su` leaves these out, and dpkg, cryptsetup and the lab need them.
 export PATH := $(PATH):/usr/sbin:/sbin
 # Maven runs for seconds, and needs a third less CPU time with only the C1 compiler.

@@ -62,7 +62,7 @@ class Job:
     :ivar lab: the job's STRONGBOX_LAB. That lab and those of `lab_beside` are removed before and
         after the job, unless `keeps_lab` is set.
     :ivar estimate: its minutes on an idle machine, if known.
-    :ivar uses_extra_lane: whether it may run beside the usual number of jobs, one such at a time.
+    :ivar uses_extra_lane: whether it may also take a lane beyond the usual number.
     :ivar restrictions: options of the command that make it test less. Its result does not count
         for a run without them.
     :ivar omission: why it did not run, or not to its end.

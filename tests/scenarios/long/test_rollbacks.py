@@ -32,8 +32,8 @@ from tests.support.execution.thorough import takes_long
 __all__ = ["in_lab", "openbao", "release"]
 pytestmark = [pytest.mark.own_kernel, takes_long]
 _RELEASE, _HOST = "16005834", "kafka1"
-# `test_stored_state.py` goes back to a later one.
-_EARLIER_RELEASE = "f72c95e8"
+# `test_stored_state.py` goes back to the release between these.
+_PREVIOUS_RELEASE, _EARLIER_RELEASE = "638c391c", "f72c95e8"
 _SIZE = ("--driver", "uml", "--brokers", "1", "--shared-zookeepers", "1", "--data-disks", "2")
 _WORKER = ("--shared-workers", "1")
 _UNITS = ("zookeeper", "kafka", "kafka-connect")
@@ -87,6 +87,11 @@ def test_upgrade_strongbox_under_load(cluster, openbao):
     for deploy in ("site", "access"):
         cluster.strongbox("drift", INVENTORY, f"deploys/{deploy}.py")
     cluster.strongbox("status")
+
+
+def test_roll_back_to_the_previous_release_and_upgrade_again(cluster, openbao, tmp_path):
+    _switch_release_under_load(prepare_rollback(cluster, _PREVIOUS_RELEASE, tmp_path))
+    _switch_release_under_load(cluster)
 
 
 def test_roll_back_strongbox_under_load(cluster, openbao, tmp_path):

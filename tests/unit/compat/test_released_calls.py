@@ -5,6 +5,8 @@ that it was released with. If you change a function's arguments, decorate it wit
 `strongbox.compat_support.former_argument_names.accepts_former_args`.
 """
 
+import subprocess
+import sys
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -14,13 +16,13 @@ from strongbox.compat_support.former_argument_names import (
     accepts_former_args,
     accepts_former_fields,
 )
-from tests.support.execution.preloaded import run_preloaded
 
 PROJECT = Path(__file__).parents[3]
 RELEASED = PROJECT / "tests/data/released"
 # Runs in a subprocess, because pyinfra monkey-patches the standard library.
 LOOK = """
 import ast, sys
+import pyinfra_cli
 from importlib import import_module
 from inspect import signature
 from pathlib import Path
@@ -76,7 +78,12 @@ except ModuleNotFoundError as error:
 
 
 def test_released_imports_exist_and_accept_their_released_arguments():
-    assert run_preloaded(LOOK, RELEASED) == "No module named 'roles.nothing'\n"
+    result = subprocess.run(
+        [sys.executable, "-W", "error", "-c", LOOK, RELEASED],
+        cwd=PROJECT, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert result.stderr == ""
+    assert result.stdout == "No module named 'roles.nothing'\n"
 
 
 @accepts_former_args("name", "hosts", "told", nodes="hosts")

@@ -11,6 +11,8 @@ from moto.core.serialize import get_serializer_class
 from moto.core.utils import get_service_model
 from werkzeug.datastructures import MultiDict
 
+_SCALAR_TYPES = {"string": str, "integer": int, "long": int, "boolean": bool}
+
 
 class ApiError(Exception):
     """An error response."""
@@ -65,6 +67,7 @@ def _select_modelled(shape, value):
     if shape.type_name == "timestamp":
         return value.replace(microsecond=0)
     if shape.type_name != "structure":
+        assert isinstance(value, _SCALAR_TYPES[shape.type_name]), f"{shape.name}: {value!r}"
         return value
     return {
         name: _select_modelled(shape.members[name], item)

@@ -232,8 +232,6 @@ def test_journalctl_options_work_on_rhel_9(tmp_path, monkeypatch):
 
 def test_other_entries_do_not_hold_back_the_quiet_interval(tmp_path, monkeypatch):
     journalctl(tmp_path, monkeypatch, "for _ in $(seq 3000); do echo '{}'; sleep 0.02; done")
-    assert journal_recorder._QUIET_S == 2
-    monkeypatch.setattr(journal_recorder, "_QUIET_S", 0.3)
     assert next(journal_recorder.follow_journal("kafka", "")) is None
 
 

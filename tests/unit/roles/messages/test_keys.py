@@ -35,6 +35,7 @@ class Impatient(AdminClient):
 @pytest.fixture
 def broker(site, monkeypatch):
     """librdkafka's mock broker. It cannot report compaction; tests/lab covers that."""
+    assert topic_scan._GATHER == 0.5
     monkeypatch.setattr(topic_scan, "_GATHER", 0.02)  # a scan waits this long for a full batch
     producer = Producer({"test.mock.num.brokers": 1, "log_level": 0})
     (found,) = producer.list_topics("orders", 30).brokers.values()
