@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.hardening import heap_dump_destination
+from tests.support.execution.speed import JAVA
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 _PROGRAM = """
@@ -15,7 +16,7 @@ public class Service {
     static String kept = "canary-".repeat(3);
 
     public static void main(String[] arguments) throws Exception {
-        System.gc(); // the compiler's objects would prolong the extraction
+        System.gc();
         do {
             System.out.println("serving");
         } while (System.in.read() >= 0);
@@ -29,10 +30,13 @@ def service(tmp_path_factory):
     """A JVM with a heap of 1 GiB, of which it uses little."""
     source = tmp_path_factory.mktemp("service") / "Service.java"
     source.write_text(_PROGRAM)
+    # In the same JVM, the compiler's classes would prolong the extraction.
+    subprocess.run([*JAVA, "-m", "jdk.compiler/com.sun.tools.javac.Main", source], check=True)
     options = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:TieredStopAtLevel=1"]
     with subprocess.Popen(
-        ["java", *options, source], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
-    ) as process:
+        ["java", *options, "-cp", source.parent, "Service"],
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
+    ) as process:  # fmt: skip
         assert process.stdout.readline() == b"serving\n"
         yield process
         process.kill()
