@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.roles.tls.pki import certificate_profiles as profiles
+from strongbox.roles.tls.pki import keystores
 from strongbox.roles.tls.pki.keystores import StoreType
 from tests.machine.access_support import NAME, libs, ours, stored, write_trust
 from tests.support.execution.speed import JAVA, until
@@ -36,7 +37,9 @@ def ask(ours, tmp_path_factory):
 
 
 @pytest.fixture(params=[*StoreType])
-def store(request, tmp_path):
+def store(request, tmp_path, monkeypatch):
+    monkeypatch.setattr(keystores, "_ROUNDS", 1)  # brokers/ has stores with the real number
+
     def write(name, cas=_OWN, hostname=NAME, addresses=_ADDRESS):
         spec = profiles.broker_internal(CLUSTER, hostname, addresses)
         return stored(str(tmp_path / name), spec, cas, request.param)
