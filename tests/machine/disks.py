@@ -15,6 +15,8 @@ from strongbox.engine.host_calls import HostCallError
 from tests.support.hosts.call_replies import call_locally
 
 MIB = 1 << 20
+#: A sed command for the host's code, which gives new recovery keyslots 64 KiB instead of 64 MiB.
+CHEAP_ARGON2 = r"s/\(--pbkdf-memory[^0-9]*\)65536/\164/"
 
 
 @dataclass(frozen=True)
@@ -56,11 +58,12 @@ def etc_of(device: str) -> Path:
     return Path(f"{named.read_text().strip() if named.exists() else '/nonexistent/disk'}.etc")
 
 
-def call_on_own_host(call, *wrapper, replacing=()):
+def call_on_own_host(call, *wrapper, replacing=(), is_kdf_cheap=True):
     """Run a `HostCall` on this machine, with /etc/strongbox redirected to `etc_of` its device.
 
     :param wrapper: a command to run it under, such as strace.
     :param replacing: further pairs of a text in the host's code and its replacement.
+    :param is_kdf_cheap: whether to apply `CHEAP_ARGON2`.
     """
     words = [getattr(item, "device", item) for item in call.arguments]
     device = next((it for it in words if isinstance(it, str) and it.startswith("/dev/")), "")
@@ -69,6 +72,8 @@ def call_on_own_host(call, *wrapper, replacing=()):
     assert all(old in source for old, _ in replacing)
     pairs = [("/etc/strongbox", etc_of(device)), *replacing]
     script = "".join(f"s|{old.replace('*', '[*]')}|{new}|g;" for old, new in pairs)
+    if is_kdf_cheap:
+        script += CHEAP_ARGON2
     return call_locally(call, "sh", "-c", 'sed "$0" | "$@"', script, *wrapper)
 
 

@@ -112,6 +112,17 @@ def assert_complete(volume: LocalVolume, others: int = 0) -> None:
     assert run(volume) == []
 
 
+def test_recovery_keyslot_uses_argon2id_with_64_mib(complete: LocalVolume) -> None:
+    def list_costs() -> list[tuple[int, int]]:
+        kdfs = [slot["kdf"] for slot in metadata(complete.device)["keyslots"].values()]
+        return [(kdf["memory"], kdf["time"]) for kdf in kdfs if kdf["type"] == "argon2id"]
+
+    assert list_costs() == [(64, 4)], "CHEAP_ARGON2 no longer matches the host's code"
+    assert run(complete, frozenset({Purpose.RECOVERY}), partial(local, is_kdf_cheap=False))
+    assert list_costs() == [(65536, 4)]
+    assert opens(complete.device, complete.key(Purpose.RECOVERY))
+
+
 @takes_long
 def test_recovery_keyslot_uses_pbkdf2_in_fips_mode(complete: LocalVolume, tmp_path: Path) -> None:
     (tmp_path / "fips").write_text("1\n")

@@ -13,7 +13,7 @@ from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from tests.fake.conftest import forked_run
-from tests.machine.disks import MakeDisk, etc_of
+from tests.machine.disks import CHEAP_ARGON2, MakeDisk, etc_of
 from tests.machine.local_keys import LocalVolume, formatted, local
 
 VOLUME = "zk1/main"
@@ -28,16 +28,17 @@ connect_and_lock_hosts()
 ensure_recovery_keys_and_backups(volumes_by_host(state.strongbox_cluster)[host.name], {})
 """
 
-# A fake sudo that redirects /etc/strongbox, both in arguments and in code on stdin. The tests
-# already run as root, and this machine may have no sudo.
+# A fake sudo that redirects /etc/strongbox, both in arguments and in code on stdin, and applies
+# CHEAP_ARGON2. The tests already run as root, and this machine may have no sudo.
 _SUDO = """\
 #!/bin/bash
 etc=ETC
 while case $1 in -*) ;; *) false ;; esac; do shift; done
 # A verification refuses a report on other paths than it asked for.
 [[ $* != *collect_state.inspect_host* ]] || exec "$@"
-exec "${@//\\/etc\\/strongbox/$etc}" < <(exec sed -u "s,/etc/strongbox,$etc,g" 2>/dev/null)
-"""
+edits=(-e "s,/etc/strongbox,$etc,g" -e 'CHEAP_ARGON2')
+exec "${@//\\/etc\\/strongbox/$etc}" < <(exec sed -u "${edits[@]}" 2>/dev/null)
+""".replace("CHEAP_ARGON2", CHEAP_ARGON2)
 
 
 @dataclass
