@@ -8,14 +8,13 @@ import subprocess
 import pytest
 
 from strongbox.roles.volumes.keys.plan import Purpose
-from tests.fake.conftest import forked_run, ready
+from tests.fake.conftest import forked_run
 from tests.machine.disks import etc_of
 from tests.machine.local_keys import opens
 from tests.machine.volumes_key_support import VOLUME
 from tests.machine.volumes_key_support import controller as controller
 from tests.support.execution.thorough import takes_long
 
-__all__ = ["ready"]
 ERASE = "deploys/erase_volumes.py"
 _KILLED = """\
 import os

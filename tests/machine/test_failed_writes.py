@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from lab.state import PROJECT
+from tests.fake.conftest import forked_run
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
 DEPLOY = """
@@ -55,18 +54,14 @@ def full(tmp_path: Path) -> Iterator[Path]:
     ],
 )
 def test_write_to_a_full_or_read_only_disk_fails_with_host_cause_and_fix(
-    full: Path, tmp_path: Path, how: str, why: str, remedy: str
+    ready: subprocess.Popen[str], full: Path, tmp_path: Path, how: str, why: str, remedy: str
 ) -> None:
     inventory, deploy = tmp_path / "hosts.py", tmp_path / "deploy.py"
     inventory.write_text("others = [('@local', {'_sudo': False})]\n")
     deploy.write_text(DEPLOY.format(disk=full, how=how))
     if how == "command":
         subprocess.run(["mount", "-o", "remount,ro", full], check=True)
-    done = subprocess.run(
-        [sys.executable, "-m", "pyinfra", str(inventory), str(deploy), "-y"],
-        cwd=PROJECT, env=os.environ | {"PYINFRA_PROGRESS": "off"}, stdin=subprocess.DEVNULL,
-        capture_output=True, text=True, check=False,
-    )  # fmt: skip
+    done = forked_run(ready, tmp_path, ["pyinfra", inventory, deploy, "-y"])
     assert done.returncode == 1, done.stderr
     last_line = done.stderr.splitlines()[-1]
     assert last_line.startswith("stopped: @local failed (")

@@ -23,7 +23,6 @@ from strongbox.roles.volumes.keys.header_restore import (
 )
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.token import Purpose, Token
-from tests.fake.conftest import ready
 from tests.machine.disks import MIB, etc_of
 from tests.machine.local_keys import PBKDF2, cryptsetup, formatted, opens
 from tests.machine.volumes_key_support import VOLUME
@@ -32,7 +31,6 @@ from tests.support.disks.luks_headers import read_start, write_start
 from tests.support.execution.thorough import takes_long
 from tests.unit import custody_support
 
-__all__ = ["ready"]
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")
 PLANTED = b"p" * 64
 ERASE = "deploys/erase_volumes.py"

@@ -15,15 +15,15 @@ import paramiko
 import pytest
 
 from strongbox.engine.file_plan import PathKind, PathState
-from tests.fake.conftest import PROJECT, ended, forked_run, inventory, ready
-from tests.support.execution.speed import until
+from tests.fake.conftest import PROJECT, ended, forked_run, inventory
+from tests.machine.tpm_support import wait_for_tpm
 from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts import ssh_host
 from tests.support.hosts.call_replies import answer
 from tests.support.hosts.swtpm import WRAPPED, WRAPPER
 
-__all__ = ["inventory", "ready"]
+__all__ = ["inventory"]
 CONFIRM = "common_identity_confirm"
 REFUSED = "it did not prove its identity"
 # Each host has an /etc, a /run and a TPM of its own.
@@ -97,7 +97,9 @@ class Machine(ssh_host.SshHost):
     def serve(self):
         with suppress(OSError):
             while True:
-                transport = paramiko.Transport(self.listener.accept()[0])
+                connection, _ = self.listener.accept()
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                transport = paramiko.Transport(connection)
                 transport.add_server_key(ssh_host.KEY)
                 Thread(target=transport.start_server, args=(None, self), daemon=True).start()
 
@@ -117,7 +119,7 @@ class Machine(ssh_host.SshHost):
         )  # fmt: skip
         self.tpm.enter_context(server)
         self.tpm.callback(server.kill)
-        until(Path(f"{sock}.ctrl").exists, "a TPM")
+        wait_for_tpm(Path(f"{sock}.ctrl"))
 
     def run_on_console(self, command):
         tcti = {"TPM2TOOLS_TCTI": f"swtpm:path={self.folder}/tpm/sock"}

@@ -28,7 +28,7 @@ from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import make_access_change_call
 from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.wiring.access import desired_access_state
-from tests.fake.conftest import ended, forked_run, ready
+from tests.fake.conftest import ended, forked_run
 from tests.machine.access_support import NAME
 from tests.machine.conftest import free_ports
 from tests.machine.frameworks_support import CANARY, class_path, run_for_output
@@ -41,7 +41,7 @@ from tests.unit.ca_directory import WORDS, directory_of
 from tests.unit.roles.access.settings_support import cluster
 from tests.unit.tls_support import CLUSTER, FastAge, canary
 
-__all__ = ["class_path", "ready"]
+__all__ = ["class_path"]
 pytestmark = [
     takes_long,
     pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not in PATH"),

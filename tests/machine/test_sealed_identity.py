@@ -19,7 +19,7 @@ from strongbox.engine.host.probe_helpers import CallError
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.volumes.boot import files, open_at_boot, operations
 from strongbox.roles.volumes.settings import VolumesSettings
-from tests.support.execution.speed import until
+from tests.machine.tpm_support import wait_for_tpm
 
 SECRET = b"what custody knows the host by"
 CONTROL = ".ctrl"  # the suffix of the control socket that systemd's TPM library expects
@@ -37,7 +37,7 @@ def tpm(folder: Path) -> Iterator[dict[str, str]]:
         stdout=subprocess.DEVNULL,
     ) as server:  # fmt: skip
         try:
-            until(Path(f"{sock}{CONTROL}").exists, "a TPM")
+            wait_for_tpm(Path(f"{sock}{CONTROL}"))
             yield os.environ | {"SYSTEMD_TPM2_DEVICE": f"swtpm:path={sock}"}
         finally:
             server.terminate()

@@ -22,7 +22,7 @@ from strongbox.roles.volumes.keys import plan
 from strongbox.roles.volumes.keys.missing_backups import describe_missing_backup, list_wrapped_keys
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.token import Purpose
-from tests.fake.conftest import ended, forked_run, ready
+from tests.fake.conftest import ended, forked_run
 from tests.machine.disks import etc_of
 from tests.machine.local_keys import formatted, local, opens
 from tests.machine.volumes_key_support import _SUDO
@@ -31,7 +31,6 @@ from tests.support.hosts.call_replies import answer
 from tests.unit.ca_directory import NOW, PASSPHRASE, WORDS
 from tests.unit.tls_support import FastAge
 
-__all__ = ["ready"]
 pytestmark = [takes_long, pytest.mark.skipif(os.geteuid() != 0, reason="loop devices need root")]
 PULL = "this folder is out of date: run `git pull`"
 CONFIRM = ("--data", "custody_stale_confirm=payments")

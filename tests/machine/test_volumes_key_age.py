@@ -21,7 +21,6 @@ from strongbox.roles.volumes.header_digest_check import Pin
 from strongbox.roles.volumes.keys.reencrypt import Reencryption
 from strongbox.roles.volumes.token import Purpose
 from tests.fake.conftest import ended, forked_run
-from tests.fake.conftest import ready as ready
 from tests.machine.disks import etc_of
 from tests.machine.local_keys import cryptsetup, metadata, opens
 from tests.machine.released_data_support import FORMAT_5
