@@ -9,6 +9,7 @@ import difflib
 import re
 from collections.abc import Iterable
 from fractions import Fraction
+from functools import cache
 from typing import NamedTuple
 
 
@@ -46,6 +47,7 @@ _AMBIGUOUS_UNITS = {"time": {"m": "minutes", "min": "minutes"}, "size": {"m": "m
 _AMOUNT = re.compile(r"(-?\d{1,19}(?:\.\d{1,9})?) ?([A-Za-z]*)")
 
 
+@cache
 def _split_unit(name: str) -> tuple[str, _Unit | None]:
     """Return a name in lower case without the word that names its unit, and that unit."""
     words = re.split(r"[._ -]|(?<=[a-z])(?=[A-Z])", name)
@@ -108,6 +110,7 @@ def find_close_name(name: str, known: Iterable[str], cutoff: float = 0.6) -> str
     return close[0] if close else ""
 
 
+@cache  # every host has the same unknown keys
 def _is_alike_after_prefix(name: str, other: str) -> bool:
     """Return whether two settings have more in common than their role's prefix."""
     rest, other_rest = (_split_unit(it)[0].partition(".")[2] for it in (name, other))
