@@ -8,7 +8,9 @@ import json
 import os
 import subprocess
 import sys
+from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -113,23 +115,39 @@ def ready():
         yield process
 
 
+@cache
+def _link_cluster_folder(parent):
+    """Return a cluster folder with the clone's configuration, deploys and common settings.
+
+    In the clone itself, every run would also query Git and read the example inventories' settings.
+    """
+    folder = parent / "linked-clone"
+    (folder / "group_data").mkdir(parents=True)
+    settings = (f"group_data/{group}.py" for group in ("all", "brokers", "zookeepers"))
+    for name in ("config.py", "deploys", "tests", *settings):
+        (folder / name).symlink_to(PROJECT / name)
+    return folder
+
+
 @pytest.fixture
-def pyinfra(tmp_path, ready):
+def pyinfra(tmp_path, tmp_path_factory, ready):
     def run(
         inventory,
         *arguments,
-        cwd=PROJECT,
+        cwd=None,
         before=("-m", "pyinfra"),
         variables=None,
         answer="",
         forked=True,
     ):
         words = [str(inventory.write(tmp_path)), *arguments]
-        if forked and before[0] == "-m":
-            return forked_run(ready, tmp_path, [*before[1:], *words], variables, answer, cwd)
+        if forked:
+            command = before[1:] if before[0] == "-m" else before
+            cwd = cwd or _link_cluster_folder(tmp_path_factory.getbasetemp())
+            return forked_run(ready, tmp_path, [*command, *words], variables, answer, cwd)
         return subprocess.run(
             [sys.executable, *before, *words],
-            cwd=cwd,
+            cwd=cwd or PROJECT,
             env=_environment() | (variables or {}),
             capture_output=True,
             text=True,
@@ -140,25 +158,46 @@ def pyinfra(tmp_path, ready):
     return run
 
 
+class ForkedProcess:
+    """A command that runs in a fork of the `ready` process. Wait for it before starting another.
+
+    :param files: the paths of its stdin, stdout and stderr, which are open once this returns.
+    """
+
+    def __init__(self, ready, words, files, variables=None, cwd=PROJECT):
+        run = {"files": files, "words": words, "variables": variables or {}, "cwd": cwd}
+        print(json.dumps(run, default=str), file=ready.stdin, flush=True)
+        self.ready, self.pid, self.returncode = ready, int(ready.stdout.readline()), None
+
+    def wait(self, _timeout=None):
+        if self.returncode is None:
+            self.returncode = int(self.ready.stdout.readline())
+        return self.returncode
+
+    def send_signal(self, number):
+        if self.returncode is None:
+            with suppress(ProcessLookupError):
+                os.kill(self.pid, number)
+
+
+def fork_on_terminal(ready, words, terminal, **options):
+    """Start a command for `converse`, with the options of `ForkedProcess`."""
+    return ForkedProcess(ready, words, [os.ttyname(terminal)] * 3, **options)
+
+
 def forked_run(ready, folder, words, variables=None, answer="", cwd=PROJECT, shown=None):
     """Run a command in a fork of the `ready` process, and return a `CompletedProcess`.
 
     :param folder: where the files for stdin, stdout and stderr are created.
-    :param words: ``pyinfra`` or ``strongbox``, and its arguments.
+    :param words: ``pyinfra``, ``strongbox``, or ``-c`` and Python code; and the arguments.
     :param answer: the text on stdin.
     :param shown: the path of a terminal or pipe that gets the output instead of those files.
     """
     files = [folder / name for name in ("stdin", "stdout", "stderr")]
     for path, text in zip(files, (answer, "", ""), strict=True):
         path.write_text(text)
-    run = {
-        "files": [files[0], shown, shown] if shown else files,
-        "words": words,
-        "variables": variables or {},
-        "cwd": cwd,
-    }
-    print(json.dumps(run, default=str), file=ready.stdin, flush=True)
-    code = int(ready.stdout.readline())
+    used = [files[0], shown, shown] if shown else files
+    code = ForkedProcess(ready, words, used, variables, cwd).wait()
     return subprocess.CompletedProcess(words, code, *(path.read_text() for path in files[1:]))
 
 

@@ -1,12 +1,14 @@
 """A fork server for the pyinfra and strongbox commands, so that tests import them only once.
 
-It reads one JSON request per line from stdin, runs it in a fork, and prints the exit code.
+It reads one JSON request per line from stdin, runs it in a fork, and prints the process ID and
+then the exit code.
 """
 
 import gc
 import inspect
 import json
 import os
+import shutil
 import sys
 from contextlib import suppress
 from functools import cache
@@ -16,32 +18,46 @@ from pathlib import Path
 import pyinfra_cli.main
 import pyrage
 from botocore import session
-from pyinfra.api import arguments, connectors
+from pyinfra.api import Config, arguments, connectors
 
 import strongbox.cli
-import strongbox.runtime.preflight
-from strongbox import version
-from strongbox.deploys import site  # noqa: F401 - preloads what most deploys import
+from strongbox import deploys, version
+from strongbox.cli import status_query
 from strongbox.engine import bundler
+from strongbox.engine.call_codec import get_reply_adapter
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory import secret_files
+from strongbox.inventory.cluster import ROLES
 from strongbox.inventory.loader import read_cluster
 from strongbox.roles.ebs import aws_client
+from strongbox.roles.redaction import redactor_sources
+from strongbox.roles.redaction.rules import redact_log_text
+from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.runtime.process_secrets import exit_forked_process
+from strongbox.runtime.ssh import config as ssh_config
 from strongbox.services import lifecycle
 from strongbox.wiring import shared_role_inputs
-from tests.unit.tls_support import FastAge
+from tests.unit.tls_support import FastAge, make_authority
 
-ROLES = Path(strongbox.roles.__file__).parent
-COMMANDS = {"pyinfra": pyinfra_cli.main.main, "strongbox": strongbox.cli.main}
-# Modules that many runs import, besides those of `site`.
+PACKAGE = Path(strongbox.__file__).parent
+COMMANDS = {
+    "pyinfra": pyinfra_cli.main.main,
+    "strongbox": strongbox.cli.main,
+    "-c": lambda: exec(sys.argv.pop(1), {"__name__": "__main__"}),
+}
+# Modules that runs import late, besides strongbox's own.
 _PRELOADED = (
-    "cli.ca_commands", "cli.certs_command", "cli.new_project", "cli.principal_revocation",
-    "entry_points", "roles.evidence.deploy", "runtime.cli_host_queries", "wiring.role_checks",
-    "wiring.verification_inputs",
+    "encodings.idna", "gevent.resolver.thread", "gevent.threadpool",
+    "pydantic._internal._serializers", "rich._emoji_codes",
 )  # fmt: skip
+# Folders and modules that an ordinary run does not import.
+_NOT_PRELOADED = {
+    "compat", "docs", "project", "standalone", "templates",
+    "messages_disable_key", "messages_key_usage", "mirror_progress",
+}  # fmt: skip
 _WITH_TEMPLATES = (
     "audit.files", "connect.files", "controller.files", "evidence.report", "kafka.files",
-    "zookeeper.files",
+    "metrics.files", "zookeeper.files",
 )  # fmt: skip
 
 
@@ -51,19 +67,25 @@ def serve():
         run = json.loads(line)
         if "AWS_EC2_METADATA_DISABLED" in run["variables"]:
             read_what_aws_offers()
-        if (pid := os.fork()) == 0:
-            for number, path in enumerate(run["files"]):
-                os.dup2(os.open(path, os.O_WRONLY if number else os.O_RDONLY), number)
+        modes = (os.O_RDONLY, os.O_WRONLY, os.O_WRONLY)
+        files = [*map(os.open, run["files"], (mode | os.O_NOCTTY for mode in modes))]
+        pid = os.fork()
+        for number, file in enumerate(files):
+            if pid == 0:
+                os.dup2(file, number)
+            os.close(file)
+        if pid == 0:
             sys.stdin = open(0, closefd=False)  # noqa: SIM115 - open until exit
             os.environ.update(run["variables"])
             os.chdir(run["cwd"])
             # Recorded hosts never change their answer, but a lab's replicas need time to catch up.
             if "STRONGBOX_LAB" not in run["variables"]:
-                lifecycle.SETTLES_S = 0.0
+                lifecycle.SETTLES_S = status_query.RELOAD_S = 0
             else:  # hosts record the version, so it must match that of runs that are not forked
                 version.get_running_version.cache_clear()
             words = run["words"]
             return words
+        print(pid, flush=True)
         print(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]), flush=True)
     sys.exit()
 
@@ -91,6 +113,63 @@ class Clock:
         self.now += seconds
 
 
+def import_current_modules():
+    """Import and yield the modules of strongbox that a run may load."""
+    for path in sorted(PACKAGE.rglob("[!_]*.py")):
+        parts = path.relative_to(PACKAGE).with_suffix("").parts
+        if parts[0] == "deploys":  # an import would put the module in place of the function
+            getattr(deploys, path.stem)
+        elif _NOT_PRELOADED.isdisjoint(parts):
+            yield import_module(".".join(["strongbox", *parts]))
+
+
+def prepare_host_calls(module):
+    """Parse a host module, and build the validators of its functions' replies."""
+    bundler.list_available_names(Path(module.__file__))
+    for name, function in inspect.getmembers(module, inspect.isfunction):
+        if function.__module__ == module.__name__ and not name.startswith("_"):
+            with suppress(Exception):  # no run calls a function whose result cannot be sent
+                get_reply_adapter(function)
+
+
+def load_code():
+    """Import the modules, and compile the templates and validators, that runs would load."""
+    for module in _PRELOADED:
+        import_module(module)
+    for module in import_current_modules():
+        if ".host." in module.__name__:
+            prepare_host_calls(module)
+    for module in _WITH_TEMPLATES:
+        templates = import_module(f"strongbox.roles.{module}")._TEMPLATES
+        for name in templates.list_templates(extensions=["j2"]):
+            templates.get_template(name)
+    for settings in ROLES:
+        settings.model_rebuild()
+
+
+def fill_caches():
+    """Do once what is slow the first time, and each run would repeat."""
+    connectors.entry_points = cache(connectors.entry_points)
+    arguments.all_global_arguments = cache(arguments.all_global_arguments)
+    arguments.all_global_arguments()
+    Config(REQUIRE_PYINFRA_VERSION=">=3")
+    with suppress(SettingsError):  # the example has no custody_recipients
+        read_cluster("inventories/onprem.py")
+    secret_files.list_secret_paths(Path())
+    secret_files.list_shared_paths(Path())
+    redact_log_text("", shared_role_inputs._load_redaction_rules(None))
+    for log4j, major in ((1, 3), (2, 4)):
+        redactor_sources._read_sources_and_scripts(log4j, major)
+    for name in ("kafka/host/partition_state", "access/host/reconcile"):
+        bundler.bundle_program(PACKAGE / f"roles/{name}.py")
+    certificate = make_authority(CaName.CLUSTER)[0].certificate
+    certificate.verify_directly_issued_by(certificate)
+    ssh_config._read_default_algorithms(shutil.which("ssh"))
+    version.get_running_version()  # runs git twice
+    inspect.stack()  # indexes the files of all modules, which pyinfra needs to locate an error
+    inspect.signature(len)  # compiles the patterns of Python's tokenizer
+
+
 def main():
     try:
         COMMANDS[sys.argv[0]]()
@@ -102,24 +181,8 @@ def main():
 if __name__ == "__main__":
     aws_client.time = Clock()
     pyrage.passphrase = FastAge
-    for module in _PRELOADED:
-        import_module(f"strongbox.{module}")
-    for module in _WITH_TEMPLATES:
-        templates = import_module(f"strongbox.roles.{module}")._TEMPLATES
-        for name in templates.list_templates(extensions=["j2"]):
-            templates.get_template(name)
-    # Do once the slow work that each run would repeat: pyinfra's lookups, loading an inventory and
-    # the redaction rules, and bundling host programs.
-    connectors.entry_points = cache(connectors.entry_points)
-    arguments.all_global_arguments = cache(arguments.all_global_arguments)
-    arguments.all_global_arguments()
-    with suppress(SettingsError):  # the example has no custody_recipients
-        read_cluster("inventories/onprem.py")
-    shared_role_inputs._load_redaction_rules(None)
-    for name in ("kafka/host/partition_state", "access/host/reconcile"):
-        bundler.bundle_program(ROLES / f"{name}.py")
-    version.get_running_version()  # runs git twice
-    inspect.stack()  # indexes the files of all modules, which pyinfra needs to locate an error
+    load_code()
+    fill_caches()
     gc.freeze()  # so that each fork's garbage collector skips the inherited objects
     sys.argv = serve()
     main()

@@ -4,10 +4,11 @@ import ast
 import re
 import signal
 import sys
+from functools import partial
 
 import pytest
 
-from tests.fake.conftest import PROJECT, _environment, ended, forked_run
+from tests.fake.conftest import PROJECT, _environment, ended, fork_on_terminal, forked_run
 from tests.support.execution.terminal import converse
 
 # It deletes the names in x_planned and, in the execution, also those in x_late.
@@ -49,11 +50,10 @@ def run(inventory, pyinfra, tmp_path, done):
 
 
 @pytest.fixture
-def on_terminal(inventory, tmp_path, done):
+def on_terminal(inventory, ready, tmp_path, done):
     def run(*answers, options=()):
-        words = [inventory.write(tmp_path), tmp_path / "deploy.py", *options]
-        command = [sys.executable, "-m", "pyinfra", *words]
-        return converse(command, answers, EARLY, cwd=PROJECT, env=_environment())
+        words = ["pyinfra", inventory.write(tmp_path), tmp_path / "deploy.py", *options]
+        return converse(words, answers, EARLY, partial(fork_on_terminal, ready))
 
     return run
 

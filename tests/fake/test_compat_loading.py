@@ -30,7 +30,8 @@ def test_help_loads_no_compatibility_modules():
 
 @pytest.mark.parametrize("deploy", ["site", "verify"])
 def test_deploy_loads_no_compatibility_modules(inventory, pyinfra, deploy):
-    done = pyinfra(inventory, f"deploys/{deploy}.py", "--dry", before=("-c", RUN, "pyinfra"))
+    command = ("-c", RUN, "pyinfra")
+    done = pyinfra(inventory, f"deploys/{deploy}.py", "--dry", before=command, forked=False)
     assert list_others(done) == set()
 
 

@@ -27,7 +27,7 @@ from strongbox.project.kafka_archive import (
     _advise_root_certificates,
 )
 from strongbox.system.archive_spec import Archive
-from tests.fake.conftest import PROJECT, ended, forked_run
+from tests.fake.conftest import PROJECT, ended, fork_on_terminal, forked_run
 from tests.support.execution.terminal import converse
 
 GIB = 1 << 30
@@ -267,7 +267,7 @@ def test_option_that_needs_hosts_is_refused_with_an_example(operator):
 def test_new_on_a_terminal_prompts_for_host_keys_and_disks(operator):
     operator.known.write_text("".join(operator.hosts[name].line for name in NAMES[1:]).rstrip())
     code, shown = converse(
-        [sys.executable, "-m", "strongbox", "new", "payments", *NAMES[:3]],
+        ["strongbox", "new", "payments", *NAMES[:3]],
         [
             (r"Controllers .*\[one,two,three\]", "two"),
             ("Kafka's archive", operator.archive),
@@ -281,7 +281,8 @@ def test_new_on_a_terminal_prompts_for_host_keys_and_disks(operator):
             ("Set kafka_allow_acks_from_one_replica", "y"),
             ("FORMATS.*Create payments", ""),
         ],
-        cwd=operator.work, env=os.environ | {"HOME": str(operator.home)},
+        start=partial(fork_on_terminal, operator.ready),
+        cwd=operator.work, variables={"HOME": str(operator.home)},
     )  # fmt: skip
     assert code == 0, shown
     controllers, brokers = operator.inventory()

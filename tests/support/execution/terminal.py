@@ -21,32 +21,38 @@ def _answer(process, terminal, answer):
         os.write(terminal, f"{answer}\n".encode())
 
 
-def converse(words, answers, typed_ahead="", **options):
+def _start(words, terminal, **options):
+    return subprocess.Popen(words, stdin=terminal, stdout=terminal, stderr=terminal, **options)
+
+
+def converse(words, answers, typed_ahead="", start=_start, **options):
     """Run the command, and return its exit code and the terminal's output.
 
     :param answers: for each prompt in order, a pattern that matches it and the text to type, or a
         signal to send.
     :param typed_ahead: what is typed before the command starts.
+    :param start: takes the words, the terminal and the options, and returns the process.
     """
     ours, theirs = pty.openpty()
     os.write(ours, typed_ahead.encode())
     shown, seen, pending = b"", 0, [*answers]
-    with subprocess.Popen(words, stdin=theirs, stdout=theirs, stderr=theirs, **options) as process:
-        os.close(theirs)
-        try:
-            with suppress(OSError):  # the command has closed the terminal
-                while select.select([ours], [], [], HANGS_S)[0]:
-                    shown += os.read(ours, 1 << 16)
-                    text = shown[seen:].decode(errors="replace")
-                    if pending and re.search(rf"(?s){pending[0][0]}.*(: |execute\.\.\.)$", text):
-                        _answer(process, ours, pending.pop(0)[1])
-                        seen = len(shown)
-                    elif re.search(r"(\[y/N\]|\[Y/n\]|to cancel): $", text):
-                        raise AssertionError(f"an unexpected question: {shown.decode()}")
-            code = process.wait(HANGS_S)
-        finally:
-            process.kill()
-            os.close(ours)
+    process = start(words, theirs, **options)
+    os.close(theirs)
+    try:
+        with suppress(OSError):  # the command has closed the terminal
+            while select.select([ours], [], [], HANGS_S)[0]:
+                shown += os.read(ours, 1 << 16)
+                text = shown[seen:].decode(errors="replace")
+                if pending and re.search(rf"(?s){pending[0][0]}.*(: |execute\.\.\.)$", text):
+                    _answer(process, ours, pending.pop(0)[1])
+                    seen = len(shown)
+                elif re.search(r"(\[y/N\]|\[Y/n\]|to cancel): $", text):
+                    raise AssertionError(f"an unexpected question: {shown.decode()}")
+        code = process.wait(HANGS_S)
+    finally:
+        process.send_signal(signal.SIGKILL)
+        os.close(ours)
+        process.wait()
     output = shown.decode().replace("\r\n", "\n")
     assert not pending, output
     return code, output
