@@ -47,8 +47,8 @@ COMMANDS = {
 }
 # Modules that runs import late, besides strongbox's own.
 _PRELOADED = (
-    "encodings.idna", "gevent.resolver.thread", "gevent.threadpool",
-    "pydantic._internal._serializers", "rich._emoji_codes",
+    "_strptime", "encodings.idna", "encodings.utf_8_sig", "gevent.resolver.thread",
+    "gevent.threadpool", "pydantic._internal._serializers", "rich._emoji_codes",
 )  # fmt: skip
 # Folders and modules that an ordinary run does not import.
 _NOT_PRELOADED = {

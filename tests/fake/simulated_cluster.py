@@ -130,8 +130,8 @@ class _Cluster:
         return []
 
     def wait(self, name):
-        for _ in range(5):  # the other hosts of a batch get their turn, also on a busy machine
-            gevent.sleep(0.04)
+        for _ in range(10):  # the other hosts of a batch get their turn, also on a busy machine
+            gevent.sleep(0.002)
             gevent.idle()
         now = self.now
         if name in now["broken"]:

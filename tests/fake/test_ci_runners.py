@@ -47,7 +47,7 @@ def list_pushed(ci, *folders, branch="master"):
 def start_and_wait(ci, service, name):
     ci.runner["THEN"] = WAIT
     job = ci.start(service, name)
-    until(lambda: ci.clone.with_name("started").exists() or job.poll() is not None, "the run")
+    until(lambda: ci.clone.with_name("started").exists() or job.poll() is not None, "the run", 0.02)
     return job
 
 

@@ -166,14 +166,32 @@ class Host:
         path.chmod(0o755)
 
 
-@pytest.fixture
-def host(tmp_path, monkeypatch, ready):
-    monkeypatch.setattr(pyrage, "passphrase", FastAge)
+def create_host(folder, ready):
     created = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=CA_AGE_DAYS)
-    ca_lifecycle.create_initial_cas(tmp_path / "ca", "payments", PASSPHRASE, created)
-    made = Host(tmp_path, ready)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pyrage, "passphrase", FastAge)
+        ca_lifecycle.create_initial_cas(folder / "ca", "payments", PASSPHRASE, created)
+    made = Host(folder, ready)
     made.tls.mkdir()
     return made
+
+
+@pytest.fixture
+def host(tmp_path, ready):
+    return create_host(tmp_path, ready)
+
+
+@pytest.fixture(scope="module")
+def installed_folder(tmp_path_factory, ready):
+    made = create_host(tmp_path_factory.mktemp("installed-host"), ready)
+    made.run(0, days_ago=1)
+    return made.folder
+
+
+@pytest.fixture
+def installed(installed_folder, tmp_path, ready):
+    """A host whose stores were installed a day ago."""
+    return Host(shutil.copytree(installed_folder, tmp_path, dirs_exist_ok=True), ready)
 
 
 def assert_keys_stayed(host):
@@ -223,31 +241,29 @@ def test_replacing_certificates_sends_and_receives_no_private_key(
 
 
 @pytest.mark.parametrize("steps", [RENEW, ROTATE.format("leaf")], ids=["role", "rotate_certs"])
-def test_interrupted_renewal_finishes_when_repeated_with_another_key(host, steps):
-    host.run(0, days_ago=1)
-    former = host.read_secrets()
-    assert host.start(steps, kill_at="connector.pem.strongbox-new").returncode
-    assert host.list_leftovers() == ["connector-next.key"]
-    left = host.tls / "connector-next.key"
+def test_interrupted_renewal_finishes_when_repeated_with_another_key(installed, steps):
+    former = installed.read_secrets()
+    assert installed.start(steps, kill_at="connector.pem.strongbox-new").returncode
+    assert installed.list_leftovers() == ["connector-next.key"]
+    left = installed.tls / "connector-next.key"
     assert (left.stat().st_uid, left.stat().st_mode & 0o777) == (0, 0o600)
     abandoned = spki_sha256(private_keys.private_key_from_pem(left.read_bytes()))
-    assert [former[it] for it in host.read_secrets() if it in former] == ["connector"]
-    host.run(0, steps=steps)
-    assert not former.keys() & host.read_secrets().keys()
-    assert spki_sha256(host.read("connector")[1]) != abandoned
-    assert host.list_leftovers() == []
+    assert [former[it] for it in installed.read_secrets() if it in former] == ["connector"]
+    installed.run(0, steps=steps)
+    assert not former.keys() & installed.read_secrets().keys()
+    assert spki_sha256(installed.read("connector")[1]) != abandoned
+    assert installed.list_leftovers() == []
 
 
 @pytest.mark.parametrize("steps", [SITE, ROTATE.format("due")], ids=["site", "rotate_certs"])
-def test_abandoned_key_is_removed_and_that_of_a_waiting_csr_is_kept(host, steps):
-    host.run(0)
-    (host.tls / "internal-new.key").write_text("")
-    before = snapshot(host.tls)
-    (host.tls / "internal-next.key").write_text("")
-    assert "nothing would change" not in host.run(0, "TLS: ", steps=steps, how="--dry")
-    assert "internal-next.key" in host.list_leftovers()
-    host.run(0, "remove the unused key that an interrupted run left", steps=steps)
-    assert snapshot(host.tls) == before
+def test_abandoned_key_is_removed_and_that_of_a_waiting_csr_is_kept(installed, steps):
+    (installed.tls / "internal-new.key").write_text("")
+    before = snapshot(installed.tls)
+    (installed.tls / "internal-next.key").write_text("")
+    assert "nothing would change" not in installed.run(0, "TLS: ", steps=steps, how="--dry")
+    assert "internal-next.key" in installed.list_leftovers()
+    installed.run(0, "remove the unused key that an interrupted run left", steps=steps)
+    assert snapshot(installed.tls) == before
 
 
 @pytest.mark.parametrize("store_type", ["pem", "pkcs12"])
@@ -286,12 +302,11 @@ def test_names_and_extensions_in_a_csr_do_not_reach_the_certificate(host):
     ],
     ids=["weak key", "former key", "one key twice", "no CSR", "failure at the second key"],
 )
-def test_faulty_openssl_changes_no_store_and_leaves_no_key(host, script, message):
-    host.run(0, days_ago=1)
-    before = snapshot(host.tls)
-    host.wrap_openssl(script.replace("TLS", str(host.tls)))
-    host.run(1, message, steps=RENEW)
-    assert snapshot(host.tls) == before
+def test_faulty_openssl_changes_no_store_and_leaves_no_key(installed, script, message):
+    before = snapshot(installed.tls)
+    installed.wrap_openssl(script.replace("TLS", str(installed.tls)))
+    installed.run(1, message, steps=RENEW)
+    assert snapshot(installed.tls) == before
 
 
 def test_rsa_key_with_a_small_exponent_is_refused(host):
@@ -301,16 +316,14 @@ def test_rsa_key_with_a_small_exponent_is_refused(host):
     assert not any(host.tls.glob("internal*"))
 
 
-def test_failure_to_sign_changes_no_store_and_leaves_no_key(host):
-    host.run(0, days_ago=1)
-    before = snapshot(host.tls)
+def test_failure_to_sign_changes_no_store_and_leaves_no_key(installed):
+    before = snapshot(installed.tls)
     half_a_day_before_the_cas_expire = CA_AGE_DAYS - 3649.5
-    host.run(1, "too soon to issue anything", days_ago=half_a_day_before_the_cas_expire)
-    assert snapshot(host.tls) == before
+    installed.run(1, "too soon to issue anything", days_ago=half_a_day_before_the_cas_expire)
+    assert snapshot(installed.tls) == before
 
 
-def test_no_key_is_written_without_the_folder_as_on_a_closed_volume(host):
-    host.run(0)
+def test_no_key_is_written_without_the_folder_as_on_a_closed_volume(installed):
     write = """
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.keystore_planning import plan_host_keystore_actions
@@ -319,9 +332,9 @@ from strongbox.roles.tls.operations import write_key_and_trust_stores
 read = lambda: plan_host_keystore_actions(host, fetch_keystores_uncached(host))
 write_key_and_trust_stores(certificates=host, read=read, expects_change=True)
 """
-    shutil.rmtree(host.tls)
-    host.run(1, "could not be generated: No such file", steps=write)
-    assert not host.tls.exists()
+    shutil.rmtree(installed.tls)
+    installed.run(1, "could not be generated: No such file", steps=write)
+    assert not installed.tls.exists()
 
 
 def test_full_volume_keeps_the_stores_and_names_the_fix(host):
