@@ -397,11 +397,10 @@ class RoleSettings(Settings):
         :raises SettingsError: with one line for each problem, naming host and key.
         """
         fields_by_key, former = cls.field_names_by_key(), cls.former_keys()
-        prefix = f"{cls.prefix}_"
         problems = [
             _format_unknown_setting(key, data[key], fields_by_key, host, former, [cls])
             for key in data
-            if key.startswith(prefix) and key not in fields_by_key and key not in cls.others
+            if key.startswith(f"{cls.prefix}_") and key not in {*fields_by_key, *cls.others}
         ]
         spelling = {new: old for old, new in former.items() if old in data}
         # pyinfra has merged group_data, the inventory and --data by key, so precedence is lost.
