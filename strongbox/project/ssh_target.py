@@ -165,6 +165,7 @@ class SshTarget:
 
     def _run_ssh(self, options: Sequence[str], stdin: str) -> str:
         words = [word for option in (*_OPTIONS, *options) for word in ("-o", option)]
+        self.resolve()  # reports a missing ssh, or a broken configuration
         try:
             with self._write_config() as file:
                 # Under nohup, ssh can end its proxy only in its own session. Otherwise, that proxy
@@ -179,16 +180,12 @@ class SshTarget:
                     max_bytes=_MAX_BYTES,
                     start_new_session=is_hangup_ignored(),
                 ).stdout.decode(errors="replace")
-        except OSError:
-            self.resolve()  # reports a missing ssh
-            raise
         except OutputLimitError:
             return "it prints more than 1 MiB"
         except subprocess.TimeoutExpired:
             return f"it did not answer within {_LIMIT_S} s"
 
     def _explain_failure(self, output: str) -> OperatorError:
-        self.resolve()  # reports a broken configuration
         with self._write_config() as file:
             command = shlex.join(["ssh", "-F", file, *self._list_destination_words()])
             if advice := explain_failed_negotiation(command, output, make_proxy_environment(file)):

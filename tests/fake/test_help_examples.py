@@ -9,10 +9,10 @@ from tests.fake.conftest import PROJECT
 CASES = "tests/unit/cli/help_examples_support.py"
 
 
-def test_examples_run():
+def test_examples_run(tmp_path):
     """The cases call commands that import pyinfra's CLI, whose patches would break later tests."""
     environment = {key: value for key, value in os.environ.items() if not key.startswith("PYTEST_")}
-    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", CASES]
+    command = [sys.executable, "-m", "pytest", "-q", "--tb=short", f"--basetemp={tmp_path}", CASES]
     result = subprocess.run(
         command, cwd=PROJECT, env=environment, capture_output=True, text=True, check=False
     )
