@@ -16,7 +16,7 @@ from lab import cgroups
 from lab.state import UML, LabError, current, plan_hosts
 
 #: Lower bounds: one guest beside the unit tests, and two labs beside local brokers.
-_TEST_MIB = {"test": 4 * 1024, "test-scenarios": 8 * 1024}
+_TEST_MIB = {"test": 4 * 1024, "test-scenarios": 7 * 1024}
 _MEMINFO = Path("/proc/meminfo")
 _CGROUP_LIMIT = Path("/sys/fs/cgroup/memory.max")
 _HOSTS = {

@@ -60,7 +60,7 @@ def test_cgroup_memory_limit_of_3_gib_allows_only_a_one_host_lab(machine):
 def test_5_gib_suffice_for_the_main_suite_but_not_for_all_scenarios(machine):
     (machine / "memory.max").write_text(f"{5 << 30}\n")
     preflight.check("test")
-    with pytest.raises(LabError, match="`make test-scenarios` needs 8192 MiB"):
+    with pytest.raises(LabError, match="`make test-scenarios` needs 7168 MiB"):
         preflight.check("test-scenarios")
 
 
