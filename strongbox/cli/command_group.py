@@ -9,6 +9,7 @@ import shlex
 from collections import ChainMap
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import pairwise, takewhile
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -69,6 +70,25 @@ def _errors_exit_with_1() -> Iterator[None]:
         raise CliError(str(error)) from None
 
 
+def _refuse_option_as_value(ctx: click.Context, command: click.Command, words: list[str]) -> None:
+    """Refuse an option that lacks its value, as click would take the next option for that.
+
+    A swallowed ``--dry`` would make the run a real one.
+    """
+    if isinstance(command, click.Group) and words:
+        command = command.commands.get(words[0], command)
+    options = [item for item in command.params if isinstance(item, click.Option)]
+    flags = {flag for item in options for flag in (*item.opts, *item.secondary_opts)}
+    flags.update(ctx.help_option_names)
+    with_value = {
+        flag for item in options if not (item.is_flag or item.count) for flag in item.opts
+    }
+    for word, following in pairwise(takewhile(lambda word: word != "--", words)):
+        flag = following.partition("=")[0]
+        if word in with_value and flag in flags:
+            raise CliError(f"{word} has no value, as {flag} is an option: write {word} VALUE")
+
+
 class CliGroup(click.Group):
     """A click group whose errors exit with code 1, which reserves code 2 for drift and findings."""
 
@@ -83,6 +103,14 @@ class CliGroup(click.Group):
     def invoke(self, ctx: click.Context) -> Any:
         with _errors_exit_with_1():
             return super().invoke(ctx)
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        name, command, words = super().resolve_command(ctx, args)
+        if command and not ctx.resilient_parsing:
+            _refuse_option_as_value(ctx, command, words)
+        return name, command, words
 
 
 class ListedCommand(NamedTuple):

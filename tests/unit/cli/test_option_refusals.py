@@ -3,7 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import evidence_period_summary
+from strongbox.cli import evidence_period_summary, main
 from strongbox.cli.audit_commands import audit
 from strongbox.cli.new_project import new
 from tests.unit.cli.client_support import site as site
@@ -28,6 +28,27 @@ def test_new_refuses_contradicting_options(tmp_path, monkeypatch, options, refus
     result = CliRunner().invoke(new, ["trial", *options.split()])
     assert result.exit_code != 0 and refusal in result.output
     assert not [*tmp_path.iterdir()]
+
+
+@pytest.mark.parametrize(
+    ("line", "option", "following"),
+    [
+        ("run site -y --custody-stale-confirm --dry-run", "--custody-stale-confirm", "--dry-run"),
+        ("run access --access-delete-topics --dry -y", "--access-delete-topics", "--dry"),
+        ("run site -y --custody-stale-confirm --limit=a", "--custody-stale-confirm", "--limit"),
+        ("run site -y --custody-stale-confirm -h", "--custody-stale-confirm", "-h"),
+        ("revoke orders --serial --dry", "--serial", "--dry"),
+        ("clients issue orders --out --operator", "--out", "--operator"),
+        ("audit --who --refused", "--who", "--refused"),
+    ],
+)
+def test_option_without_its_value_does_not_swallow_the_next(
+    tmp_path, monkeypatch, line, option, following
+):
+    monkeypatch.chdir(tmp_path)
+    result = CliRunner().invoke(main, line.split())
+    message = f"{option} has no value, as {following} is an option: write {option} VALUE"
+    assert (result.exit_code, result.output) == (1, f"strongbox: {message}\n")
 
 
 def test_bundle_and_evidence_commands_refuse_unusable_options(site, monkeypatch):
