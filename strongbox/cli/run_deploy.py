@@ -53,8 +53,8 @@ _HEADINGS = {
     "Output": ("--json", "--full-diff", "-v", "--print-command"),
     _SPECIAL: (),
 }
-# The deploys that refuse an option, whose help therefore omits it. It is still passed on, so that
-# the refusal gives the reason. Their `NEEDS` say the same, but importing a deploy is slow.
+# The deploys that refuse or ignore an option, whose help therefore omits it. It is still passed on,
+# so that they can say why. Their `NEEDS` say the same, but importing a deploy is slow.
 _ON_ALL_HOSTS = ("adopt", "migrate-to-kraft", "rotate-certs")
 _REFUSED_BY = {
     "--dry": ("prove",),
@@ -62,7 +62,7 @@ _REFUSED_BY = {
     "--exclude": _ON_ALL_HOSTS,
     "--skip-hosts": (
         "adopt", "ebs", "ebs-reencrypt", "erase-volumes", "migrate-to-kraft", "move-partitions",
-        "prove", "reencrypt-volumes", "rotate-volume-keys",
+        "prove", "reencrypt-volumes", "rotate-volume-keys", "verify",
     ),
 }  # fmt: skip
 

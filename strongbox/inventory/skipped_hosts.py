@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.file_plan import majority_size
+from strongbox.inventory._deploy_target import list_target_hosts
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.skip_settings import SkipSettings as SkipSettings  # re-exported
 
@@ -35,9 +36,8 @@ def find_reasons_not_to_skip(
     return reasons + [
         f"{name} is the host that deploys/{it.name}.py is to work on"
         for it in deploys
-        for name, node in cluster.nodes.items()
+        for name in list_target_hosts(cluster, it)
         if name in names
-        and it.find_target(cluster) in (name, node.common.hostname, node.volumes_host)
     ]
 
 

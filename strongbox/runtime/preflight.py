@@ -25,6 +25,7 @@ from strongbox.engine.pyinfra_patches import Function
 from strongbox.engine.run_options import RunOptions
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory import file_reader
+from strongbox.inventory._deploy_target import list_target_hosts
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import cluster_from_inventory
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
@@ -315,6 +316,11 @@ def _load_valid_cluster(
         raise _make_inventory_error(problems)
 
     if is_verification:
+        if cluster.excluded_down_hosts:
+            logger.warning(
+                "a verification skips no host, and reports those that are down: to leave a host "
+                "out, use --exclude HOST"
+            )
         cluster = replace(cluster, skips_hosts=False)
     remove_passphrase_from_env(cluster)
     for line in _find_configuration_problems(cluster, params, deploys):
@@ -450,6 +456,13 @@ def _find_skipped_host_problems(
         setting = next(key for key, names in cluster.excluded_hosts_by_setting.items() if names)
         reasons = find_reasons_not_to_skip(cluster, deploys, skipped)
         problems += [f"{setting}: {reason}" for reason in reasons]
+    problems += [
+        f"{name} is the host that deploys/{deploy.name}.py is to work on, but --limit or --exclude "
+        "leaves it out: remove that option"
+        for deploy in deploys
+        for name in list_target_hosts(cluster, deploy)
+        if not state.is_host_in_limit(state.inventory.get_host(name))
+    ]
     return problems + [
         f"deploys/{deploy.name}.py works on all hosts, so --limit and --exclude cannot be used: "
         "skip a host that is down with --data skip_hosts=HOST"

@@ -85,6 +85,27 @@ def test_unsupported_use_of_skip_hosts_is_refused_before_connecting(
     ended(result, 1, "no host was contacted", reason)
 
 
+@pytest.mark.parametrize(
+    ("deploy", "target", "selection"),
+    [
+        ("heap_dump", "hardening_heap_dump=zk1.fake.test", "--limit=brokers"),
+        ("restore_header", "volumes_restore=zk1.fake.test/a", "--exclude=@fake/zk1"),
+    ],
+)
+def test_selection_that_leaves_out_the_target_of_a_deploy_is_refused(
+    inventory, pyinfra, deploy, target, selection
+):
+    result = pyinfra(inventory, f"deploys/{deploy}.py", "-y", "--data", target, selection)
+    ended(result, 1, "no host was contacted", "@fake/zk1 is the host that", "leaves it out")
+
+
+def test_verify_says_that_it_skips_no_host(inventory, pyinfra, tmp_path):
+    inventory.everywhere(evidence_dir=str(tmp_path / "evidence"))
+    for options, is_warned in (((), False), (skip("kafka1"), True)):
+        result = pyinfra(inventory, "deploys/verify.py", "-y", *options)
+        assert ("a verification skips no host" in result.stderr) == is_warned
+
+
 @pytest.mark.parametrize("copied", [False, True])
 def test_site_needs_all_hosts_during_a_migration(inventory, pyinfra, tmp_path, copied):
     archive = {key: it for key, it in inventory.data("kafka1").items() if "archive" in key}

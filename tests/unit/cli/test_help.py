@@ -95,7 +95,8 @@ def test_help_and_descriptions_use_no_former_name():
 def test_help_of_a_deploy_offers_only_the_options_that_it_accepts(name, path):
     needs = import_module(f"strongbox.deploys.{path.stem}").NEEDS
     no_limit = needs.no_limit or "--limit and --exclude cannot be used" in path.read_text()
-    is_refused = {"--limit": no_limit, "--exclude": no_limit, "--skip-hosts": needs.all_hosts,
+    no_skip = needs.all_hosts or needs.reports_down_hosts
+    is_refused = {"--limit": no_limit, "--exclude": no_limit, "--skip-hosts": no_skip,
                   "--dry": needs.no_dry_run}  # fmt: skip
     shown = run(f"run {name} --help").stdout
     offered = re.findall(r"(?m)^  (--[\w-]+)[ ,\n]", shown.partition("\nOptions:")[2])
