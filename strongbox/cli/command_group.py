@@ -73,7 +73,7 @@ def _errors_exit_with_1() -> Iterator[None]:
 def _refuse_option_as_value(ctx: click.Context, command: click.Command, words: list[str]) -> None:
     """Refuse an option that lacks its value, as click would take the next option for that.
 
-    A swallowed ``--dry`` would make the run a real one.
+    A swallowed ``--dry``, also a misspelled one, would make the run a real one.
     """
     if isinstance(command, click.Group) and words:
         command = command.commands.get(words[0], command)
@@ -85,8 +85,8 @@ def _refuse_option_as_value(ctx: click.Context, command: click.Command, words: l
     }
     for word, following in pairwise(takewhile(lambda word: word != "--", words)):
         flag = following.partition("=")[0]
-        if word in with_value and flag in flags:
-            raise CliError(f"{word} has no value, as {flag} is an option: write {word} VALUE")
+        if word in with_value and (flag in flags or flag.startswith("--dry")):
+            raise CliError(f"{word} has no value, as {flag} is an option: write {word}=VALUE")
 
 
 class CliGroup(click.Group):

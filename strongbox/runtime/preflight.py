@@ -249,6 +249,7 @@ def _refuse_unusable_options(params: Mapping[str, Any], deploys: Sequence[Deploy
             raise PreflightError(
                 f"--{option.replace('_', '-')} cannot be used here: {reason}; leave it out"
             )
+    _refuse_dry_as_value(params)
     operations = params["operations"]
     if deploys_on_command_line.parse_deploy_name(operations) and len(operations) > 1:
         raise PreflightError(
@@ -265,6 +266,15 @@ def _refuse_unusable_options(params: Mapping[str, Any], deploys: Sequence[Deploy
                 f"deploys/{deploy.name}.py {deploy.no_dry_run} and has no dry run: leave out "
                 "--dry, and run it only in a lab or in staging"
             )
+
+
+def _refuse_dry_as_value(params: Mapping[str, Any]) -> None:
+    """Refuse a real run that was meant as a preview: an option without a value has taken --dry."""
+    for name, value in params.items():
+        items = value if isinstance(value, tuple) else (value,)
+        if name != "operations" and {"--dry", "--dry-run"}.intersection(items):
+            option = f"--{name.replace('_', '-')}"
+            raise PreflightError(f"{option} has no value, as --dry is an option: give it one")
 
 
 def _is_verification(deploys: Sequence[DeployNeeds]) -> bool:

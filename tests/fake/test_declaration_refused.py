@@ -183,6 +183,12 @@ def test_serial_and_no_wait_options_are_refused(inventory, pyinfra, option):
     assert f"{option} cannot be used here" in refused(pyinfra(inventory, SITE, "-y", option))
 
 
+@pytest.mark.parametrize("option", ["--group-data", "--ssh-key-password", "--sudo-user"])
+def test_option_that_has_swallowed_dry_is_refused(inventory, pyinfra, option):
+    output = refused(pyinfra(inventory, SITE, "-y", option, "--dry"))
+    assert f"{option} has no value, as --dry is an option" in output
+
+
 def problems(output):
     """Return the problems that are listed below "the inventory was refused"."""
     _, found, rest = output.partition("the inventory was refused, no host was contacted:\n")

@@ -37,6 +37,8 @@ def test_new_refuses_contradicting_options(tmp_path, monkeypatch, options, refus
         ("run access --access-delete-topics --dry -y", "--access-delete-topics", "--dry"),
         ("run site -y --custody-stale-confirm --limit=a", "--custody-stale-confirm", "--limit"),
         ("run site -y --custody-stale-confirm -h", "--custody-stale-confirm", "-h"),
+        ("run site -y --custody-stale-confirm --dryrun", "--custody-stale-confirm", "--dryrun"),
+        ("clients renew --all --out --dry", "--out", "--dry"),
         ("revoke orders --serial --dry", "--serial", "--dry"),
         ("clients issue orders --out --operator", "--out", "--operator"),
         ("audit --who --refused", "--who", "--refused"),
@@ -47,7 +49,7 @@ def test_option_without_its_value_does_not_swallow_the_next(
 ):
     monkeypatch.chdir(tmp_path)
     result = CliRunner().invoke(main, line.split())
-    message = f"{option} has no value, as {following} is an option: write {option} VALUE"
+    message = f"{option} has no value, as {following} is an option: write {option}=VALUE"
     assert (result.exit_code, result.output) == (1, f"strongbox: {message}\n")
 
 
