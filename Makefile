@@ -16,8 +16,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help tools python packages fetched for-lab prerequisites lab lab-down check docs libraries \
   test-libraries test test-hosts test-changed test-file test-long bench lock vagrant vagrant-box \
-  vagrant-down vagrant-prerequisites picture for-test for-tests test-scenarios check-packages \
-  check-unit check-fake
+  vagrant-down vagrant-prerequisites picture for-main-suite for-tests test-scenarios \
+  check-packages check-unit check-fake
 
 # A test target that ignored an option would run more than was asked for.
 OPTIONS.test-scenarios := SCENARIO KEEP FROM RESUME MINUTES
@@ -99,8 +99,8 @@ prerequisites for-tests:
 	@$(MAKE) --no-print-directory for-lab FOR=tests
 
 # Without the packages that only the other suites need.
-for-test:
-	@$(MAKE) --no-print-directory for-lab FOR=test
+for-main-suite:
+	@$(MAKE) --no-print-directory for-lab FOR=main-suite
 
 # These labs run Kafka 4, so only that release is fetched.
 lab: export STRONGBOX_LAB_KAFKA_4 := $(filter 1 3,$(HOSTS))
@@ -150,7 +150,7 @@ libraries: $(STAMP)
 	  mvn -B -q -f libraries/java install -DskipTests -Drevision="$${version/+/-}"
 	@ls -d dist/kafka_strongbox_messages-*.whl libraries/java/*/target/jars
 
-test-libraries: for-test
+test-libraries: for-main-suite
 	@echo '--> message encryption, in Python and in Java'
 	@cd libraries/python && ../../$(BIN)/mypy && ../../$(BIN)/pytest -q
 	@mvn -B -q -f libraries/java verify -Dpython=$(CURDIR)/$(BIN)/python
@@ -167,7 +167,7 @@ endef
 
 test: python
 	@python3 -m lab.preflight test
-	@$(MAKE) --no-print-directory --silent for-test
+	@$(MAKE) --no-print-directory --silent for-main-suite
 	@$(BIN)/python -m tests.runner.suite test
 
 # .ci/run sets RESUME. After MINUTES, the run is stopped and fails.

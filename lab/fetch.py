@@ -1,7 +1,7 @@
 """Installs the lab's packages, and fetches its image, kernel and Kafka: ``python3 -m lab.fetch``.
 
-The argument ``test`` adds what `make test` needs, and ``tests`` what all tests need. Only the
-standard library is used, so this can run while the virtual environment is created.
+The argument ``main-suite`` adds what `make test` needs, and ``tests`` what all tests need. Only
+the standard library is used, so this can run while the virtual environment is created.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from lab.state import LabError, current
 
 #: 1 puts Kafka 4 into the image of new hosts, and 0 Kafka 3, whichever the lab declares.
 WITH_KAFKA_4 = "STRONGBOX_LAB_KAFKA_4"
-_TEST_PROGRAMS = {"test": prerequisites.LAB | prerequisites.CHECK, "tests": prerequisites.PROGRAMS}
+_TEST_PROGRAMS = {
+    "main-suite": prerequisites.LAB | prerequisites.CHECK,
+    "tests": prerequisites.PROGRAMS,
+}
 
 
 def preinstalled_release(has_zookeeper: bool = True) -> dist.Release:
@@ -42,8 +45,8 @@ def main() -> None:
     def say(line: str) -> None:
         print(f"{line}\n", end="", flush=True)  # one write, as several threads print
 
-    if purpose := "".join(sys.argv[1:2]):
-        programs, releases = _TEST_PROGRAMS[purpose], [dist.KAFKA_3, dist.KAFKA_4]
+    if sys.argv[1:]:
+        programs, releases = _TEST_PROGRAMS[sys.argv[1]], [dist.KAFKA_3, dist.KAFKA_4]
     else:
         programs, releases = prerequisites.LAB, [preinstalled_release()]
     try:
