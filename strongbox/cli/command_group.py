@@ -70,6 +70,11 @@ def _errors_exit_with_1() -> Iterator[None]:
         raise CliError(str(error)) from None
 
 
+def _normalize_deploy_name(typed: str) -> str:
+    """Return a deploy's name as a subcommand: ``deploys/heap_dump.py`` becomes ``heap-dump``."""
+    return typed.removeprefix("deploys/").removesuffix(".py").replace("_", "-")
+
+
 def _refuse_option_as_value(ctx: click.Context, command: click.Command, words: list[str]) -> None:
     """Refuse an option that lacks its value, as click would take the next option for that.
 
@@ -162,7 +167,7 @@ class SectionedGroup(CliGroup):
         if not ctx.resilient_parsing and args[0] not in self.commands:
             from strongbox.cli.deploy_catalog import list_deploys
 
-            name = args[0].removeprefix("deploys/").removesuffix(".py").replace("_", "-")
+            name = _normalize_deploy_name(args[0])
             if name in list_deploys():
                 ctx.fail(f"{name} is a deploy: use `strongbox run {shlex.join([name, *args[1:]])}`")
         return super().resolve_command(ctx, args)

@@ -16,6 +16,7 @@ from typing import Any
 
 import click
 
+from strongbox.cli.command_group import _normalize_deploy_name
 from strongbox.cli.common import CliError, CliGroup, inventory_option
 from strongbox.cli.deploy_catalog import list_deploys, list_packaged_deploys, read_docstring
 from strongbox.cli.setting_rows import SettingRow, list_setting_rows
@@ -95,13 +96,13 @@ class _DeployGroup(CliGroup):
         return sorted(list_deploys())
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        name = _normalize_name(cmd_name)
+        name = _normalize_deploy_name(cmd_name)
         return _build_command(name) if name in list_deploys() else None
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        if not ctx.resilient_parsing and _normalize_name(args[0]) not in list_deploys():
+        if not ctx.resilient_parsing and _normalize_deploy_name(args[0]) not in list_deploys():
             ctx.fail(f"there is no deploy {args[0]!r}: choose one of {', '.join(list_deploys())}")
         return super().resolve_command(ctx, args)
 
@@ -129,10 +130,6 @@ def run() -> None:
 def list_deploy_settings(name: str) -> list[SettingRow]:
     """Return the settings that are options of a deploy. An operator's own deploy has all."""
     return [row for row in list_setting_rows() if has_flag(name, row.key)]
-
-
-def _normalize_name(typed: str) -> str:
-    return typed.removeprefix("deploys/").removesuffix(".py").replace("_", "-")
 
 
 def _read_help(name: str) -> str:
