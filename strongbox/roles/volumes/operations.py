@@ -46,6 +46,7 @@ from strongbox.roles.volumes.host.block_device import CRYPTTAB, FSTAB, ObservedD
 from strongbox.roles.volumes.host.online_growth import grow_filesystem, grow_mapping
 from strongbox.roles.volumes.host.volume_setup import is_substituted, replace_managed_block
 from strongbox.roles.volumes.keys import header_authentication
+from strongbox.roles.volumes.keys.header_pin_update import _describe_discarded_keys
 from strongbox.roles.volumes.plan import (
     DesiredVolume,
     VolumeAction,
@@ -313,10 +314,10 @@ def _get_cached_volume_plans(name: str, hosts: Hosts) -> dict[str, StepsOrRefusa
 
 
 def find_pending_header_writes(volumes: VolumesHost) -> dict[str, VolumeAction]:
-    """Return the current host's volumes whose LUKS header this run will write first, with the
-    action.
+    """Return the current host's volumes whose LUKS header this run will write or pin first, with
+    the action.
 
-    The action is FORMAT or REPAIR, or LOOK if the host cannot be probed yet. Until then, those
+    The action is FORMAT, REPAIR or PIN, or LOOK if the host cannot be probed yet. Until then, those
     disks do not show which keys they will have.
     """
     if volumes.settings.unencrypted:
@@ -327,10 +328,12 @@ def find_pending_header_writes(volumes: VolumesHost) -> dict[str, VolumeAction]:
             get_cached_or_query(make_volume_state_probe(volumes)), "the state of the volumes"
         ),
     )
+    # If a volume has several of these actions, the last one counts.
+    actions = (VolumeAction.PIN, VolumeAction.LOOK, VolumeAction.REPAIR, VolumeAction.FORMAT)
     return {
         name: action
         for name, volume_steps in steps.items()
-        for action in (VolumeAction.LOOK, VolumeAction.REPAIR, VolumeAction.FORMAT)
+        for action in actions
         if action in {step.action for step in volume_steps}
     }
 
@@ -378,7 +381,8 @@ def ensure_volumes_mounted(
     + set_up: whether new volumes may be set up; otherwise only existing ones are opened
     + predicted: replaces *volumes* during planning, if an earlier step changes the headers
     """
-    if predicted and not state.is_executing:
+    will_headers_change = predicted is not None and not state.is_executing
+    if predicted and will_headers_change:
         volumes = predicted
 
     # 1. Decide. If any volume is refused, the run stops here.
@@ -392,7 +396,7 @@ def ensure_volumes_mounted(
         return
 
     # 2. Report.
-    _report_changes(_list_volume_changes(mount_plan))
+    _report_changes(_list_volume_changes(mount_plan, will_headers_change))
     _log_planned_changes(mount_plan)
     if not state.is_executing:
         _predict_new_mount_points(mount_plan)
@@ -443,7 +447,11 @@ def _skip_new_volumes(mount_plan: _MountPlan) -> _MountPlan:
     return replace(mount_plan, steps=steps, blocks={})
 
 
-def _list_volume_changes(mount_plan: _MountPlan) -> list[Change]:
+def _list_volume_changes(mount_plan: _MountPlan, will_headers_change: bool) -> list[Change]:
+    # Whether a header needs a pin cannot be known before that header is on the disk.
+    uncertain = [VolumeAction.LOOK]
+    if will_headers_change:
+        uncertain.append(VolumeAction.PIN)
     changes = []
     for volume in mount_plan.volumes.desired_volumes:
         steps = mount_plan.steps[volume.name]
@@ -454,12 +462,23 @@ def _list_volume_changes(mount_plan: _MountPlan) -> list[Change]:
                     line,
                     is_destructive=step.destroys_data,
                     is_notable=step.action in (VolumeAction.FORMAT, VolumeAction.LOOK),
-                    depends_on_run=step.action is VolumeAction.LOOK,
+                    depends_on_run=step.action in uncertain,
                 )
             )
+            if step.action is VolumeAction.PIN and not will_headers_change:
+                changes += _list_keys_discarded_by_pin(mount_plan, volume.name)
     for path in mount_plan.blocks:
         changes.append(Change(f"{path}: update the entries of the volumes"))
     return changes
+
+
+def _list_keys_discarded_by_pin(mount_plan: _MountPlan, name: str) -> list[Change]:
+    volumes = mount_plan.volumes
+    volume = next(item for item in volumes.luks_volumes if item.volume == name)
+    header = mount_plan.observed.get_disk(name).header
+    assessed = header_authentication.assess_header_trust(volume, header, volumes.key_backup_store)
+    lines = _describe_discarded_keys(assessed.adoption) if assessed.adoption else []
+    return [Change(f"volume {name!r}: {line}") for line in lines]
 
 
 def _log_planned_changes(mount_plan: _MountPlan) -> None:

@@ -48,8 +48,8 @@ def ensure_recovery_keys_and_backups(keys: VolumesHost, set_up: Mapping[str, Vol
 
     Call this once the volumes are open.
 
-    :param set_up: by volume name, whether this run formats the volume or repairs its header
-        beforehand (`VolumeAction.FORMAT` or `VolumeAction.REPAIR`).
+    :param set_up: by volume name, what this run does to the LUKS header beforehand, as
+        `find_pending_header_writes` returns it.
     """
     # pyinfra makes one step of each host's first volume, and so on, so the name cannot say which.
     for volume in keys.luks_volumes:

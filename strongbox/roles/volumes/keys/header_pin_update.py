@@ -36,11 +36,12 @@ from strongbox.roles.volumes.token import Purpose, Token
 
 
 def describe_header_pin_update(
-    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
+    volume: LuksVolume, found: LuksHeader, records: KeyBackupStore, is_pinned_earlier: bool = False
 ) -> list[str]:
     """Return one line for each change that `update_header_pin` would make to the volume's trusted
     header digests, LUKS tokens or key backups.
 
+    :param is_pinned_earlier: an earlier step of the run creates a missing pin, and lists that.
     :raises NotAuthenticError, KeyBackupError: if the header or a key backup is not authentic.
     """
     assessed = header_authentication.assess_header_trust(volume, found, records)
@@ -48,19 +49,11 @@ def describe_header_pin_update(
     if backup := header_authentication.find_backup_to_list(volume, assessed.pin, records):
         path = header_authentication.get_header_list(volume, records).path
         listing = [Problem(f"list {backup.file_name} in {path}, {FOR_A_NEW_HOST}", can_wait=True)]
+    if assessed.adoption and is_pinned_earlier:
+        return [*listing]
     if assessed.adoption:
-        return [
-            *(
-                f"remove token {token.id}: its key has no keyslot"
-                for token in assessed.adoption.tokens
-            ),
-            *(
-                f"set {key_backup.path} aside: it does not belong to this header"
-                for key_backup in assessed.adoption.records
-            ),
-            "pin the LUKS header on this host",
-            *listing,
-        ]
+        discarded = _describe_discarded_keys(assessed.adoption)
+        return [*discarded, "pin the LUKS header on this host", *listing]
     steps = [
         f"check {key_backup.path}, which has changed, and pin it" for key_backup in assessed.changed
     ]
@@ -68,6 +61,14 @@ def describe_header_pin_update(
     if is_behind and not steps:
         steps = ["update the pin after an interrupted run"]
     return [*steps, *listing]
+
+
+def _describe_discarded_keys(adoption: PinAdoptionPlan) -> list[str]:
+    """Return a line for each token and key backup that the creation of a pin discards."""
+    lines = [f"remove token {token.id}: its key has no keyslot" for token in adoption.tokens]
+    for key_backup in adoption.records:
+        lines.append(f"set {key_backup.path} aside: it does not belong to this header")
+    return lines
 
 
 @accepts_former_args(life="executor")

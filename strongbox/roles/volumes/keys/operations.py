@@ -197,7 +197,7 @@ def reconcile_volume_keys(
     """Give a volume the keys and key backups that it lacks, rotate the requested keys, and finish
     interrupted changes.
 
-    + set_up: what the run does to the header first: FORMAT, REPAIR, or LOOK if not yet known
+    + set_up: what the run does to the header first: FORMAT, REPAIR, PIN, or LOOK if not yet known
     """
     # At execution time the earlier step has already happened, so only the actual header counts.
     before = None if state.is_executing else set_up
@@ -212,11 +212,12 @@ def reconcile_volume_keys(
     ) -> tuple[ObservedVolumeKeys, KeyGoal, list[plan.KeyStep | str]]:
         header = _require_readable_header(volume, observed_volumes)
         observed, goal, steps = plan_volume_keys(volume, header, keys, rotate, before)
-        pinning = (
-            []
-            if before is VolumeAction.FORMAT
-            else describe_header_pin_update(volume, header, keys.key_backup_store)
-        )
+        if before is VolumeAction.FORMAT:
+            return observed, goal, [*steps]
+        # The step that repairs a header also pins it, if it has no pin.
+        is_pinned_earlier = before in (VolumeAction.PIN, VolumeAction.REPAIR)
+        store = keys.key_backup_store
+        pinning = describe_header_pin_update(volume, header, store, is_pinned_earlier)
         return observed, goal, [*pinning, *steps]
 
     def act(executor: KeyExecutor) -> Iterable[str]:

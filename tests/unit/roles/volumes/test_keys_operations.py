@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from strongbox.operator_io.errors import OperatorError
+from strongbox.roles.volumes import operations as volume_operations
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedDisk
 from strongbox.roles.volumes.keys import operations
@@ -24,7 +26,16 @@ from strongbox.roles.volumes.token import Purpose
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run
 from tests.unit.roles.volumes.operations_support import SETTINGS, Run
 from tests.unit.simulated_volume import SimulatedVolume
-from tests.unit.volumes_support import CLOSED, EMPTY, FOREIGN_UUID, MOUNTED, SERIAL, with_luks
+from tests.unit.volumes_support import (
+    CLOSED,
+    EMPTY,
+    FOREIGN_UUID,
+    METADATA,
+    MOUNTED,
+    SERIAL,
+    TOKEN,
+    with_luks,
+)
 
 XFS = replace(EMPTY, blkid=0, type="xfs", signatures=("0x0 xfs",))
 LVM = replace(EMPTY, blkid=0, type="LVM2_member", signatures=("0x218 LVM2_member",))
@@ -58,6 +69,58 @@ def test_only_volumes_to_format_or_repair_need_a_header_write(
     with Run(seen, executing=False) as run:
         assert find_pending_header_writes(run.volumes(settings)) == expected
         assert run.keys.asked == []
+
+
+def unpin(disk):
+    """Return the disk as an interrupted run of a release without pins left it."""
+    staged = replace(TOKEN, slot=1, epoch=2, staged=True)
+    tokens = METADATA["tokens"] | {"1": json.loads(staged.to_json())}
+    copy = replace(disk.header.first, metadata=METADATA | {"tokens": tokens})
+    declared = ("luks /srv/strongbox strongbox-main",)
+    header = replace(disk.header, first=copy, second=copy, pins={}, declared=declared)
+    return replace(disk, header=header)
+
+
+@pytest.fixture
+def reported(monkeypatch):
+    changes = []
+    monkeypatch.setattr(operations, "_report_changes", changes.extend)
+    monkeypatch.setattr(volume_operations, "_report_changes", changes.extend)
+    return changes
+
+
+@pytest.mark.parametrize("seen", [MOUNTED, TORN], ids=["intact", "torn"])
+def test_first_pin_is_planned_once_in_the_step_that_creates_it(seen, reported, tmp_path):
+    with Run(unpin(seen), executing=False) as run:
+        volumes = replace(run.volumes(), records_dir=str(tmp_path))
+        run.commands(volumes=volumes)
+        of_mounting = [*map(str, reported)]
+        reported.clear()
+        set_up = find_pending_header_writes(volumes)["main"]
+        list(operations.reconcile_volume_keys._inner(*volumes.luks_volumes, volumes, set_up=set_up))
+    assert sum("pin its LUKS header" in line for line in of_mounting) == 1
+    assert "volume 'main': remove token 1: its key has no keyslot" in of_mounting
+    assert [str(it).partition(": ")[2] for it in reported] == FRESH
+
+
+def test_key_step_plans_the_first_pin_if_no_earlier_step_creates_it(reported, tmp_path):
+    with Run(unpin(MOUNTED), executing=False) as run:
+        volumes = replace(run.volumes(), records_dir=str(tmp_path))
+        list(operations.reconcile_volume_keys._inner(*volumes.luks_volumes, volumes))
+    assert [str(it).partition(": ")[2] for it in reported] == [
+        "remove token 1: its key has no keyslot",
+        "pin the LUKS header on this host",
+        *FRESH,
+    ]
+
+
+def test_pin_of_a_header_that_the_run_may_replace_depends_on_the_run(reported, tmp_path):
+    with Run(unpin(CLOSED), executing=False) as run:
+        volumes = replace(run.volumes(), records_dir=str(tmp_path))
+        run.commands(volumes=volumes, set_up=False, predicted=volumes)
+    (uncertain,) = [it.text for it in reported if it.depends_on_run]
+    assert "pin its LUKS header" in uncertain
+    assert not any("remove token" in it.text for it in reported)
 
 
 @pytest.fixture
@@ -125,12 +188,12 @@ def test_header_repair_plans_a_new_backup_but_no_new_keys(
         steps(volume, found)
 
 
-def test_plan_of_a_key_rotation_marks_the_removed_keyslot_and_backups(volume, monkeypatch):
+def test_plan_of_a_key_rotation_marks_the_removed_keyslot_and_backups(
+    volume, monkeypatch, reported
+):
     run(volume)
     header = fetch_luks_header(volume.run, volume.keys)
     planned = plan_steps(volume, header, rotate=frozenset({Purpose.RECOVERY}))
-    reported = []
-    monkeypatch.setattr(operations, "_report_changes", reported.extend)
     monkeypatch.setattr(operations, "make_key_action_command", lambda *_: None)
     with Run(EMPTY):
         list(operations._log_and_run_key_steps(volume.keys, None, planned, None))
