@@ -24,6 +24,9 @@ SUITES = {
             "CheckedEngine.unwrap": 5_000,
             "RecordJoiner.withLargePackets": 10,
         },
+        omitted={
+            "Tls13SelectorTest.testCloseOldestConnection": "it is flaky in Kafka too: KAFKA-14249"
+        },
     ),
     "sasl": Suite(
         "SaslAuthenticatorTest",
