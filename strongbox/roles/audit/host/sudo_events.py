@@ -195,7 +195,7 @@ def _build_sudo_event(group: _CommandGroup, ran: list[tuple[Entry, str]]) -> dic
         process["user"] = {"name": group.target}
         summary += f" as {group.target}"
     if group.uncertainty:
-        sudo_event["unmapped"]["uncertainty"] = group.uncertainty
+        sudo_event["unmapped"]["doubt"] = group.uncertainty
         summary += f" ({group.uncertainty})"
     sudo_event["actor"] = {"user": {"name": group.caller}, "session": {"uid": group.session}}
     sudo_event["process"] = process

@@ -113,6 +113,7 @@ def test_sudo_is_recognized_by_its_executable_under_another_process_name():
 def test_sudo_entry_without_an_executable_field_is_marked_unverified():
     (made,) = events(entry(SUDO, "", SYSLOG_IDENTIFIER="sudo", _UID="1000"))
     assert made["message"] == "ran /bin/rm -r /srv as root (unverified)"
+    assert made["unmapped"]["doubt"] == "unverified"
 
 
 def test_crafted_user_name_cannot_spoof_the_source_address():
@@ -131,6 +132,7 @@ def test_crafted_working_directory_cannot_hide_the_sudo_command_from_the_event(
     found = events(first, *between, *rest)
     (made,) = (it for it in found if "/bin/rm -r /srv" in it["unmapped"].get("commands", ()))
     assert made["message"].endswith("(ambiguous)") and made["actor"]["user"]["name"] == "alice"
+    assert made["unmapped"]["doubt"] == "ambiguous"
 
 
 @pytest.mark.parametrize("split", [by_sudo, by_sudo_rs])
