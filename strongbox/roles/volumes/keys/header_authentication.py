@@ -10,7 +10,7 @@ cannot: that a backup is forged or outdated.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from strongbox.operator_io.errors import OperatorError
@@ -471,6 +471,9 @@ def _list_abandoned_tokens(keys: ObservedVolumeKeys) -> tuple[Token, ...]:
 def _keep_keys_of_tokens(pin: Pin, tokens: list[Token]) -> Pin:
     """Return the pin with only the entries for these tokens' keys."""
     kept = {(token.purpose, token.epoch) for token in tokens}
+    if not any(token.purpose is Purpose.RECOVERY for token in tokens):
+        # `pin_of` takes a recovery token without a keyslot for the trace of a re-encryption.
+        pin = replace(pin, reencrypted=False)
     return pin.without_entries(
         entry for entry in pin.entries if (entry.purpose, entry.epoch) not in kept
     )

@@ -14,6 +14,7 @@ from strongbox.roles.volumes import operations as volume_operations
 from strongbox.roles.volumes.files import VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedDisk
 from strongbox.roles.volumes.keys import operations
+from strongbox.roles.volumes.keys.header_pin_update import describe_header_pin_update
 from strongbox.roles.volumes.keys.operations import (
     get_keyslots_confirmed_for_removal,
     plan_volume_keys,
@@ -22,7 +23,7 @@ from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from strongbox.roles.volumes.operations import find_pending_header_writes
 from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.settings import VolumesSettings
-from strongbox.roles.volumes.token import Purpose
+from strongbox.roles.volumes.token import Purpose, Token
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run
 from tests.unit.roles.volumes.operations_support import SETTINGS, Run
 from tests.unit.simulated_volume import SimulatedVolume
@@ -41,6 +42,7 @@ XFS = replace(EMPTY, blkid=0, type="xfs", signatures=("0x0 xfs",))
 LVM = replace(EMPTY, blkid=0, type="LVM2_member", signatures=("0x218 LVM2_member",))
 TORN = replace(MOUNTED, luks=with_luks(torn="second").luks)
 CONFIRMED = SETTINGS.model_copy(update={"wipe_confirm": f"kafka1.example:{SERIAL}"})
+SET_UP_HERE = ("luks /srv/strongbox strongbox-main",)
 FRESH = [
     "create and back up a new recovery key, epoch 1",
     "announce the new recovery key, epoch 1, for keyslot 1",
@@ -76,8 +78,7 @@ def unpin(disk):
     staged = replace(TOKEN, slot=1, epoch=2, staged=True)
     tokens = METADATA["tokens"] | {"1": json.loads(staged.to_json())}
     copy = replace(disk.header.first, metadata=METADATA | {"tokens": tokens})
-    declared = ("luks /srv/strongbox strongbox-main",)
-    header = replace(disk.header, first=copy, second=copy, pins={}, declared=declared)
+    header = replace(disk.header, first=copy, second=copy, pins={}, declared=SET_UP_HERE)
     return replace(disk, header=header)
 
 
@@ -127,6 +128,18 @@ def test_pin_of_a_header_that_the_run_may_replace_depends_on_the_run(reported, t
 def volume() -> Iterator[SimulatedVolume]:
     with in_memory() as folder:
         yield SimulatedVolume.formatted(Path(folder))
+
+
+@pytest.mark.parametrize("purpose", Purpose)
+def test_first_pin_that_removes_a_token_needs_no_further_update(volume, purpose):
+    staged = replace(TOKEN, slot=1, epoch=2, staged=True)
+    if purpose is Purpose.RECOVERY:
+        staged = Token(1, 1, purpose=purpose, staged=True)
+    volume.tokens[1] = json.loads(staged.to_json())
+    volume.pins.clear()
+    volume.declared = SET_UP_HERE
+    assert "removed token 1" in volume.make_executor().fetch_and_pin_header()[0]
+    assert describe_header_pin_update(volume.keys, volume.header(), volume.records) == []
 
 
 def plan_steps(volume, found, before=None, rotate=frozenset()):
