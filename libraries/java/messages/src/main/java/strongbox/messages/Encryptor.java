@@ -30,7 +30,8 @@ public class Encryptor {
                     + "messages.properties, or ask the cluster's operator to add this application "
                     + "to the topic's writers";
 
-    private static final Logger LOG = LoggerFactory.getLogger(Encryptor.class);
+    // Applications configure and filter the logger by this released name.
+    private static final Logger LOG = LoggerFactory.getLogger("strongbox.messages.Writer");
     // Of the subclass, so that both names return the same instance.
     private static final InstanceCache<Writer> INSTANCES = new InstanceCache<>(Writer::new);
     private static final long MAX_RETRY_DELAY = 30 * Clock.SECOND;

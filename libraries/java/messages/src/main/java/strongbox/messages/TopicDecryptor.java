@@ -38,7 +38,8 @@ final class TopicDecryptor {
     private static final int RECENT_SLOTS = 1024; // a power of 2
     private static final int SALT_AT = 7;
 
-    private static final Logger LOG = LoggerFactory.getLogger(TopicDecryptor.class);
+    // Applications configure and filter the logger by this released name.
+    private static final Logger LOG = LoggerFactory.getLogger("strongbox.messages.Inlet");
 
     /** A reader's settings for one topic. */
     static final class Config {

@@ -32,7 +32,8 @@ final class TopicEncryptor {
     static final long RETRY_INTERVAL = 60 * Clock.SECOND; // after a failed request
     static final long FAILURE_TTL = 10 * Clock.SECOND; // no retry this long, without a session
 
-    private static final Logger LOG = LoggerFactory.getLogger(TopicEncryptor.class);
+    // Applications configure and filter the logger by this released name.
+    private static final Logger LOG = LoggerFactory.getLogger("strongbox.messages.Outlet");
 
     /** A writer's settings for one topic. */
     static final class Config {
