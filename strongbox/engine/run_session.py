@@ -45,12 +45,14 @@ _PRINT_HOST_INFO = (
 )
 _CONFLICT, _OVERTAKEN = 75, 76
 _BEAT_S = 10
+_RECORD_WAIT_S = 10
 _MAX_LINE = 300
 # The lock is held by a process that reads this channel until it closes, so however the run ends,
 # even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
 # which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
 # acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
-# channel is the version of a run that has changed the host, "share" or "resume".
+# channel is "share", "resume", or the version of a run that has changed the host. The reply to a
+# version is "recorded".
 #
 # "share" makes LOCK a shared lock and frees TURN_LOCK. Only a holder with the argument "urgent" or
 # "reclaim" accepts a shared LOCK, so other runs stay excluded, and so do earlier releases. The
@@ -76,7 +78,7 @@ _HOLD_LOCK = (
     'elif [[ $line = resume ]]; then if flock -w 1 8 && [[ $(cat $turn) = "$me" ]]; then '
     '[[ $0 = urgent ]] || echo "$me" >$by; echo resumed; else echo "after $(cat $turn)"; exit; fi; '
     f"elif [[ $line ]]; then (umask 022; mkdir -p {Path(VERSION_FILE).parent}; "
-    f'echo "$line" >{VERSION_FILE}); fi; '
+    f'echo "$line" >{VERSION_FILE}); echo recorded; fi; '
     f"echo; done'"
 )
 HOLD_LOCK_COMMAND = f"sudo -n {_HOLD_LOCK}"
@@ -235,12 +237,26 @@ class _VersionRecorder(BaseStateCallback):
     @staticmethod
     def operation_end(of: Any, operation: str) -> None:
         own_version = version.get_running_version()
-        for host in hosts_changed_by_operation(of, operation):
-            lock = getattr(host.connector, "strongbox_lock", None)
-            if lock and host.connector.strongbox_version != own_version:
-                host.connector.strongbox_version = own_version
-                with suppress(OSError):  # the next barrier reports the lost lock
-                    lock.sendall(f"{own_version}\n".encode())
+        outdated = [
+            host
+            for host in hosts_changed_by_operation(of, operation)
+            if hasattr(host.connector, "strongbox_lock_command")
+            and host.connector.strongbox_version != own_version
+        ]
+        _run_on_all_hosts(partial(_record_version, own_version), outdated)
+
+
+def _record_version(own_version: str, host: Any) -> None:
+    """Have a host store the version, and wait for that: it may drop what is still unread when the
+    run disconnects.
+    """
+    host.connector.strongbox_version = own_version
+    command = host.connector.strongbox_lock_command
+    command.seconds_left = _RECORD_WAIT_S
+    with suppress(FrameError, OSError, EOFError):  # the next barrier reports a lost lock
+        command.send(f"{own_version}\n".encode())
+        while command.read_line() == b"":  # a heartbeat
+            pass
 
 
 def _run_on_all_hosts(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
@@ -327,7 +343,7 @@ def resume_host_lock(host: Any) -> str:
     reply: bytes | None = b""
     try:
         command.send(b"resume\n")
-        while reply == b"":  # a heartbeat
+        while reply in (b"", b"recorded"):  # a heartbeat, or a late reply to the version
             reply = command.read_line()
     except FrameError:
         reply = None

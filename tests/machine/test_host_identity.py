@@ -17,7 +17,6 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from tests.fake.conftest import PROJECT, ended, forked_run, inventory
 from tests.machine.tpm_support import wait_for_tpm
-from tests.support.execution.speed import WAIT_S
 from tests.support.execution.terminal import converse
 from tests.support.execution.thorough import takes_long
 from tests.support.hosts import ssh_host
@@ -198,9 +197,6 @@ class Operator:
 
     def read_identities(self):
         """Return the pins, and all that runs have stored on the machines."""
-        # The process that holds a run's lock records the version, and can outlast the run.
-        for lock in self.folder.glob("*/run/strongbox.lock"):
-            subprocess.run(["flock", lock, "true"], check=True, timeout=WAIT_S)
         paths = (*self.folder.glob("ca-trust/*/*/*"), *self.folder.glob("*/etc/strongbox/*"))
         return {path: path.read_bytes() for path in paths}
 

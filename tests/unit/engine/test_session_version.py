@@ -2,12 +2,16 @@
 
 import logging
 import subprocess
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 
 from strongbox import version
-from strongbox.engine import run_session
+from strongbox.engine import run_options, run_session
+from strongbox.engine.operations import is_host_lock_lost
+from strongbox.engine.run_options import RunOptions
+from tests.support.hosts.ssh_host import SshHost
 
 OURS, LATER = "2026.3.1.5+gaaaaaaaa", "2026.10.1.5+gbbbbbbbb"
 
@@ -37,7 +41,7 @@ def test_lock_process_stores_the_version_and_returns_it_to_the_next_run(tmp_path
 class Host:
     def __init__(self, name, last="", lock=None):
         self.name = name
-        self.connector = SimpleNamespace(strongbox_version=last, strongbox_lock=lock)
+        self.connector = SimpleNamespace(strongbox_version=last, strongbox_lock_command=lock)
 
 
 @pytest.mark.parametrize(
@@ -58,17 +62,59 @@ def test_run_with_an_older_version_warns_once_and_names_the_hosts(lasts, names, 
         assert f"strongbox {OURS}, older than {LATER}, which last changed {names}:" in line
 
 
+def end_operation(changes):
+    """:param changes: whether the operation changed each host; None if it failed there."""
+
+    def describe(changed):
+        ended = SimpleNamespace(is_complete=lambda: changed is not None, did_change=lambda: changed)
+        return {"op": SimpleNamespace(operation_meta=ended)}
+
+    state = SimpleNamespace(ops={host: describe(it) for host, it in changes.items()})
+    run_session._VersionRecorder.operation_end(state, "op")
+
+
 def test_version_is_recorded_once_and_only_on_changed_hosts():
     sent = []
 
-    def done(name, last, changed):
-        lock = SimpleNamespace(sendall=lambda data: sent.append((name, data)))
-        ended = SimpleNamespace(is_complete=lambda: changed is not None, did_change=lambda: changed)
-        return Host(name, last, lock), {"op": SimpleNamespace(operation_meta=ended)}
+    def locked(name, last):
+        lock = SimpleNamespace(send=lambda it: sent.append((name, it)), read_line=lambda: None)
+        return Host(name, last, lock)
 
-    hosts = [("changed", LATER, True), ("idle", LATER, False), ("failed", "", None),
-             ("known", OURS, True)]  # fmt: skip
-    state = SimpleNamespace(ops=dict(done(*item) for item in hosts))
+    changes = {
+        locked("changed", LATER): True, locked("idle", LATER): False,
+        locked("failed", ""): None, locked("known", OURS): True,
+    }  # fmt: skip
     for _ in range(2):
-        run_session._VersionRecorder.operation_end(state, "op")
+        end_operation(changes)
     assert sent == [("changed", f"{OURS}\n".encode())]
+
+
+@pytest.fixture
+def slow_host(tmp_path, monkeypatch):
+    """A locked host that takes a while to store the version."""
+    script = run_session._HOLD_LOCK.replace(run_session.LOCK, str(tmp_path / "lock"))
+    script = script.replace("/etc/strongbox", str(tmp_path))
+    monkeypatch.setattr(run_session, "_HOLD_LOCK", script.replace("(umask", "(sleep 0.2; umask"))
+    with closing(SshHost(tmp_path / "host")) as server:
+        server.host.state.strongbox_options = RunOptions()
+        monkeypatch.setattr(run_options, "state", server.host.state)
+        run_session._acquire_host_lock(server.host)
+        yield server.host
+
+
+def test_version_is_stored_before_the_run_can_disconnect(slow_host, tmp_path):
+    end_operation({slow_host: True})
+    assert (tmp_path / "version").read_text() == f"{OURS}\n"
+
+
+def test_late_confirmation_of_the_version_is_not_taken_for_another_run(slow_host, monkeypatch):
+    monkeypatch.setattr(run_session, "_RECORD_WAIT_S", 0)
+    end_operation({slow_host: True})
+    run_session.share_host_lock(slow_host)
+    assert run_session.resume_host_lock(slow_host) == ""
+
+
+def test_lost_lock_is_left_for_the_next_barrier_to_report(slow_host):
+    slow_host.connector.client.close()
+    end_operation({slow_host: True})
+    assert is_host_lock_lost(slow_host)
