@@ -147,9 +147,7 @@ def test_asyncio_clients_exchange_an_avro_record_and_a_tombstone(broker, folder,
     monkeypatch.chdir(folder)
     encryptor, decryptor = Encryptor("messages.properties"), Decryptor("messages.properties")
     messages = [{"name": CANARY, "amount": 12}, None]
-    received = asyncio.run(
-        exchange(broker.address, "shop-async", "shop-readme", encryptor, decryptor, messages)
-    )
+    received = asyncio.run(exchange(broker.address, "shop-async", encryptor, decryptor, messages))
     assert received == messages
     (segment,) = folder.glob("data/shop-async-0/*.log")
     assert b"\xf8SB" in segment.read_bytes() and files_with_plaintext(folder) == []
