@@ -46,13 +46,14 @@ _PRINT_HOST_INFO = (
 _CONFLICT, _OVERTAKEN = 75, 76
 _BEAT_S = 10
 _RECORD_WAIT_S = 10
+_VERSION_REPLIES = (b"recorded", b"unrecorded")
 _MAX_LINE = 300
 # The lock is held by a process that reads this channel until it closes, so however the run ends,
 # even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
 # which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
 # acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
 # channel is "share", "resume", or the version of a run that has changed the host. The reply to a
-# version is "recorded".
+# version is "recorded" or "unrecorded".
 #
 # "share" makes LOCK a shared lock and frees TURN_LOCK. Only a holder with the argument "urgent" or
 # "reclaim" accepts a shared LOCK, so other runs stay excluded, and so do earlier releases. The
@@ -78,7 +79,7 @@ _HOLD_LOCK = (
     'elif [[ $line = resume ]]; then if flock -w 1 8 && [[ $(cat $turn) = "$me" ]]; then '
     '[[ $0 = urgent ]] || echo "$me" >$by; echo resumed; else echo "after $(cat $turn)"; exit; fi; '
     f"elif [[ $line ]]; then (umask 022; mkdir -p {Path(VERSION_FILE).parent}; "
-    f'echo "$line" >{VERSION_FILE}); echo recorded; fi; '
+    f'echo "$line" >{VERSION_FILE}) && echo recorded || echo unrecorded; fi; '
     f"echo; done'"
 )
 HOLD_LOCK_COMMAND = f"sudo -n {_HOLD_LOCK}"
@@ -253,10 +254,16 @@ def _record_version(own_version: str, host: Any) -> None:
     host.connector.strongbox_version = own_version
     command = host.connector.strongbox_lock_command
     command.seconds_left = _RECORD_WAIT_S
-    with suppress(FrameError, OSError, EOFError):  # the next barrier reports a lost lock
+    reply: bytes | None = b""
+    with suppress(FrameError, SSHException, OSError, EOFError):  # a barrier reports a lost lock
         command.send(f"{own_version}\n".encode())
-        while command.read_line() == b"":  # a heartbeat
-            pass
+        while reply is not None and reply not in _VERSION_REPLIES:
+            reply = command.read_line()
+    if reply != b"recorded":
+        logger.warning(
+            f"{host.name}: it did not confirm writing {VERSION_FILE}, so an older strongbox may "
+            "not warn of a downgrade: check that file"
+        )
 
 
 def _run_on_all_hosts(act: Callable[[Any], None], hosts: Sequence[Any]) -> None:
@@ -343,7 +350,7 @@ def resume_host_lock(host: Any) -> str:
     reply: bytes | None = b""
     try:
         command.send(b"resume\n")
-        while reply in (b"", b"recorded"):  # a heartbeat, or a late reply to the version
+        while reply in (b"", *_VERSION_REPLIES):  # a heartbeat, or a late reply to the version
             reply = command.read_line()
     except FrameError:
         reply = None

@@ -6,6 +6,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+from paramiko import SSHException
 
 from strongbox import version
 from strongbox.engine import run_options, run_session
@@ -90,11 +91,17 @@ def test_version_is_recorded_once_and_only_on_changed_hosts():
 
 
 @pytest.fixture
-def slow_host(tmp_path, monkeypatch):
+def stray_output():
+    return "true"
+
+
+@pytest.fixture
+def slow_host(tmp_path, monkeypatch, stray_output):
     """A locked host that takes a while to store the version."""
     script = run_session._HOLD_LOCK.replace(run_session.LOCK, str(tmp_path / "lock"))
     script = script.replace("/etc/strongbox", str(tmp_path))
-    monkeypatch.setattr(run_session, "_HOLD_LOCK", script.replace("(umask", "(sleep 0.2; umask"))
+    script = script.replace("(umask", f"({stray_output}; sleep 0.2; umask")
+    monkeypatch.setattr(run_session, "_HOLD_LOCK", script)
     with closing(SshHost(tmp_path / "host")) as server:
         server.host.state.strongbox_options = RunOptions()
         monkeypatch.setattr(run_options, "state", server.host.state)
@@ -102,12 +109,34 @@ def slow_host(tmp_path, monkeypatch):
         yield server.host
 
 
-def test_version_is_stored_before_the_run_can_disconnect(slow_host, tmp_path):
+@pytest.mark.parametrize("stray_output", ["true", "echo a line of a login script"])
+def test_version_is_stored_before_the_run_can_disconnect(slow_host, tmp_path, caplog):
     end_operation({slow_host: True})
     assert (tmp_path / "version").read_text() == f"{OURS}\n"
+    assert "did not confirm" not in caplog.text
 
 
-def test_late_confirmation_of_the_version_is_not_taken_for_another_run(slow_host, monkeypatch):
+def test_version_that_cannot_be_written_is_a_warning(slow_host, tmp_path, caplog):
+    (tmp_path / "version").mkdir()
+    end_operation({slow_host: True})
+    assert "host: it did not confirm writing /etc/strongbox/version" in caplog.text
+    assert not is_host_lock_lost(slow_host)
+
+
+def test_ssh_error_while_recording_does_not_claim_that_nothing_was_changed(caplog):
+    def send(_data):
+        raise SSHException("Key-exchange timed out waiting for key negotiation")
+
+    end_operation({Host("kafka1", lock=SimpleNamespace(send=send)): True})
+    assert "kafka1: it did not confirm" in caplog.text
+
+
+@pytest.mark.parametrize("can_write", [True, False])
+def test_late_reply_to_the_version_is_not_taken_for_another_run(
+    slow_host, tmp_path, monkeypatch, can_write
+):
+    if not can_write:
+        (tmp_path / "version").mkdir()
     monkeypatch.setattr(run_session, "_RECORD_WAIT_S", 0)
     end_operation({slow_host: True})
     run_session.share_host_lock(slow_host)
