@@ -25,7 +25,7 @@ import gevent
 import gevent.subprocess
 import paramiko
 from pyinfra import logger, progress
-from pyinfra.api import arguments, connectors, output, util
+from pyinfra.api import arguments, connectors, operations, output, util
 from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.host import Host
 from pyinfra.connectors import ssh
@@ -193,6 +193,25 @@ def wrap_connect_and_plan(connect: Wrapper, plan: Wrapper) -> None:
 
     cli.connect_all, cli._handle_commands = connect(cli.connect_all), plan(cli._handle_commands)
     cli.connect_all.strongbox = True
+
+
+@cache
+def _end_aborted_operations(list_changed_hosts: Function) -> None:
+    """Trigger ``operation_end`` for an operation that changed one host and failed on another.
+
+    pyinfra aborts the run before it, so the callbacks would not record that change.
+    """
+    run_operation = operations._run_single_op
+
+    def run_and_end(state: Any, op_hash: str) -> None:
+        try:
+            run_operation(state, op_hash)
+        except PyinfraError:
+            if list_changed_hosts(state, op_hash):
+                state.trigger_callbacks("operation_end", op_hash)
+            raise
+
+    operations._run_single_op = run_and_end
 
 
 def can_replace_console_output() -> bool:

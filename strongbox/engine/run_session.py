@@ -21,7 +21,7 @@ from pyinfra import logger, state
 from pyinfra.api.state import BaseStateCallback
 
 from strongbox import version
-from strongbox.engine import host_enrollment, ssh_channel
+from strongbox.engine import host_enrollment, pyinfra_patches, ssh_channel
 from strongbox.engine.host_identity import HostIdentityError
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
@@ -170,7 +170,7 @@ def _connect_and_lock_all(exclusive: bool) -> None:
     _admit_hosts(everyone, exclusive)
     _warn_if_downgraded(everyone)
     get_run_options().after_locking()
-    state.add_callback_handler(_VersionRecorder())  # type: ignore[no-untyped-call]
+    _record_changes(state)
 
 
 def _admit_hosts(hosts: Sequence[Any], exclusive: bool) -> None:
@@ -202,7 +202,7 @@ def lock_single_host(host: Any, exclusive: bool) -> None:
     _call_translating_ssh_errors(_connect, host)
     once_per_run(f"admit {host.name}, {exclusive}", lambda: _admit_hosts([host], exclusive))
     _warn_if_downgraded([host])
-    once_per_run("version recorder", lambda: host.state.add_callback_handler(_VersionRecorder()))
+    once_per_run("version recorder", lambda: _record_changes(host.state))
 
 
 def _warn_if_downgraded(hosts: Sequence[Any]) -> None:
@@ -228,6 +228,11 @@ def hosts_changed_by_operation(of: Any, operation: str) -> list[Any]:
         and ops[operation].operation_meta.is_complete()
         and ops[operation].operation_meta.did_change()
     ]
+
+
+def _record_changes(of: Any) -> None:
+    pyinfra_patches._end_aborted_operations(hosts_changed_by_operation)
+    of.add_callback_handler(_VersionRecorder())
 
 
 class _VersionRecorder(BaseStateCallback):

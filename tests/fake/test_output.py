@@ -210,6 +210,35 @@ def test_progress_messages_of_an_operation_are_shown(inventory, pyinfra, write):
     ]
 
 
+ENDED_STEPS = """
+from pyinfra import logger, state
+from pyinfra.api.state import BaseStateCallback
+from pyinfra.operations import server
+from strongbox.engine.operations import once_per_run
+from strongbox.engine.run_session import connect_and_lock_hosts
+
+class Recorder(BaseStateCallback):
+    @staticmethod
+    def operation_end(state, operation):
+        logger.warning("the change is recorded")
+
+connect_and_lock_hosts()
+once_per_run("recorder", lambda: state.add_callback_handler(Recorder()))
+server.shell(name="Start", commands=["start it"])
+"""
+
+
+@pytest.mark.parametrize("fails_everywhere", [False, True])
+def test_step_that_aborts_the_run_is_recorded_if_it_changed_a_host(
+    inventory, pyinfra, write, fails_everywhere
+):
+    data = inventory.all if fails_everywhere else inventory.data("kafka2")
+    data["fake_responses"] = {"start it": {"success": False}}
+    result = pyinfra(inventory, write(ENDED_STEPS), "-y")
+    assert result.returncode == 1
+    assert ("the change is recorded" in result.stderr) != fails_everywhere
+
+
 def test_output_ends_with_the_failed_host_and_its_error(inventory, pyinfra, deploy):
     inventory.data("kafka2")["fake_responses"] = {
         "start it": {
