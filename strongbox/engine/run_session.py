@@ -49,11 +49,13 @@ _RECORD_WAIT_S = 10
 _VERSION_REPLIES = (b"recorded", b"unrecorded")
 _MAX_LINE = 300
 # The lock is held by a process that reads this channel until it closes, so however the run ends,
-# even by SIGKILL, the lock ends with the connection. After each read timeout it prints a heartbeat,
-# which makes the host's kernel notice a peer that has silently vanished. The peer's kernel
-# acknowledges heartbeats, so an operator who waits at a prompt keeps the lock. A line on the
-# channel is "share", "resume", or the version of a run that has changed the host. The reply to a
-# version is "recorded" or "unrecorded".
+# even by SIGKILL, the lock ends with the connection. A line on the channel is "share", "resume", or
+# the version of a run that has changed the host. The reply to a version is "recorded" or
+# "unrecorded". The holder reads without a timeout, as one could cut a line in two.
+#
+# A child prints heartbeats until the holder's end closes their pipe, descriptor 7. They make the
+# host's kernel notice a peer that has silently vanished. The peer's kernel acknowledges them, so an
+# operator who waits at a prompt keeps the lock.
 #
 # "share" makes LOCK a shared lock and frees TURN_LOCK. Only a holder with the argument "urgent" or
 # "reclaim" accepts a shared LOCK, so other runs stay excluded, and so do earlier releases. The
@@ -73,14 +75,15 @@ _HOLD_LOCK = (
     'if [[ $0 != urgent ]]; then echo "$me" >$by; '
     'elif [[ $alone ]]; then printf "%s\\n" "$me" "$last" >$by; fi; '
     f"echo held $$ $({_PRINT_HOST_INFO}); "
-    f"while IFS= read -r -t {_BEAT_S} line || [ $? -gt 128 ]; do "
+    f"exec 7> >(exec 8>&- 9>&-; while read -r -t {_BEAT_S}; [ $? -gt 128 ]; do echo; done); "
+    "while IFS= read -r line; do "
     'if [[ $line = share ]]; then [[ $0 = urgent ]] || echo "$me; it is only waiting, and can be '
     'interrupted and resumed" >$by; flock --shared 9; flock -u 8; '
     'elif [[ $line = resume ]]; then if flock -w 1 8 && [[ $(cat $turn) = "$me" ]]; then '
     '[[ $0 = urgent ]] || echo "$me" >$by; echo resumed; else echo "after $(cat $turn)"; exit; fi; '
     f"elif [[ $line ]]; then (umask 022; mkdir -p {Path(VERSION_FILE).parent}; "
     f'echo "$line" >{VERSION_FILE}) && echo recorded || echo unrecorded; fi; '
-    f"echo; done'"
+    "done'"
 )
 HOLD_LOCK_COMMAND = f"sudo -n {_HOLD_LOCK}"
 

@@ -27,8 +27,9 @@ _MAX_NOISE_BYTES = 1 << 20
 _CHUNK, _TICK_S = 1 << 18, 1.0
 # stderr follows stdout on the same stream, as a login script may redirect either. It is read only
 # up to the exit status, as a daemon that the command has started may keep stderr open.
+# Hardened hosts export TMOUT, which Bash would take as the timeout of each `read`.
 _FRAME = (
-    f'c=${STEP_VARIABLE}; unset {STEP_VARIABLE}; exec 3>&1; echo "$0<"; '
+    f'c=${STEP_VARIABLE}; unset {STEP_VARIABLE} TMOUT; exec 3>&1; echo "$0<"; '
     'e=$({{ sh -c "$c" 2>&1 >&3 3>&-{stdin}; echo "$0>$?"; }} | while IFS= read -r l; do '
     'printf "%s\\n" "$l"; case $l in (*"$0>"*) break; esac; done); s=${{e##*"$0>"}}; '
     'printf "%s\\n" "$0>$s" "${{e%"$0>"*}}" "$0."; {linger}exit $s'

@@ -1,6 +1,8 @@
 """Sharing a run's lock, which real processes hold over SSH."""
 
+import os
 import re
+import shlex
 import subprocess
 from functools import partial
 from itertools import count
@@ -100,6 +102,29 @@ def test_urgent_run_stays_protected_when_the_long_run_is_killed(runs):
     _disconnect(move)
     until(lambda: not Path(f"/proc/{move.connector.strongbox_holder}").exists(), "its end")
     assert not runs.is_free()
+
+
+def test_request_that_spans_heartbeats_arrives_whole(runs, monkeypatch, tmp_path):
+    script = run_session._HOLD_LOCK.replace(f"-t {run_session._BEAT_S}", "-t 0.01")
+    monkeypatch.setattr(run_session, "_HOLD_LOCK", script.replace("/etc/strongbox", str(tmp_path)))
+    command = runs.begin("move_partitions").connector.strongbox_lock_command
+    command.send(b"res")
+    assert [command.read_line() for _ in range(3)] == [b""] * 3
+    command.send(b"ume\n")
+    assert next(filter(None, iter(command.read_line, None))) == b"resumed"
+    assert not (tmp_path / "version").exists()
+
+
+@pytest.mark.usefixtures("runs")
+def test_heartbeats_end_with_a_killed_holder():
+    command = shlex.split(run_session._HOLD_LOCK.replace(f"-t {run_session._BEAT_S}", "-t 0.01"))
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        os.write(holder.stdin.fileno(), b"somebody\n")
+        assert holder.stdout.readline().startswith(b"held ")
+        assert holder.stdout.readline() == b"\n"
+        holder.kill()
+        holder.wait()
+        assert b"" in (holder.stdout.readline() for _ in range(1000))
 
 
 def test_run_with_further_steps_admits_nobody(runs):

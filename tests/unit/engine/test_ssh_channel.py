@@ -114,6 +114,16 @@ def test_lock_works_with_login_script_output_and_refuses_a_second_run(
     raised.match(r"\(a deploy since \d{4}-\d\d-\d\d [\d:]{8} UTC by ")
 
 
+def test_idle_timeout_of_the_login_shell_does_not_end_the_lock(connect, tmp_path, monkeypatch):
+    script = run_session._HOLD_LOCK.replace(run_session.LOCK, str(tmp_path / "lock"))
+    script = script.replace(f"-t {run_session._BEAT_S}", "-t 0.05")
+    monkeypatch.setattr(run_session, "_HOLD_LOCK", script)
+    host = connect(login="readonly TMOUT=0.01; export TMOUT").host
+    run_session._acquire_host_lock(host)
+    assert host.connector.strongbox_lock_command.read_line() == b""  # a heartbeat
+    assert run_session.resume_host_lock(host) == ""
+
+
 def test_sudo_recording_has_the_code_but_no_arguments_replies_or_stdin(connect):
     server = connect()
     assert host_call(echo, ORDER).run_on(server.host) == ORDER
