@@ -14,10 +14,11 @@ import hashlib
 import logging
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache, wraps
 from importlib import import_module, metadata
 from inspect import Traceback, unwrap
-from traceback import walk_stack
+from traceback import walk_stack, walk_tb
 from types import FrameType
 from typing import Any
 
@@ -206,9 +207,11 @@ def _end_aborted_operations(list_changed_hosts: Function) -> None:
     def run_and_end(state: Any, op_hash: str) -> None:
         try:
             run_operation(state, op_hash)
-        except PyinfraError:
-            if list_changed_hosts(state, op_hash):
-                state.trigger_callbacks("operation_end", op_hash)
+        except PyinfraError as error:
+            functions = {frame.f_code.co_name for frame, _ in walk_tb(error.__traceback__)}
+            if "operation_end" not in functions and list_changed_hosts(state, op_hash):
+                with suppress(PyinfraError):  # the operator needs the first error
+                    state.trigger_callbacks("operation_end", op_hash)
             raise
 
     operations._run_single_op = run_and_end

@@ -51,7 +51,8 @@ _MAX_LINE = 300
 # The lock is held by a process that reads this channel until it closes, so however the run ends,
 # even by SIGKILL, the lock ends with the connection. A line on the channel is "share", "resume", or
 # the version of a run that has changed the host. The reply to a version is "recorded" or
-# "unrecorded". The holder reads without a timeout, as one could cut a line in two.
+# "unrecorded". The holder reads without a timeout, as one could cut a line in two. Its Bash reads
+# neither .bashrc nor BASH_ENV, which could set one with TMOUT.
 #
 # A child prints heartbeats until the holder's end closes their pipe, descriptor 7. They make the
 # host's kernel notice a peer that has silently vanished. The peer's kernel acknowledges them, so an
@@ -64,7 +65,7 @@ _MAX_LINE = 300
 #
 # "resume" takes TURN_LOCK back, unless another run has had it meanwhile. The reply names that run.
 _HOLD_LOCK = (
-    f"bash -c 'umask 077; by={LOCK}.by turn={TURN_LOCK}; exec 9>>{LOCK} 8>>$turn; "
+    f"bash --norc -p -c 'umask 077; by={LOCK}.by turn={TURN_LOCK}; exec 9>>{LOCK} 8>>$turn; "
     f'chmod 600 {LOCK}; IFS= read -r who; me="$who, held here by process $$"; alone=1; '
     "flock --nonblock 9 || { alone=; [[ $0 =~ ^(urgent|reclaim)$ ]] && "
     "flock --nonblock --shared 9; } || "

@@ -212,6 +212,7 @@ def test_progress_messages_of_an_operation_are_shown(inventory, pyinfra, write):
 
 ENDED_STEPS = """
 from pyinfra import logger, state
+from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.state import BaseStateCallback
 from pyinfra.operations import server
 from strongbox.engine.operations import once_per_run
@@ -221,6 +222,7 @@ class Recorder(BaseStateCallback):
     @staticmethod
     def operation_end(state, operation):
         logger.warning("the change is recorded")
+        raise PyinfraError("recording failed")
 
 connect_and_lock_hosts()
 once_per_run("recorder", lambda: state.add_callback_handler(Recorder()))
@@ -237,6 +239,13 @@ def test_step_that_aborts_the_run_is_recorded_if_it_changed_a_host(
     result = pyinfra(inventory, write(ENDED_STEPS), "-y")
     assert result.returncode == 1
     assert ("the change is recorded" in result.stderr) != fails_everywhere
+    assert "recording failed" not in result.stderr
+
+
+def test_failed_callback_does_not_end_a_step_twice(inventory, pyinfra, write):
+    result = pyinfra(inventory, write(ENDED_STEPS), "-y")
+    assert result.stderr.count("Start [all 6 hosts]") == 1
+    assert result.stderr.endswith("stopped: recording failed\n")
 
 
 def test_output_ends_with_the_failed_host_and_its_error(inventory, pyinfra, deploy):

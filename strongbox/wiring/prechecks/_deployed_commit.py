@@ -24,7 +24,7 @@ from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import make_properties_probe, once_per_run
+from strongbox.engine.operations import is_host_lock_lost, make_properties_probe, once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.engine.run_session import hosts_changed_by_operation
 from strongbox.operator_io.git import GitError, find_work_tree, run_git
@@ -211,7 +211,9 @@ class _Recorder(BaseStateCallback):
         if self._has_binding_edits:
             add_next_step("commit the inventory and settings that this run has applied")
         hosts = [it for it in of.active_hosts if of.is_host_in_limit(it) and it.name in self._names]
-        Pool(of.config.PARALLEL or None).map(self._write, hosts)
+        # Without the lock, another run may have recorded a newer commit.
+        locked = [it for it in hosts if not is_host_lock_lost(it)]
+        Pool(of.config.PARALLEL or None).map(self._write, locked)
 
     def _write(self, host: Any) -> None:
         command = (

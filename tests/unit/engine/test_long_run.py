@@ -163,6 +163,18 @@ def test_commit_is_recorded_before_an_urgent_run_can_record_a_newer_one(runs):
     assert written == [move]
 
 
+def test_commit_is_not_recorded_on_a_host_whose_lock_is_lost(runs):
+    site, written = runs.begin("site"), []
+    recorder = _Recorder(
+        SimpleNamespace(format_record=str, has_edits=False), [site.name], is_forced=True
+    )
+    recorder._write = written.append
+    site.state.activate_host(site)
+    site.connector.strongbox_lock_command.close()
+    recorder.operation_end(site.state, "")
+    assert written == []
+
+
 def _wait_for_kafka(host, meanwhile, monkeypatch):
     """Run the wait for a broker, which is ready once *meanwhile* has returned."""
 

@@ -114,11 +114,21 @@ def test_lock_works_with_login_script_output_and_refuses_a_second_run(
     raised.match(r"\(a deploy since \d{4}-\d\d-\d\d [\d:]{8} UTC by ")
 
 
-def test_idle_timeout_of_the_login_shell_does_not_end_the_lock(connect, tmp_path, monkeypatch):
+@pytest.mark.parametrize(
+    "login",
+    [
+        "readonly TMOUT=0.01; export TMOUT",
+        "echo readonly TMOUT=0.01 >profile; export BASH_ENV=$PWD/profile",
+    ],
+    ids=["exported", "BASH_ENV"],
+)
+def test_idle_timeout_of_the_login_shell_does_not_end_the_lock(
+    connect, tmp_path, monkeypatch, login
+):
     script = run_session._HOLD_LOCK.replace(run_session.LOCK, str(tmp_path / "lock"))
     script = script.replace(f"-t {run_session._BEAT_S}", "-t 0.05")
     monkeypatch.setattr(run_session, "_HOLD_LOCK", script)
-    host = connect(login="readonly TMOUT=0.01; export TMOUT").host
+    host = connect(login=login).host
     run_session._acquire_host_lock(host)
     assert host.connector.strongbox_lock_command.read_line() == b""  # a heartbeat
     assert run_session.resume_host_lock(host) == ""
