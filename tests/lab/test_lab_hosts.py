@@ -145,8 +145,7 @@ def test_exec_and_ssh_pass_through_options_and_exit_codes(lab: Lab, hosts: dict[
 
 def test_hosts_reach_each_other_and_nothing_else(lab: Lab, hosts: dict[str, int]) -> None:
     assert ssh(lab, "zk1", "nc -w 1 kafka1.lab.test 22 </dev/null").startswith("SSH-2.0-")
-    unreachable = "! timeout 20 bash -c '</dev/tcp/192.0.2.1/80' 2>&1"
-    assert "Network is unreachable" in ssh(lab, "zk1", unreachable)
+    assert "Network is unreachable" in ssh(lab, "zk1", "! ip route get 192.0.2.1 2>&1")
 
 
 def test_container_cannot_change_this_machines_sysctls(lab: Lab, hosts: dict[str, int]) -> None:

@@ -67,7 +67,7 @@ def test_guests_have_systemd_sudo_host_names_and_no_outside_network(lab: Lab) ->
         ports = ssh(lab, host, "sudo ss -Hlntu").splitlines()
         assert {line.split()[4].rpartition(":")[2] for line in ports} == {"22"}
     assert ssh(lab, "zk1", "nc -w 5 kafka1.lab.test 22 </dev/null").startswith("SSH-2.0-")
-    assert "Network is unreachable" in ssh(lab, "zk1", "! bash -c '</dev/tcp/192.0.2.1/80' 2>&1")
+    assert "Network is unreachable" in ssh(lab, "zk1", "! ip route get 192.0.2.1 2>&1")
 
 
 def test_sysctl_change_affects_only_its_own_guest(lab: Lab) -> None:
