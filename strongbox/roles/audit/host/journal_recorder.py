@@ -51,6 +51,8 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
     """Yield the journal's audit-relevant entries as they arrive, and None after each quiet
     interval.
 
+    The entry at *cursor* is yielded in any case: it may be of a unit that has left this host since.
+
     :raises OSError: when journalctl fails.
     """
     units = [f"{name}.service" for name in (unit, *further_units, "host-audit")]
@@ -79,7 +81,7 @@ def follow_journal(unit: str, cursor: str, *further_units: str) -> Iterator[Entr
                 if b"\n" in chunk:
                     *lines, buffer = buffer.split(b"\n")
                     for entry in map(json.loads, lines):
-                        if _is_audited(entry, units):
+                        if _is_audited(entry, units) or (cursor and _is_at_cursor(entry, cursor)):
                             yield trim_entry_fields(entry)
                             quiet_at = time.monotonic() + _QUIET_S
             if process.wait() != -signal.SIGTERM:  # as when systemd stops the unit
@@ -105,6 +107,11 @@ def strip_cursor_sequence_numbers(cursor: str) -> str:
     return re.sub("^s=[^;]*;i=[^;]*;", "", cursor)
 
 
+def _is_at_cursor(entry: Entry, cursor: str) -> bool:
+    own = entry_field_as_text(entry, "__CURSOR")
+    return strip_cursor_sequence_numbers(own) == strip_cursor_sequence_numbers(cursor)
+
+
 def _is_earlier_in_boot(entry: Entry, cursor: str) -> bool:
     """Return whether an entry precedes a cursor of the same boot, by the monotonic clock."""
     pattern = r"\bb=(\w+);m=([0-9a-f]+)"
@@ -120,9 +127,7 @@ def entries_after_cursor(
     # After the clock was set back, journalctl can begin with entries that were read before.
     unread = (it for it in entries if it and not _is_earlier_in_boot(it, cursor))
     first = next(unread, None) if cursor else None
-    if first and strip_cursor_sequence_numbers(
-        entry_field_as_text(first, "__CURSOR")
-    ) != strip_cursor_sequence_numbers(cursor):
+    if first and not _is_at_cursor(first, cursor):
         yield {
             **{key: value for key, value in first.items() if key.startswith("__")},
             "_UID": "0",

@@ -232,6 +232,17 @@ def test_journalctl_options_work_on_rhel_9(tmp_path, monkeypatch):
         next(entries)
 
 
+@pytest.mark.parametrize(("cursor", "is_gap"), [("s=stopped", False), ("s=deleted", True)])
+def test_last_event_of_a_unit_that_left_the_host_is_no_gap(tmp_path, monkeypatch, cursor, is_gap):
+    stopped = {"__CURSOR": "s=stopped", "_PID": "1", "UNIT": "kafka-controller.service"}
+    login = {"__CURSOR": "s=login", "SYSLOG_FACILITY": "4"}
+    journalctl(tmp_path, monkeypatch, f"echo '{json.dumps(stopped)}'; echo '{json.dumps(login)}'")
+    entries = journal_recorder.follow_journal("kafka", cursor)
+    first = next(filter(None, journal_recorder.entries_after_cursor(cursor, entries)))
+    assert first["__CURSOR"] == "s=login"
+    assert (first.get("MESSAGE_ID") == DROPPED) == is_gap
+
+
 def test_other_entries_do_not_hold_back_the_quiet_interval(tmp_path, monkeypatch):
     journalctl(tmp_path, monkeypatch, "for _ in $(seq 3000); do echo '{}'; sleep 0.02; done")
     assert next(journal_recorder.follow_journal("kafka", "")) is None
