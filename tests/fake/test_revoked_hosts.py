@@ -397,6 +397,25 @@ def test_first_run_after_an_upgrade_also_lists_the_hosts_that_it_leaves_out(clus
     assert ("w2.fake.test" in listed) == ("--limit" not in option)
 
 
+_MEMBERSHIP = """
+from pyinfra.operations import server
+from strongbox.runtime._membership_steps import check_members_for_site
+from strongbox.runtime.deploy_startup import begin_deploy
+
+check_members_for_site(begin_deploy())
+server.shell(name="Start ZooKeeper", commands=["true"])
+"""
+
+
+def test_broker_that_hangs_when_asked_for_the_members_stops_no_run(cluster, pyinfra, tmp_path):
+    late = {"success": False, "stderr": "no result within the time limit of 30 s"}
+    cluster.record(all={"failure": late})
+    cluster.inventory.data("kafka1")["fake_responses"][".probe_broker"] = answer(_LOADED)
+    deploy = tmp_path / "steps.py"
+    deploy.write_text(_MEMBERSHIP)
+    ended(pyinfra(cluster.inventory, str(deploy), "-y"), 0, "Start ZooKeeper [all")
+
+
 def test_first_installation_advises_no_revocation(cluster, site):
     cluster.leaves.clear()
     assert "strongbox revoke" not in site()
