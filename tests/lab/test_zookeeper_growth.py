@@ -11,6 +11,7 @@ import pytest
 from tests.support.cluster.lab_cluster import WAYS, Cluster
 from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside, provisioned
+from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
 from tests.support.verification.verify_runs import serve
 
@@ -49,6 +50,9 @@ def test_growth_is_refused_while_a_server_is_stopped_or_none_responds(growing: C
         growing.everywhere("systemctl kill --signal=CONT zookeeper", frozen)
         growing.ssh("zk1", "systemctl start zookeeper")
         serve(growing, ("zk1", *frozen))
+    # The broker's ZooKeeper sessions may have expired meanwhile.
+    load = growing.load("--topic", "reconnected", "--messages", "1")
+    until(lambda: growing.run(*load).returncode == 0, "the broker to reconnect")
 
 
 def test_two_servers_join_and_no_message_is_lost(growing: Cluster, tmp_path: Path) -> None:
