@@ -3,9 +3,6 @@
 import gc
 import sys
 
-from strongbox.compat import former_name_importer
-
-sys.meta_path.insert(0, former_name_importer.Finder())
 if "pyinfra_cli.main" in sys.modules:
     from strongbox.operator_io.interrupts import replace_pyinfra_handler as _replace_handler
 

@@ -12,8 +12,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from strongbox.compat_support.former_roles import accepts_former_state
-
 #: Begins the line of `CheckResult.off` that records a reset of a host's audit checkpoints.
 AUDIT_RESET_PREFIX = "audit_reset by "
 
@@ -132,7 +130,7 @@ def define_check(
         the rest.
     """
     check = Check(id, claim, serves)
-    return lambda judge: HostCheck(check, accepts_former_state(judge), where, off, off_serves)
+    return lambda judge: HostCheck(check, judge, where, off, off_serves)
 
 
 def collect_checks_from_modules(*modules: Mapping[str, object]) -> tuple[HostCheck, ...]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from strongbox.compat_support.member_aliases import forward_former_overrides
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.tls_port_spec import Listener
@@ -21,10 +20,6 @@ class HostRole:
     A subclass is a dataclass whose fields are its input, and overrides what it needs. An input is a
     function if it needs Kafka's archive or other roles, so that only runs that use it compute it.
     """
-
-    def __init_subclass__(cls) -> None:
-        # A role written for an earlier release would otherwise lose its checks silently.
-        forward_former_overrides(HostRole, cls)
 
     def install(self) -> None:
         """Add the role's operations that run after volumes are unlocked and before certificates are

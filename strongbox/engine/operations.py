@@ -28,7 +28,6 @@ from pyinfra.api.operation import operation
 from pyinfra.api.output import format_text
 from pyinfra.context import ctx_inventory
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine._approval import record_or_require_approval
 from strongbox.engine.fact_cache import (
     HostQuery,
@@ -536,7 +535,6 @@ def require_usable_accounts(accounts: Iterable[Account]) -> None:
         raise host_error(f"\n    {host.name}: ".join(reasons))
 
 
-@accepts_former_args("packages", "accounts", "paths")
 @operation()
 def ensure_packages_and_accounts(packages: Sequence[str], accounts: Sequence[str]) -> Commands:
     """Install missing packages, and create locked system accounts for the services.

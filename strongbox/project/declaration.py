@@ -6,7 +6,6 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.inventory.python_literal import format_literal
 from strongbox.operator_io.text import count_with_noun
 from strongbox.project.host_survey import Disk
@@ -62,7 +61,6 @@ def _get_quorum(uses_zookeeper: bool) -> _Quorum:
     return _Quorum("controller", "controllers", "controller_id", 1001, "controller_heap")
 
 
-@accepts_former_fields(further_addresses="other_addresses")
 @dataclass(frozen=True)
 class NewHost:
     """A host of the new cluster.

@@ -13,7 +13,6 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.runtime.host_list_abbreviation import sort_naturally
 from strongbox.runtime.run_output_lines import format_host_list, format_merged_output
 
@@ -31,7 +30,6 @@ class _File(NamedTuple):
     is_new: bool
 
 
-@accepts_former_args(said="lines_by_host")
 def condense_step_output(
     lines_by_host: Mapping[str, Sequence[str]], everyone: Collection[str]
 ) -> tuple[list[str], bool]:

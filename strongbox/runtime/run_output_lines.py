@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from difflib import SequenceMatcher
 from typing import TYPE_CHECKING
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import count_with_noun
 from strongbox.runtime.host_list_abbreviation import collapse_host_ranges, sort_naturally
 
@@ -105,7 +104,6 @@ def list_step_lines(
     return [f"{name} [{where}]" if where else name, *(f"{STEP_INDENT}{it}" for it in shown)]
 
 
-@accepts_former_args(said="lines_by_host")
 def format_merged_output(
     lines_by_host: Mapping[str, Sequence[str]], everyone: Collection[str]
 ) -> Iterator[str]:
@@ -149,7 +147,6 @@ def _group_hosts_by_output(
     return hosts
 
 
-@accepts_former_args(said="lines_by_host")
 def format_grouped_output(
     lines_by_host: Mapping[str, Sequence[str]], everyone: Collection[str]
 ) -> Iterator[str]:
@@ -168,7 +165,6 @@ def strip_done_marker(text: str) -> str:
     return text.replace(": done: ", ": ", 1)
 
 
-@accepts_former_args(said="lines_by_host")
 def format_step_failures(name: str, lines_by_host: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Yield lines that name the hosts on which a step failed, each with the failed command's
     output.
@@ -198,7 +194,6 @@ def shorten_error(text: str) -> str:
     return re.sub(r"(could not (?:load|process) fact: \S+).*", r"\1", text, flags=re.DOTALL)
 
 
-@accepts_former_args(said="lines_by_host")
 def format_abort_message(
     lines_by_host: Mapping[str, Sequence[str]], what: str, changing: bool
 ) -> str:

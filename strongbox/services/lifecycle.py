@@ -39,10 +39,6 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat_support.former_argument_names import (
-    accepts_former_args,
-    accepts_former_fields,
-)
 from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, query_uncached
 from strongbox.engine.file_plan import (
     ManagedDirectory,
@@ -154,7 +150,6 @@ def default_start_action(seen: ServiceState, outdated: bool) -> StartAction:
     return StartAction.NOTHING if seen.running and seen.enabled else StartAction.START
 
 
-@accepts_former_fields(most="max_batch_size", refuses="explain_unsafe_stop")
 @dataclass(frozen=True)
 class BatchRestartHooks(Generic[Node]):
     """The functions that a service provides so that several of its hosts can restart at once.
@@ -169,16 +164,6 @@ class BatchRestartHooks(Generic[Node]):
     explain_unsafe_stop: Callable[[Sequence[str], Mapping[str, Node]], str]
 
 
-@accepts_former_fields(
-    wanted="render_files",
-    question="make_probe",
-    fills="describe_disk_use",
-    overfills="explain_lack_of_space",
-    started_with="expected_start_digests",
-    refuses="explain_unsafe_stop",
-    to_start="choose_start_action",
-    renews="reloads_keystores",
-)
 @dataclass(frozen=True)
 class ServiceLifecycle(Generic[Node, Observed]):
     """Configures, starts and restarts one clustered service, using the functions that its role
@@ -224,7 +209,6 @@ class ServiceLifecycle(Generic[Node, Observed]):
     batching: BatchRestartHooks[Node] | None = None
     has_declared_port: Callable[[Observed, Node], bool] = lambda *_: True
 
-    @accepts_former_args(**_HOSTS, broker="name", member="name")
     def observe_host_state(
         self, name: str, hosts: Mapping[str, Node], now: bool = False
     ) -> Observed:
@@ -268,7 +252,6 @@ class ServiceLifecycle(Generic[Node, Observed]):
         is_reloading = RENEWED in seen.started_with and seen.has_current_keystores
         return self.reloads_keystores and self._may_be_outdated(seen, node) and not is_reloading
 
-    @accepts_former_args(**_HOSTS)
     def require_safe_to_stop(self, name: str, hosts: Mapping[str, Node]) -> None:
         """Wait until the health check allows the service on a host to stop.
 
@@ -323,7 +306,6 @@ class ServiceLifecycle(Generic[Node, Observed]):
         about = self.describe_disk_use(name, hosts) if full else ""
         return [f"{mount} is {used}% full{about}" for mount, used in full.items()]
 
-    @accepts_former_args(**_HOSTS)
     def has_any_data(self, hosts: Mapping[str, Node]) -> bool:
         """Return whether any host had data when the run was planned."""
         return any(item.has_data for item in self.observe_all(hosts).values())
@@ -524,7 +506,6 @@ class ServiceLifecycle(Generic[Node, Observed]):
         )
         return next_host
 
-    @accepts_former_args("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
     def reload_certificates(
         self,
         hosts: Mapping[str, Node],
@@ -542,7 +523,6 @@ class ServiceLifecycle(Generic[Node, Observed]):
             if host.name in names:
                 self.reload_certs_on_current_host(hosts, stores_due, differs)
 
-    @accepts_former_args("self", "hosts", "stores_due", "differs", "comes_again", **_HOSTS)
     def reload_certs_on_current_host(
         self, hosts: Mapping[str, Node], stores_due: OfHost, differs: Differs = lambda *_: ""
     ) -> None:
@@ -556,7 +536,6 @@ class ServiceLifecycle(Generic[Node, Observed]):
                 differs=differs,
             )
 
-    @accepts_former_args(**_HOSTS)
     def restart_all(self, hosts: Mapping[str, Node]) -> None:
         """Restart all hosts at once, without a health check. For when the nodes no longer trust
         each other.
@@ -568,16 +547,6 @@ class ServiceLifecycle(Generic[Node, Observed]):
         barrier(name=f"wait for all hosts: {self.title} is ready", label=f"{self.title} is ready")
 
 
-@accepts_former_args(
-    "service",
-    "hosts",
-    "stores_change",
-    "askable",
-    "after_others",
-    "was_closed",
-    **_HOSTS,
-    stores_usable="askable",
-)
 @operation()
 def ensure_service_started(
     service: ServiceLifecycle[Node, Observed],
@@ -735,7 +704,6 @@ def _wait_until_ready(service: ServiceLifecycle[Node, Observed], node: Node) -> 
     return track_until_ready(node, [wait])
 
 
-@accepts_former_args(**_HOSTS)
 @operation()
 def restart_if_outdated(
     service: ServiceLifecycle[Node, Observed],
@@ -828,7 +796,6 @@ def restart_without_health_check(service: ServiceLifecycle[Node, Observed], node
     yield from service.start_and_wait(node, "restart")
 
 
-@accepts_former_args("service", "hosts", "stores_change", "differs", "comes_again", **_HOSTS)
 @operation()
 def ensure_keystores_loaded(
     service: ServiceLifecycle[Node, Observed],

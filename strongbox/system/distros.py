@@ -12,7 +12,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.system.package_managers import MANAGERS, Manager
 
 # Debian 13's package of a Java with hybrid key exchange.
@@ -146,7 +145,6 @@ _END_OF_LIFE = {
 _IDS = {"red": "rhel", "oracle": "ol", "amazon": "amzn"}
 
 
-@accepts_former_args(said="os_release")
 def find_distro(os_release: str) -> Distro | None:
     """Return the supported distribution for an os-release identification, or None.
 

@@ -12,7 +12,6 @@ from pyinfra import logger
 from pyinfra.api.exceptions import OperationError
 from typing_extensions import override
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import CheckResult, RoleCheck
 from strongbox.compliance.crypto_assets import AssetListing
 from strongbox.compliance.cryptoperiods import Cryptoperiods
@@ -120,7 +119,6 @@ class HostContext:
     `services` has them for each service.
     """
 
-    @accepts_former_args(of="cluster_context")
     def __init__(self, cluster_context: _ClusterContext, name: str) -> None:
         self.cluster_context, self.cluster = cluster_context, cluster_context.cluster
         self.name: str = name

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 from pyinfra import host, logger
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory
 from strongbox.engine.host_role import HostRole
@@ -46,7 +45,6 @@ if TYPE_CHECKING:
     from strongbox.wiring.host_context import HostContext
 
 
-@accepts_former_args(here="context")
 def build_host_roles(context: HostContext) -> list[HostRole]:
     """Return a host's roles, in the order in which their files are written. Add a new role here.
 
@@ -203,7 +201,6 @@ def _build_audit_host(context: HostContext) -> AuditHost:
     )
 
 
-@accepts_former_args(here="context")
 def list_units_using_volumes(context: HostContext) -> list[str]:
     """Return the units that keep a shared host's volumes in use, in the order to stop them.
 

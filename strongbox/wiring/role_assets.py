@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
-from strongbox.compat_support.former_roles import select_former_roles
 from strongbox.compliance.crypto_assets import (
     Algorithm,
     Asset,
@@ -119,5 +118,4 @@ ASSET_SOURCES: dict[str, Callable[[HostContext], Iterable[Asset]]] = {
 def list_role_assets(here: HostContext) -> AssetListing:
     """Return a host's entries in the cryptographic inventory."""
     sources = [partial(source, here) for source in ASSET_SOURCES.values()]
-    sources += [partial(getattr, role, "crypto_assets") for role in select_former_roles(here.roles)]
     return sum(map(collect_assets, sources), AssetListing())

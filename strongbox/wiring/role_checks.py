@@ -7,7 +7,6 @@ from functools import partial
 from pathlib import Path
 from types import ModuleType
 
-from strongbox.compat_support.former_roles import select_former_roles
 from strongbox.compliance.check_types import (
     HostCheck,
     RoleCheck,
@@ -243,7 +242,4 @@ def _bind_module_checks(module: ModuleType, here: HostContext) -> list[RoleCheck
 
 def list_role_checks(here: HostContext) -> list[RoleCheck]:
     """Return the roles' checks that apply to a host."""
-    former = [check for role in select_former_roles(here.roles) for check in role.role_checks]
-    return former + [
-        check for module in CHECK_INPUTS for check in _bind_module_checks(module, here)
-    ]
+    return [check for module in CHECK_INPUTS for check in _bind_module_checks(module, here)]

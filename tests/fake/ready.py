@@ -52,7 +52,7 @@ _PRELOADED = (
 )  # fmt: skip
 # Folders and modules that an ordinary run does not import.
 _NOT_PRELOADED = {
-    "compat", "docs", "project", "standalone", "templates",
+    "docs", "project", "standalone", "templates",
     "messages_disable_key", "messages_key_usage", "mirror_progress",
 }  # fmt: skip
 _WITH_TEMPLATES = (

@@ -7,7 +7,6 @@ from functools import partial
 
 from pyinfra import host, state
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import host_error, is_host_in_limit, once_per_run
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access.operations import (
@@ -36,7 +35,6 @@ from strongbox.services.broker_confirmation import (
 BrokerConnections = Mapping[str, ServerConnection | str]
 
 
-@accepts_former_args(questions="connections")
 def apply_declared_access(
     wanted: DesiredAccess,
     connections: BrokerConnections,
@@ -61,7 +59,6 @@ def apply_declared_access(
         require_confirmations([*_get_confirmations_awaiting_acls(), confirm], deferred)
 
 
-@accepts_former_args(questions="connections")
 def grant_service_acls(
     of: str,
     wanted: DesiredAccess,
@@ -93,7 +90,6 @@ def grant_service_acls(
         require_confirmations([confirm], deferred)
 
 
-@accepts_former_args(questions="connections")
 def restore_revocation_list_and_acls(
     of: RevocationContext,
     connections: BrokerConnections,
@@ -119,7 +115,6 @@ def restore_revocation_list_and_acls(
         require_confirmations([partial(_confirm_revocations, of, connections)], deferred)
 
 
-@accepts_former_args(questions="connections")
 def require_complete_revocation_list(of: RevocationContext, connections: BrokerConnections) -> None:
     """Refuse a run without brokers, which cannot restore the revocation list, if that lacks an
     operator. Call on every Connect worker, as these are configured from the list.

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import SettingsError
@@ -40,7 +39,6 @@ _ROLE_DIR = Path(__file__).parent
 _TEMPLATES = load_role_templates(_ROLE_DIR / "templates")
 
 
-@accepts_former_fields(told="metrics_dir")
 @dataclass(frozen=True)
 class AuditedService:
     """A service on a host, with the folders that `AuditHost` describes.
@@ -55,7 +53,6 @@ class AuditedService:
     is_idle: bool = False
 
 
-@accepts_former_fields(told="metrics_dir", further="other_services")
 @dataclass(frozen=True)
 class AuditHost:
     """The settings and paths from which a host's audit files are rendered.

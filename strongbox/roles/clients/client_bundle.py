@@ -20,7 +20,6 @@ from typing import ClassVar
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import validate_principal_name
 from strongbox.operator_io import atomic_write, git
@@ -863,7 +862,6 @@ def resolve_bundle_install_path(folder: Path, location: str) -> str:
     return location.rstrip("/") or "/"
 
 
-@accepts_former_args(told="options")
 def previous_bundle_install_path(
     location: str, options: RecordedBundleOptions, file: Path, place: re.Pattern[str]
 ) -> tuple[str, bool]:

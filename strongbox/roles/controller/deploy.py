@@ -8,7 +8,6 @@ from functools import partial
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.file_plan import NodeRefusal, majority_size
 from strongbox.engine.operations import Commands, barrier, is_host_in_limit
 from strongbox.roles.controller import restart_safety
@@ -86,7 +85,6 @@ def remove_quorum_voters(
     barrier(name="wait for all hosts: voters are removed", label="voters are removed")
 
 
-@accepts_former_args("controllers", "brokers_have_data", "stores_due", "differs")
 def roll_controllers(
     controllers: Controllers, brokers_have_data: Callable[[], bool], stores_due: OfHost
 ) -> None:

@@ -12,7 +12,6 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host_calls import HostCall, HostCallError, host_call
 from strongbox.engine.next_steps import add_next_step
@@ -72,7 +71,6 @@ _RELEASE_S = 20
 _GIB = 1 << 30
 
 
-@accepts_former_args("question", "more")
 def run_query_or_abort_deploy(question: Callable[[], T]) -> T:
     """Return the result of a read-only query; if it fails, stop the run before any change."""
     try:
@@ -451,7 +449,6 @@ def _find_volume_missing_on_host(
     return "" if is_on_host else old.id
 
 
-@accepts_former_args("hosts", "volume", "key", "service")
 @operation()
 def reencrypt_volume(hosts: Hosts, volume: str, service: BrokerControl) -> Commands:
     """Replace one of this broker's volumes with an encrypted copy, resuming an interrupted run."""
@@ -562,7 +559,6 @@ def _still_verified_volumes(
     }
 
 
-@accepts_former_args("hosts", "volume", "key")
 @operation()
 def delete_replaced_volume(hosts: Hosts, volume: str) -> Commands:
     """Delete a volume that re-encryption has replaced, and the snapshots used to copy it.

@@ -6,11 +6,9 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, ClassVar
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.compliance.check_types import Check as Check
 from strongbox.compliance.check_types import CheckResult as CheckResult
 from strongbox.compliance.check_types import InspectionError as InspectionError
@@ -101,7 +99,6 @@ class ExpectedBroker:
     is_config_complete: bool = False
 
 
-@accepts_former_fields(questions="role_checks", further="other_services")
 @dataclass(frozen=True)
 class ExpectedHost:
     """The declared state of a host, with which a verification compares the observed state.
@@ -198,7 +195,6 @@ def parse_setting_name(choice: str) -> str:
     return found[0] if found else ""
 
 
-@accepts_former_fields(further="other_service_states")
 @dataclass(frozen=True)
 class HostInspection:
     """The results of all probes on one host. ``host`` and ``wire`` are None if probing failed.
@@ -226,8 +222,3 @@ class HostInspection:
     is_root_on_encrypted_ebs: bool | None = False
     has_failed_proof: bool = False
     claims_tpm_fault: bool = False
-    _convert_mappings: ClassVar[Callable[[Any], None]]  # set by compat.former_members
-
-    def __post_init__(self) -> None:
-        if isinstance(self.host, Mapping) or isinstance(self.wire, Mapping):  # as once released
-            self._convert_mappings()

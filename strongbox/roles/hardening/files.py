@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.hardening.plan import AT_LEAST, get_desired_sysctls
 from strongbox.roles.hardening.settings import HardeningSettings
@@ -35,7 +34,6 @@ restore() { # FILE TEST VALUE
 _HEAD = "# Written by strongbox: a change made here is undone.\n"
 
 
-@accepts_former_fields(further="other_services")
 @dataclass(frozen=True)
 class HardenedHost:
     """All inputs of the hardening role for one host.

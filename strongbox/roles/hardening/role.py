@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import Any
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
@@ -22,7 +21,6 @@ from strongbox.roles.hardening.operations import check_kernel_can_be_hardened
 from strongbox.roles.hardening.settings import HardeningSettings
 
 
-@accepts_former_fields(further_units="other_units")
 @dataclass
 class HardeningHostRole(HostRole):
     """:param unit: the service that must not be restarted by package upgrades.

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import (
     CheckResult,
     InspectionError,
@@ -33,7 +32,6 @@ class CheckInput:
         }
 
 
-@accepts_former_args(told="report")
 def evaluate_rack_placement(report: ClusterReport, declared: Mapping[int, str]) -> CheckResult:
     """Check that every broker has a rack and that replicas are spread over the reported racks.
 

@@ -8,7 +8,6 @@ from functools import partial
 from pyinfra import host, logger
 from pyinfra.api.exceptions import OperationError
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import is_host_in_limit, once_per_run, require_fact
@@ -98,7 +97,6 @@ def set_scram_passwords(brokers: Brokers, deferred: list[Confirmation] | None = 
         require_confirmations([partial(confirm_scram_users, brokers)], deferred)
 
 
-@accepts_former_args("brokers", "stores_due", "stores_usable", "differs", "restart_due")
 def roll_brokers(brokers: Brokers, stores_due: OfHost, stores_usable: OfHost) -> None:
     """Start stopped brokers, then restart outdated ones in a rolling restart. Call on every host.
 
@@ -168,7 +166,6 @@ def _advise_on_new_client_ports(observed: ObservedBroker, node: BrokerHost) -> N
             )
 
 
-@accepts_former_args(seen="observed")
 def describe_lowered_record_limit(observed: ObservedBroker, node: BrokerHost) -> str:
     """Return a warning if this run applies a new or lower record size limit to stored records,
     including those of a cluster that the broker joins; else an empty string.
@@ -185,7 +182,6 @@ def describe_lowered_record_limit(observed: ObservedBroker, node: BrokerHost) ->
     )
 
 
-@accepts_former_args(seen="observed")
 def describe_pending_record_limit(observed: ObservedBroker, node: BrokerHost) -> str:
     """Return a line if a broker's record size limit is below the one that the declared message
     sizes need; else an empty string.

@@ -16,7 +16,6 @@ from pyinfra.api.command import QuoteString, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine._approval import list_texts_approved_for_host
 from strongbox.engine.host_calls import CallCommand, HostCall, HostCallError, host_call
 from strongbox.engine.operations import (
@@ -83,7 +82,6 @@ _GIB = 1 << 30
 _MAX_QUERY_HOSTS = 3  # each of these hosts tries all brokers
 
 
-@accepts_former_args(seen="observed")
 def find_unsafe_broker_changes(
     observed: Mapping[str, ObservedBroker], brokers: Brokers
 ) -> list[str]:
@@ -426,7 +424,6 @@ def get_cached_partition_state(asked: str | None, brokers: Brokers) -> ClusterRe
     )
 
 
-@accepts_former_args(outdated_brokers="names", told="asked")
 def check_restarts_possible(
     names: Sequence[str], asked: str | ClusterReport | None, brokers: Brokers
 ) -> None:

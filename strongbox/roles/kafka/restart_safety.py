@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import abbreviate
 from strongbox.services.systemd_commands import ServiceState
 
@@ -182,7 +181,6 @@ def explain_dependence_on_skipped_brokers(
     )
 
 
-@accepts_former_args(seen="observed")
 def select_brokers_to_start_last(
     observed: Mapping[str, ServiceState], complete: bool = True
 ) -> set[str]:

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.roles.metrics.settings import MetricsSettings
@@ -42,7 +41,6 @@ _LABELLED = f"/run/{UNIT}"
 _TEMPLATES = load_role_templates(Path(__file__).parent / "templates")
 
 
-@accepts_former_fields(further="other_services")
 @dataclass(frozen=True)
 class MetricsHost:
     """One host's node_exporter configuration.

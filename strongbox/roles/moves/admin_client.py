@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, ClassVar
+from typing import Any
 
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.protocol.any_server_query import REACH_TOPIC_PREFIX
@@ -73,26 +73,24 @@ class RelayHost:
 class BrokerRelay:
     """Sends Kafka requests to brokers through one broker's host.
 
-    :param run: the host or, as in earlier releases, a function that exchanges JSON with it.
+    :param run: the host that relays the requests.
     :param servers: ``host:port`` of every broker, including those that are down.
     :param old: some brokers may be older than Kafka 3.3, in an adopted cluster.
     :param forwarders: with KRaft, the IDs of brokers to prefer for admin requests. Kafka names a
         random broker for these, even one that cannot forward them to a controller.
     """
 
-    run: RelayHost | Callable[[str], str]
+    run: RelayHost
     servers: Sequence[str]
     old: bool = False
     forwarders: Sequence[int] = ()
-    _send_as_json: ClassVar[Callable[..., list[list[bytes] | str]]]  # set by compat.former_members
 
     def send_requests(self, frames: Mapping[str, Sequence[bytes]]) -> dict[str, list[bytes] | str]:
         """Send the request frames, and return each server's responses or an error message.
 
         :raises ProtocolError: if the host's reply does not have one response for each request.
         """
-        send = self.run.send if isinstance(self.run, RelayHost) else self._send_as_json
-        results = send({server: [*requests] for server, requests in frames.items()})
+        results = self.run.send({server: [*requests] for server, requests in frames.items()})
         if len(results) != len(frames) or any(
             not isinstance(result, str) and len(result) != len(requests)
             for result, requests in zip(results, frames.values(), strict=True)

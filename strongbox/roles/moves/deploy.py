@@ -6,7 +6,6 @@ from collections.abc import Mapping
 
 from pyinfra import host
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.moves.operations import (
@@ -22,7 +21,6 @@ from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 Connections = Mapping[str, ServerConnection | str]
 
 
-@accepts_former_args(questions="connections")
 def check_broker_connectivity(wanted: DesiredPlacement, connections: Connections) -> None:
     """Test that every broker can replicate from every other one. Call on every host."""
     if host.name == (relay_host := next(iter(connections))):
@@ -37,7 +35,6 @@ def check_broker_connectivity(wanted: DesiredPlacement, connections: Connections
     )
 
 
-@accepts_former_args(questions="connections")
 def unregister_removed_brokers(wanted: DesiredPlacement, connections: Connections) -> None:
     """Unregister the decommissioned brokers. Call on every host once they are stopped."""
     if host.name == (relay_host := next(iter(connections))):
@@ -47,7 +44,6 @@ def unregister_removed_brokers(wanted: DesiredPlacement, connections: Connection
         )
 
 
-@accepts_former_args(questions="connections")
 def move_partitions_and_drain(
     wanted: DesiredPlacement, connections: Connections, cancel: bool = False
 ) -> None:

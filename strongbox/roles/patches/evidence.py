@@ -6,7 +6,6 @@ import datetime
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.fact_cache import get_cached_or_query
@@ -27,7 +26,6 @@ class OverdueUpdatesCheck:
     :param other_units: the other services of a shared host.
     """
 
-    @accepts_former_args(further_units="other_units")
     def __init__(
         self,
         name: str,

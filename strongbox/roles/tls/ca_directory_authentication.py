@@ -7,7 +7,6 @@ from collections.abc import Mapping
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.roles.tls.keystore_diff import ObservedStore, is_issued_by
 from strongbox.roles.tls.pki import signed_directory_manifest
 from strongbox.roles.tls.pki.ca_directory import CaDirectory
@@ -20,7 +19,6 @@ from strongbox.roles.tls.store_specs import HostCertificates
 ObservedStoresByPath = Mapping[str, ObservedStore]
 
 
-@accepts_former_args(seen="observed")
 def load_manifests_with_anchors(
     certificates: HostCertificates,
     observed: ObservedStoresByPath,
@@ -64,7 +62,6 @@ def load_manifests_with_anchors(
     return anchored
 
 
-@accepts_former_args(seen="observed")
 def reject_earlier_format(directory: CaDirectory, observed: ObservedStoresByPath) -> None:
     """For a directory without an anchor, raise if a host's marker is of a later data format."""
     if any(store.ca_anchored for store in observed.values()):
@@ -97,7 +94,6 @@ def _reject_dropped_cas(
             )
 
 
-@accepts_former_args(seen="observed")
 def authenticate_host_cas(
     certificates: HostCertificates,
     observed: ObservedStoresByPath,

@@ -12,7 +12,6 @@ from pyinfra import host, state
 from pyinfra.api.command import FileUploadCommand, FunctionCommand, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import CallCommand, host_call
 from strongbox.engine.operations import (
     Commands,
@@ -117,7 +116,6 @@ def sign_with_external_signer(
         return unchanged
 
 
-@accepts_former_args(wanted="desired")
 def describe_shortened_lifetime(leaf: x509.Certificate, desired: DesiredStore) -> str:
     """Return a notice if the external CA signed for less time than tls_leaf_days; otherwise an
     empty string.

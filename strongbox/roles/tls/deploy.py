@@ -7,7 +7,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pyinfra import logger
 from pyinfra.api.operation import operation
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import Commands
 from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io.errors import OperatorError
@@ -84,7 +83,6 @@ def deploy_key_and_trust_stores(
     )
 
 
-@accepts_former_args("name", "certificates", "observed", seen="observed")
 def require_ca_dir_matches_host(
     certificates: HostCertificates, observed: Mapping[str, ObservedStore]
 ) -> None:
@@ -166,7 +164,6 @@ def prepare_anchor_update(certificates: HostCertificates) -> None:
         raise CertificateError(f"{error}; nothing was changed on any host") from None
 
 
-@accepts_former_args(name="certificates")
 def reject_unusable_external_certs(
     certificates: HostCertificates | str, due: Mapping[str, StoreDecision]
 ) -> None:
@@ -177,7 +174,6 @@ def reject_unusable_external_certs(
             raise _HostRefusalError(f"{name}: {base}: {decision.waits}")
 
 
-@accepts_former_args("certificates", "cluster", "names", settings="certificates")
 def preload_ca_private_keys(
     certificates: HostCertificates | TlsSettings,
     names: Collection[CaName],

@@ -17,7 +17,6 @@ from cryptography import x509
 from pyinfra import inventory
 from typing_extensions import override
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import (
     HostQuery,
     make_call_query,
@@ -137,7 +136,6 @@ def _make_keystore_probe_input(certificates: HostCertificates, base: str) -> Sto
     )
 
 
-@accepts_former_args("name", "certificates")
 def fetch_keystores_uncached(certificates: HostCertificates) -> ObservedHostStores:
     """Read the host's keystores and truststores now, bypassing the cache."""
     name = certificates.name
@@ -260,7 +258,6 @@ def make_handshake_probe(
     return make_call_query(probe)
 
 
-@accepts_former_args("name", "certificates", "asker")
 def fetch_port_handshakes(
     certificates: HostCertificates, *, asker: str = ""
 ) -> dict[int, PortHandshake]:
@@ -274,7 +271,6 @@ def fetch_port_handshakes(
     return require_fact(handshakes, f"the certificates on the ports of {name}")
 
 
-@accepts_former_args("name", "certificates", "patience_s")
 def find_served_cert_mismatch(certificates: HostCertificates, *, patience_s: float = 0) -> str:
     """Return the first difference between the TLS state of the host's ports and its stores on disk;
     empty if none.

@@ -16,7 +16,6 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.roles.tls.pki import keystores, private_keys
 from strongbox.roles.tls.pki.certificate_profiles import (
@@ -155,7 +154,6 @@ class DesiredStore:
         return self.issuer not in self.trusted
 
 
-@accepts_former_args(seen="observed", wanted="desired")
 def compare_keystore(
     observed: ObservedStore, desired: DesiredStore, now: datetime.datetime
 ) -> list[StoreDifference]:
@@ -297,7 +295,6 @@ def _check_validity_and_renewal(
         yield StoreDifference(StoreChangeReason.FORCED)
 
 
-@accepts_former_args(seen="observed", wanted="desired")
 def compare_truststore(observed: ObservedStore, desired: DesiredStore) -> Iterator[StoreDifference]:
     present = observed.trusted
     if not present:
@@ -446,7 +443,6 @@ def summarize_certificate(certificate: x509.Certificate) -> list[str]:
     ]
 
 
-@accepts_former_args(wanted="desired")
 def summarize_desired_certificate(desired: DesiredStore, now: datetime.datetime) -> list[str]:
     """Return diff lines for the certificate that would be issued now, which has no serial or
     fingerprint yet.

@@ -12,10 +12,6 @@ from dataclasses import dataclass, replace
 from cryptography import x509
 from pyinfra import logger
 
-from strongbox.compat_support.former_argument_names import (
-    accepts_former_args,
-    accepts_former_fields,
-)
 from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.operations import once_per_run, require_fact
 from strongbox.engine.run_options import is_folder_outdated
@@ -63,7 +59,6 @@ class _HostRefusalError(CertificateError):
         self.problem = problem
 
 
-@accepts_former_fields(seen="observed")
 @dataclass(frozen=True)
 class HostStorePlan:
     """The observed state of a host's keystores and truststores, and the planned action for each, by
@@ -74,7 +69,6 @@ class HostStorePlan:
     decisions: Mapping[str, StoreDecision]
 
 
-@accepts_former_args("name", "certificates")
 def get_cached_keystore_plan(certificates: HostCertificates) -> HostStorePlan:
     """Return the host's keystores and truststores as they were at the start of the run, with the
     planned action for each.
@@ -88,7 +82,6 @@ def get_cached_keystore_plan(certificates: HostCertificates) -> HostStorePlan:
     )
 
 
-@accepts_former_args("name", "certificates")
 def get_keystores_at_run_start(certificates: HostCertificates) -> ObservedHostStores:
     """Return the host's keystores and truststores as they were before this run changed any.
 
@@ -123,7 +116,6 @@ def _read_stores_and_check_clock(certificates: HostCertificates) -> ObservedHost
     return observed
 
 
-@accepts_former_args(seen="observed")
 def plan_host_keystore_actions(
     certificates: HostCertificates,
     observed: ObservedHostStores,
@@ -267,13 +259,11 @@ def get_renewal_reference_time() -> datetime.datetime:
     return once_per_run("now", lambda: datetime.datetime.now(datetime.UTC))
 
 
-@accepts_former_args("name", "certificates", "among")
 def will_update_service_keystores(certificates: HostCertificates, *, unit: str = "") -> bool:
     """Return whether this run writes any store of one Java service, or of any on the host."""
     return any(item.writes_truststore for item in _java_keystore_decisions(certificates, unit))
 
 
-@accepts_former_args("name", "certificates")
 def has_usable_service_keystores(certificates: HostCertificates) -> bool:
     """Return whether all stores of the host's main service work for connections before this run."""
     decisions = _java_keystore_decisions(certificates, certificates.owner)
@@ -285,7 +275,6 @@ def _java_keystore_decisions(certificates: HostCertificates, unit: str) -> list[
     return [decisions[base] for base in certificates.list_service_stores(unit)]
 
 
-@accepts_former_args(seen="observed")
 def find_ca_directory_mismatches(
     certificates: HostCertificates,
     observed: Mapping[str, ObservedStore],

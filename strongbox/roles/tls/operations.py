@@ -9,7 +9,6 @@ from pyinfra import host, logger, state
 from pyinfra.api.command import FunctionCommand, QuoteString, StringCommand
 from pyinfra.api.operation import operation
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.facts import quote_shell_words
 from strongbox.engine.file_plan import ManagedFile, PathKind
 from strongbox.engine.host_calls import HostCallError
@@ -50,7 +49,6 @@ from strongbox.roles.tls.store_specs import HostCertificates
 MODE = "640"  # readable by the service's group, which has no other member
 
 
-@accepts_former_args(foreseen="expects_change", goes_on="continues_if_unsigned")
 @operation()
 def write_key_and_trust_stores(
     certificates: HostCertificates,
@@ -255,7 +253,6 @@ def get_shared_ca_keyring(settings: TlsSettings) -> CaKeyring:
     return once_per_run("keyring", lambda: CaKeyring.from_settings(settings))
 
 
-@accepts_former_args(seen="observed")
 def find_wrong_store_permissions(
     observed: ObservedHostStores, owner: str | Callable[[str], str]
 ) -> list[str]:

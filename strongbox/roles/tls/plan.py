@@ -12,10 +12,6 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import (
-    accepts_former_args,
-    accepts_former_fields,
-)
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.keystore_diff import (
@@ -58,7 +54,6 @@ _MISPLACED = {
 }
 
 
-@accepts_former_fields(seen="observed", wanted="desired")
 @dataclass(frozen=True)
 class StoreDecision:
     """The planned action for one keystore and its truststore.
@@ -155,7 +150,6 @@ class StoreDecision:
         return ", ".join(str(finding) for finding in self.findings) or "nothing to do"
 
 
-@accepts_former_args(seen="observed", wanted="desired")
 def decide_keystore_action(
     observed: ObservedStore, desired: DesiredStore, now: datetime.datetime
 ) -> StoreDecision:
@@ -246,7 +240,6 @@ def _decide_with_external_ca(
     return replace(decision, waits=waits, refused=bool(problem))
 
 
-@accepts_former_args(seen="observed", wanted="desired")
 def validate_external_ca_response(
     observed: ObservedStore,
     desired: DesiredStore,

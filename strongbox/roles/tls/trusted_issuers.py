@@ -13,7 +13,6 @@ from pathlib import Path
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io.text import abbreviate
 from strongbox.roles.tls.keystore_diff import ObservedStore
 from strongbox.roles.tls.pki import external_ca, trust_anchor
@@ -90,7 +89,6 @@ def require_listed(
         reject_unlisted(anchor, file, cas, known)
 
 
-@accepts_former_args(seen="observed")
 def require_listed_issuers(
     certificates: HostCertificates, observed: Mapping[str, ObservedStore], now: datetime.datetime
 ) -> None:

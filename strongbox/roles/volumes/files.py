@@ -9,7 +9,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.compliance.cryptoperiods import Cryptoperiods
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -57,7 +56,6 @@ class LuksVolume:
         return KeyContext(self.cluster, self.host, self.volume, purpose)
 
 
-@accepts_former_fields(further_units="other_units")
 @dataclass(frozen=True)
 class VolumesHost:
     """All inputs of the volumes role for one host.

@@ -15,7 +15,6 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.fact_cache import (
     HostQuery,
     get_cached_or_query,
@@ -72,7 +71,6 @@ _CLOSED = (
 )
 
 
-@accepts_former_args(keys="volumes")
 def make_volume_state_probe(volumes: VolumesHost) -> HostQuery[ObservedVolumes]:
     return make_volumes_probe(volumes)
 

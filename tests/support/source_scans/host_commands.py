@@ -35,13 +35,12 @@ _RUNNERS = {
     "run_script_checked", "run_until_exit",
 }  # fmt: skip
 _OPERATOR_ONLY = (
-    "cli/", "compat/", "inventory/", "operator_io/git.py", "project/", "version.py",
+    "cli/", "inventory/", "operator_io/git.py", "project/", "version.py",
     "wiring/_readiness/_signers.py",
 )  # fmt: skip
 _SCANNED_ANYWAY = re.compile(
     r"cli/(\w+_query|adopt_compatibility|drift_check|evidence_git_history)\.py"
     r"|cli/(connectors_rest_calls|principal_revocation)\.py"
-    r"|compat_support/former_argument_names\.py"
 )
 _DIRECTIVE = r"(?m)^([A-Z]+[a-z][A-Za-z]*)="
 _UNKNOWN = "\0"

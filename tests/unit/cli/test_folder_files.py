@@ -487,4 +487,4 @@ def test_each_module_that_writes_files_is_known():
         if "_atomically(" in (source := path.read_text())
         and re.search(r"(?<!def )\b(write|create)_atomically\(", source)
     }
-    assert {it for it in found if not it.startswith("compat/")} == {*WRITING_MODULES.split()}
+    assert {*found} == {*WRITING_MODULES.split()}

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 import vermin
-
 from strongbox.compat.retired.roles_volumes_scripts import get_host_program_source_for_step
+
 from strongbox.engine import bundler
 from strongbox.engine.bundler import bundle_definitions, bundle_program
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules

@@ -2,8 +2,8 @@
 
 import pytest
 from pyinfra.api import Config, Inventory, State
-
 from strongbox.compat.retired.inline_calls import InlineCallFact
+
 from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from tests.support.hosts.call_replies import call_locally
 from tests.unit.engine.host_functions import Colour, Order, Point, echo, fail, sleep

@@ -33,7 +33,6 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.settings import CLIENT_NAME, OPERATOR_SUFFIX
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
@@ -99,7 +98,6 @@ class RecordedBundleOptions:
         return self.delivery not in ("", DeliveryState.DONE)
 
 
-@accepts_former_fields(told="options")
 @dataclass(frozen=True)
 class ClientIdentity:
     """The recorded certificate and trusted CAs of an application, an operator or Prometheus."""

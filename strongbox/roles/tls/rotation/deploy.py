@@ -16,7 +16,6 @@ from functools import partial
 from pyinfra import host, logger, state
 from pyinfra.api.exceptions import PyinfraError
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import barrier, once_per_run
 from strongbox.engine.run_options import is_folder_outdated
@@ -110,7 +109,6 @@ class RotationPlan:
         return self.writes[step].__contains__
 
 
-@accepts_former_args(fleet="rotation")
 def leave_out_unrenewable_hosts(
     rotation: RotationHosts,
     removed: Collection[str],
@@ -290,7 +288,6 @@ def _require_reload_without_restart(rotation: RotationHosts, name: str) -> None:
         )
 
 
-@accepts_former_args(fleet="rotation")
 def plan_cert_rotation(rotation: RotationHosts) -> RotationPlan:
     """Read all hosts' stores and return the rotation's plan. Print its changes, and whatever blocks
     it, once per run.
@@ -565,7 +562,6 @@ def _select_cas_to_rotate(rotation: RotationHosts, authorities: ClusterCas) -> S
     return due
 
 
-@accepts_former_args(fleet="rotation", foreseen="plan")
 def run_create_cas_step(rotation: RotationHosts, plan: RotationPlan) -> None:
     """Create the keys and certificates of the replacement CAs, which nothing trusts yet. All hosts
     wait for this step.
@@ -623,7 +619,6 @@ def _plan_missed_renewals(rotation: RotationHosts, renews: bool) -> MissedRenewa
     return {**recorded, **{key: max(time, recorded.get(key, time)) for key, time in new.items()}}
 
 
-@accepts_former_args(fleet="rotation", foreseen="plan")
 def run_update_truststores_step(
     rotation: RotationHosts, plan: RotationPlan, step: RotationStep
 ) -> None:
@@ -634,7 +629,6 @@ def run_update_truststores_step(
     )
 
 
-@accepts_former_args(fleet="rotation", foreseen="plan")
 def run_issue_certificates_step(rotation: RotationHosts, plan: RotationPlan) -> None:
     """Write new keys and certificates to this host's keystores that need them."""
     _write_stores_for_step(
@@ -659,7 +653,6 @@ def _write_stores_for_step(
     )
 
 
-@accepts_former_args(fleet="rotation", foreseen="plan")
 def run_advance_ca_stages_step(
     rotation: RotationHosts, after: RotationStep, plan: RotationPlan | None = None
 ) -> None:
@@ -688,7 +681,6 @@ def run_advance_ca_stages_step(
     barrier(name=f"wait for all hosts: {after} is complete", label=f"{after} is complete")
 
 
-@accepts_former_args(fleet="rotation")
 def check_rotation_complete(rotation: RotationHosts) -> None:
     """Fail the run if the external signer left a CSR unsigned, or a client, host or the SIEM still
     needs an old CA.
@@ -709,7 +701,6 @@ def _is_rotating_any_ca(rotation: RotationHosts) -> bool:
     return is_under_way or rotation.settings.rotate is CertRotationMode.CA
 
 
-@accepts_former_args(fleet="rotation")
 def run_once_on_operator_machine(
     rotation: RotationHosts,
     name: str,
@@ -726,7 +717,6 @@ def run_once_on_operator_machine(
         run_on_operator_machine(name=name, work=partial(work, rotation, *more), is_change=is_change)
 
 
-@accepts_former_args(fleet="rotation")
 def create_planned_cas(rotation: RotationHosts, names: Sequence[CaName]) -> None:
     """Create a replacement for each named CA, and retire a CA that no host uses."""
     operations.retire_unused_cas(list_unused_ca_generations(rotation), rotation.first.settings)
@@ -736,7 +726,6 @@ def create_planned_cas(rotation: RotationHosts, names: Sequence[CaName]) -> None
     )
 
 
-@accepts_former_args(fleet="rotation")
 def recover_expired_cas(rotation: RotationHosts) -> None:
     """Replace every expired CA, and warn if the SIEM must be given the new ``cluster`` CA."""
     operations.retire_unused_cas(list_unused_ca_generations(rotation), rotation.first.settings)
@@ -750,7 +739,6 @@ def recover_expired_cas(rotation: RotationHosts) -> None:
     sync_anchor(rotation.first)
 
 
-@accepts_former_args(fleet="rotation")
 def advance_cas_and_update_anchor(rotation: RotationHosts) -> None:
     """Move each CA that is ready to its next rotation stage, and update the trust anchor."""
     operations.advance_ca_rotation_stages(
@@ -762,7 +750,6 @@ def advance_cas_and_update_anchor(rotation: RotationHosts) -> None:
     sync_anchor(rotation.first)
 
 
-@accepts_former_args(fleet="rotation")
 def check_old_cas_unused(rotation: RotationHosts, replaces: bool = False) -> None:
     """Fail if a host, a client or the SIEM still relies on a CA that is being replaced."""
     operations.report_rotation_blockers(

@@ -12,7 +12,6 @@ from dataclasses import replace
 import click
 from pyinfra import host
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.operations import barrier, once_per_run, warn_of_destructive_change
 from strongbox.roles.tls.ca_chain import FORBIDDEN_NAME_FIX
 from strongbox.roles.tls.deploy import preload_ca_private_keys, require_ca_dir_matches_host
@@ -37,7 +36,6 @@ from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import update_trust_anchor
 
 
-@accepts_former_args(fleet="rotation")
 def plan_expiry_recovery(rotation: RotationHosts, serves: Callable[[], bool]) -> None:
     """Check that a recovery is needed, and print once what has expired and what will be done.
 
@@ -139,7 +137,6 @@ def _describe_expired_certs(name: str, rotation: RotationHosts) -> Iterator[str]
             yield f"{name}: port {port} presents an expired certificate"
 
 
-@accepts_former_args(fleet="rotation")
 def replace_expired_cas_and_stores(rotation: RotationHosts) -> None:
     """Replace expired CAs, then write this host's missing or invalid stores, and wait for all
     hosts.

@@ -9,10 +9,6 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from strongbox.compat_support.former_argument_names import (
-    accepts_former_args,
-    accepts_former_fields,
-)
 from strongbox.engine.run_options import is_essential_run
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
@@ -45,7 +41,6 @@ from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.services.systemd_commands import ServiceState
 
 
-@accepts_former_fields(former="needs_restart_to_load_keystores")
 @dataclass(frozen=True)
 class RotationHosts:
     """The hosts of a certificate rotation with their declared keystores, the skipped hosts, and the
@@ -110,7 +105,6 @@ def _load_cas(rotation: RotationHosts) -> ClusterCas:
     )
 
 
-@accepts_former_args(fleet="rotation")
 def list_unused_ca_generations(rotation: RotationHosts) -> list[CertificateAuthority]:
     """Return the generations of the ``zookeeper`` CA that remain to be retired after a migration to
     KRaft. The issuing ones come last, so that the CA directory is valid after each.
@@ -124,7 +118,6 @@ def list_unused_ca_generations(rotation: RotationHosts) -> list[CertificateAutho
     return sorted(active, key=lambda item: item.stage is RotationStage.ISSUING)
 
 
-@accepts_former_args(fleet="rotation")
 def load_cas_and_clients(rotation: RotationHosts) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
     """Read the cluster's CAs and the records of issued client certificates from the CA directory.
 
@@ -150,7 +143,6 @@ def load_cas_and_clients(rotation: RotationHosts) -> tuple[ClusterCas, Sequence[
     return authorities, issued
 
 
-@accepts_former_args(fleet="rotation")
 def load_rotation_participants(
     rotation: RotationHosts,
 ) -> tuple[ClusterCas, Sequence[ClientIdentity]]:
@@ -168,7 +160,6 @@ def load_rotation_participants(
     return authorities, issued
 
 
-@accepts_former_args(seen="observed_stores")
 def build_ca_rotation_states(
     authorities: ClusterCas,
     hosts: Mapping[str, HostCertificates],
@@ -300,7 +291,6 @@ def _find_used_ca_generations(
     return RotationParticipant(issuers[0] if issuers else 0, frozenset(accepted))
 
 
-@accepts_former_args(fleet="rotation")
 def replaces_compromised_zookeeper_ca(
     rotation: RotationHosts, announces: Collection[CaName], revoked: Iterable[RevocationEntry]
 ) -> bool:

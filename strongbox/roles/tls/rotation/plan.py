@@ -29,7 +29,6 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 
 StoreRef = tuple[str, str]
@@ -171,7 +170,6 @@ class CaRotationForecast:
     advances: Mapping[RotationStep, Mapping[int, RotationStage]] = field(default_factory=dict)
 
 
-@accepts_former_args(teach="forced_truststores")
 def simulate_ca_rotation(
     now: CaRotationState,
     renew: Collection[StoreRef],

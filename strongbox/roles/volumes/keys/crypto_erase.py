@@ -5,7 +5,6 @@ from __future__ import annotations
 import gzip
 from collections.abc import Callable, Mapping, Sequence
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.header_backup_list import HeaderBackupList
@@ -215,7 +214,6 @@ def _find_earlier_record(
     return log.find_newest(volume.name, found.serial) if log and not found.metadata else None
 
 
-@accepts_former_args(life="executor")
 def crypto_erase_volume(
     executor: KeyExecutor,
     confirm: str = "",

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.operator_io._problem import Problem
 from strongbox.roles.custody.key_backup_file import KeyBackupMetadata
 from strongbox.roles.custody.key_backups import KeyBackupStore
@@ -71,7 +70,6 @@ def _describe_discarded_keys(adoption: PinAdoptionPlan) -> list[str]:
     return lines
 
 
-@accepts_former_args(life="executor")
 def update_header_pin(executor: KeyAccess, found: LuksHeader) -> tuple[LuksHeader, list[str]]:
     """Authenticate the LUKS header and store its updated pin (the host's file of its trusted
     digests). Return the header with that pin, and messages for the operator.
@@ -107,7 +105,6 @@ def update_header_pin(executor: KeyAccess, found: LuksHeader) -> tuple[LuksHeade
     return found, messages
 
 
-@accepts_former_args(life="executor")
 def make_pin_entry_with_fingerprint(executor: KeyAccess, pin: Pin, token: Token) -> PinEntry:
     """Return the record, with digest and fingerprint, that marks a key as trusted after it has
     opened its keyslot.

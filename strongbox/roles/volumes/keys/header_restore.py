@@ -8,7 +8,6 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Any
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import KeyBackupError, KeyBackupMetadata
@@ -151,7 +150,6 @@ def _get_pinned_header_backup(
     return newest
 
 
-@accepts_former_args(life="executor")
 def recover_luks_header(executor: KeyExecutor) -> tuple[HeaderRemedy, str]:
     """Repair or restore the LUKS header and test the machine key. Return the remedy and the test
     result as text.
@@ -190,7 +188,6 @@ def recover_luks_header(executor: KeyExecutor) -> tuple[HeaderRemedy, str]:
     return action, f"the machine key opens keyslot {slot}"
 
 
-@accepts_former_args(life="executor")
 def update_header_of_snapshot(executor: KeyExecutor) -> SnapshotHeader:
     """Replace the LUKS header of a disk that was restored from a snapshot with the newest backup,
     so that only the current keys open it. No key of the snapshot's time is used.
@@ -304,7 +301,6 @@ def _restore_from_backup(
         )
 
 
-@accepts_former_args(life="executor")
 def unwrap_key_of_backup(executor: KeyExecutor, backup: HeaderCopy) -> bytes:
     """Return the machine key of a header backup or, if custody has changed, its recovery key."""
     keys = seen(backup.metadata)

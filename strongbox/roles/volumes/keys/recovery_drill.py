@@ -6,7 +6,6 @@ import datetime
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 
-from strongbox.compat_support.former_argument_names import accepts_former_args
 from strongbox.compliance.check_types import InspectionError
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.operator_io.errors import OperatorError
@@ -19,7 +18,6 @@ from strongbox.roles.volumes.luks2_header import LuksHeader
 from strongbox.roles.volumes.token import Purpose
 
 
-@accepts_former_args(life="executor")
 def run_recovery_drill(
     executor: KeyExecutor, records_dir: str, trust_folder: str = ""
 ) -> Iterator[str]:

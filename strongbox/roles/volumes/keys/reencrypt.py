@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from strongbox.compat_support.former_argument_names import accepts_former_fields
 from strongbox.engine.host_calls import host_call
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.custody.key_backup_file import HEADER
@@ -72,7 +71,6 @@ def _check_can_reencrypt(volume: LuksVolume, found: LuksHeader, offline: bool = 
         raise OperatorError(f"{volume.name} is not open: open it with deploys/unlock.py first")
 
 
-@accepts_former_fields(life="executor")
 @dataclass(frozen=True)
 class Reencryption:
     """Carries out or resumes the re-encryption of one LUKS volume.

@@ -1,1 +1,0 @@
-"""Keeps the module paths, names and arguments of earlier releases working."""

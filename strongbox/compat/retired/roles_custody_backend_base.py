@@ -1,5 +1,0 @@
-"""Retired from `strongbox.roles.custody.backend_base`."""
-
-from __future__ import annotations
-
-PACKAGE = "strongbox.roles.custody"

@@ -1,5 +1,0 @@
-"""Retired from `strongbox.roles.metrics.files`."""
-
-from __future__ import annotations
-
-PACKAGE = "prometheus-node-exporter"

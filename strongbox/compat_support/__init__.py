@@ -1,1 +1,0 @@
-"""The decorators and helpers with which current code accepts the calls of earlier releases."""
