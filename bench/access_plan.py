@@ -31,7 +31,7 @@ def main() -> None:
     with tempfile.NamedTemporaryFile(suffix=".tgz") as archive:
         hosts = declare(max(8, arguments.hosts), Path(archive.name))
     for item in hosts.values():
-        item.data["access_rights"] = rights  # type: ignore[index]
+        item.data["access_acls"] = rights  # type: ignore[index]
     began = time.process_time()
     declared = desired_access_state(build_cluster(hosts))
     checked = time.process_time()
@@ -40,7 +40,7 @@ def main() -> None:
     there = frozenset(item for item in sent.acls if item.principal != "User:application0")
     others = frozenset(item._replace(principal=f"User:old{item.principal}") for item in there)
     found = ObservedAccess(acls=there | others)
-    for complete in (frozenset[str](), frozenset({"rights"})):
+    for complete in (frozenset[str](), frozenset({"acls"})):
         changes = plan_access_changes(found, type(sent)(acls=sent.acls, complete=complete))
         lines = format_access_changes(changes, found)
     planned = time.process_time()

@@ -100,7 +100,7 @@ def _rotate(*data: str, expect: int = 0) -> None:
 
 def _identities() -> None:
     for name, options in (("admin", ["--operator"]), ("demo", [])):
-        LAB.run("-m", "strongbox", "client", "-i", INVENTORY, name, "--renew",
+        LAB.run("-m", "strongbox", "clients", "renew", "-i", INVENTORY, name,
              "--out", str(LAB.lab.clients), *options)  # fmt: skip
 
 
@@ -117,12 +117,12 @@ def measure(rate: int, seconds: int, controllers: bool) -> dict[str, dict[str, A
     take("nothing, before", lambda: time.sleep(seconds))
     take("every certificate", lambda: _rotate("rotate=leaf", at_once))
     if not controllers:
-        alone = "rotate_authority=zookeeper"
+        alone = "rotate_ca=zookeeper"
         take("zookeeper CA", lambda: _rotate("rotate=ca", alone, at_once))
     for name in ("cluster", "clients"):
         take(
             f"CA {name}, until identities change",
-            lambda name=name: _rotate("rotate=ca", f"rotate_authority={name}", at_once, expect=1),
+            lambda name=name: _rotate("rotate=ca", f"rotate_ca={name}", at_once, expect=1),
         )
         _identities()
         take(f"CA {name}, the rest", _rotate)

@@ -3,7 +3,7 @@
 pyinfra INVENTORY deploys/unlock.py
 
 Changes nothing else and formats nothing. Keys are passed on stdin and are not stored unwrapped on
-the host. --data volumes_without=HOST skips a host that does not come back. See
+the host. --data skip_hosts=HOST skips a host that does not come back. See
 `strongbox help volumes`.
 """
 

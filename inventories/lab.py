@@ -50,7 +50,7 @@ if _count in (1, 2):
         "kafka_min_insync_replicas": 1,
     }
     if len(_hosts) > 1:
-        _of_brokers["kafka_allow_acks_from_one_copy"] = True
+        _of_brokers["kafka_allow_acks_from_one_replica"] = True
         _of_brokers["kafka_allow_unsafe_restart"] = _count == 1
 
 

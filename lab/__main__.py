@@ -398,11 +398,11 @@ def write_key_policy(lab: Lab) -> None:
 
 
 def _issue_bundle(lab: Lab, name: str, *options: str) -> None:
-    if (lab.clients / name).is_dir():
-        if _is_newest(lab, name, operator="--operator" in options):
-            return
-        options = ("--renew", *options)
-    _step(f"issuing the client certificate for {name}", *_STRONGBOX, "client",
+    is_issued = (lab.clients / name).is_dir()
+    if is_issued and _is_newest(lab, name, operator="--operator" in options):
+        return
+    command = "renew" if is_issued else "issue"
+    _step(f"issuing the client certificate for {name}", *_STRONGBOX, "clients", command,
           "-i", INVENTORY, name, "--out", str(lab.clients), *options, quiet=True)  # fmt: skip
 
 

@@ -30,7 +30,7 @@ def host_data(lab: Lab, made: RecordedMachine, brokers: int) -> dict[str, Any]:
             "kafka_broker_id": made.number,
             "kafka_default_replication_factor": min(3, brokers),
             "kafka_min_insync_replicas": 2 if brokers > 2 else 1,
-            "kafka_allow_acks_from_one_copy": brokers < 3,
+            "kafka_allow_acks_from_one_replica": brokers < 3,
             # Restarting a single broker is an outage.
             "kafka_allow_unsafe_restart": brokers == 1,
         }

@@ -77,7 +77,7 @@ class Proof:
             self._python("-m", "strongbox", "ca", "init", "-i", INVENTORY)
             for name, options in _CLIENTS.items():
                 self._python(
-                    "-m", "strongbox", "client", "-i", INVENTORY, name,
+                    "-m", "strongbox", "clients", "issue", "-i", INVENTORY, name,
                     "--out", str(self.vagrant.lab.clients), *options,
                 )  # fmt: skip
         with self._step("provisioning"):

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import sys
-from pkgutil import resolve_name
-from types import ModuleType
-
 import click
 
 from strongbox.cli.command_group import ListedCommand, SectionedGroup
@@ -44,7 +40,6 @@ _SECTIONS = {
     "Clients": [
         ListedCommand("clients", "client_commands:clients",
                       "Issue, list, renew and forget client bundles."),
-        ListedCommand("client", "client:client"),
         ListedCommand("access", "access_listing:access",
                       "List principals with their authentication, ACLs and quotas."),
         ListedCommand("revoke", "revoke_command:revoke",
@@ -69,35 +64,12 @@ _SECTIONS = {
                       "List or search the settings of inventories and group_data."),
         ListedCommand("checks", "reference_commands:checks",
                       "List or search the checks of deploys/verify.py."),
-        ListedCommand("claims", "reference_commands:checks"),
         ListedCommand("refusals", "reference_commands:refusals",
                       "List or search the reasons why a disk is refused."),
         ListedCommand("completion", "completion:completion",
                       "Print the script for tab completion in a shell."),
     ],
 }  # fmt: skip
-# What earlier releases defined in this module.
-_MOVED = {
-    **{name: f"ca_commands:{name}" for name in ("ca", "ca_init", "ca_show")},
-    **{name: f"deploy_commands:{name}" for name in ("drift", "prove")},
-    **{name: f"reference_commands:{name}" for name in ("commands", "refusals", "settings")},
-    "claims": "reference_commands:checks",
-}
-
-
-def __getattr__(name: str) -> object:
-    if name not in _MOVED:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return resolve_name(f"{__name__}.{_MOVED[name]}")
-
-
-class _Package(ModuleType):
-    """Keeps ``client`` the command, as in all releases: an import would bind the module to it."""
-
-    client = property(lambda _: resolve_name(f"{__name__}.client:client"), lambda *_: None)
-
-
-sys.modules[__name__].__class__ = _Package
 
 
 def _print_version(context: click.Context, _: click.Parameter, is_requested: bool) -> None:

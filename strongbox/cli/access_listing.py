@@ -102,7 +102,7 @@ def print_acl_usage(inventory: str, plaintext: bool = False) -> None:
         f"    {json.dumps(name)}: {json.dumps(suggest_acl_entry(name, uses))},\n"
         for name, uses in usage.applications.items()
     )
-    click.echo(f"{usage.setting} = {{\n{''.join(lines)}}}")
+    click.echo(f"access_acls = {{\n{''.join(lines)}}}")
 
 
 def _make_console(to: TextIO) -> Console:

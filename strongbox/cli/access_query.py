@@ -181,15 +181,12 @@ class UsageReport:
 
     :param since: the time from which all servers have recorded usage, in epoch seconds.
     :param unknown: a message for each server that reported no usage.
-    :param setting: the name under which suggested ACLs are printed: ``access_acls``, or its former
-        name if the inventory uses that.
     :param locked_out: a message for each application that an upgrade to Kafka 4 would lock out.
     """
 
     applications: dict[str, list[UsageRecord]]
     since: int
     unknown: Sequence[str]
-    setting: str = "access_acls"
     locked_out: Sequence[str] = ()
 
 
@@ -203,7 +200,6 @@ def fetch_usage_report(inventory: str, plaintext: bool) -> UsageReport:
         files = client_usage_log_paths(hosts.cluster)
         responses = hosts.query_kafka_servers(lambda host, name: fetch_usage_log(host, files[name]))
         super_user_names, settings = declared_super_users(hosts.cluster), hosts.cluster.kafka
-        key = hosts.cluster.restore_former_keys_in_message("access_acls")
         lockout_warnings = [] if plaintext else _find_kafka_4_lockouts(hosts, responses)
     usage_records = [item for item in responses.values() if isinstance(item, UsageLog)]
     unknown = [
@@ -223,7 +219,7 @@ def fetch_usage_report(inventory: str, plaintext: bool) -> UsageReport:
         elif not plaintext and (not is_anonymous or (settings and settings.client_auth == "none")):
             applications.setdefault(item.who, []).append(item)
     in_order = {name: applications[name] for name in sorted(applications)}
-    return UsageReport(in_order, since, unknown, key, lockout_warnings)
+    return UsageReport(in_order, since, unknown, lockout_warnings)
 
 
 def _find_kafka_4_lockouts(hosts: HostConnections, responses: Mapping[str, object]) -> list[str]:

@@ -129,11 +129,11 @@ def create_missing_cas(cluster: Cluster, replace_lost: bool = False) -> cluster_
     is_new = not any(cluster_cas.list_ca_certificate_files(cluster.ca_folder))
     is_new_cluster = not has_history(cluster)
     cas = ca_lifecycle.create_initial_cas(
-        settings.authority_dir,
+        settings.ca_dir,
         cluster.name,
         keyring,
         datetime.datetime.now(datetime.UTC),
-        days=settings.authority_days,
+        days=settings.ca_days,
         key_type=settings.key_type,
         names=[name for name in CaName if name is not CaName.ZOOKEEPER or cluster.zookeepers],
         confirm_replacement=confirm_replacement,
@@ -170,7 +170,7 @@ def ca_show(inventory: str, as_json: bool, check: bool = False) -> None:
     if check:
         cas = _load_checked_cas(cluster)
     else:
-        cas = cluster_cas.load_cluster_cas(settings.authority_dir, cluster.name)
+        cas = cluster_cas.load_cluster_cas(settings.ca_dir, cluster.name)
     if as_json:
         print_json(_describe_cas(cas, settings))
     else:
@@ -180,7 +180,7 @@ def ca_show(inventory: str, as_json: bool, check: bool = False) -> None:
 def _load_checked_cas(cluster: Cluster) -> cluster_cas.ClusterCas:
     """Return the CAs, if any, after comparing them with the trust anchor. Opens no key."""
     settings, folder = cluster.any_host.tls, cluster.ca_folder
-    cas = cluster_cas.load_cluster_cas(settings.authority_dir, cluster.name, partial=True)
+    cas = cluster_cas.load_cluster_cas(settings.ca_dir, cluster.name, partial=True)
     # A pipeline's checkout lacks a CA directory that is kept outside the cluster's folder.
     if not folder.exists() and not folder.resolve().is_relative_to(Path.cwd()):
         click.echo(f"note: {folder} is not on this machine: nothing to compare", err=True)
@@ -197,7 +197,7 @@ def _load_checked_cas(cluster: Cluster) -> cluster_cas.ClusterCas:
         missing = "trust anchor" if cas.generations else "CAs"
         click.echo(f"note: {folder} has no {missing} yet: nothing to compare", err=True)
     if anchor or cas.generations:  # then none may be missing
-        return cluster_cas.load_cluster_cas(settings.authority_dir, cluster.name)
+        return cluster_cas.load_cluster_cas(settings.ca_dir, cluster.name)
     return cas
 
 

@@ -373,7 +373,7 @@ def _find_client(cluster: Cluster, principal: str, now: datetime.datetime) -> _C
         )
 
     # The anchor may not list a record, so its certificate is checked against the CAs.
-    cas = cluster_cas.load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
+    cas = cluster_cas.load_cluster_cas(cluster.any_host.tls.ca_dir, cluster.name)
     if not all(_is_genuine(record, own, cas) for record in current):
         raise RevokeError(
             f"{cas.folder / issued_client_certs.FOLDER} records a certificate for {principal} that "

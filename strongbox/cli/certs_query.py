@@ -47,7 +47,7 @@ def collect_certificates(inventory: str, now: datetime.datetime) -> CertificateR
         all_hosts = build_rotation_hosts(hosts.cluster)
         desired = {**all_hosts.hosts, **all_hosts.absent}
         settings = hosts.cluster.any_host.tls
-        cas = cluster_cas.load_cluster_cas(settings.authority_dir, hosts.cluster.name)
+        cas = cluster_cas.load_cluster_cas(settings.ca_dir, hosts.cluster.name)
         issued = issued_client_certs.load_issued_cert_records(cas.folder)
         stores = [store for item in desired.values() for store in item.stores.values()]
         files = sorted({store.issuers for store in stores if store.issuers})

@@ -1,25 +1,22 @@
-"""Issues, renews and forgets client bundles, for ``strongbox clients`` and its former form."""
+"""Issues, renews and forgets client bundles, for ``strongbox clients``."""
 
 from __future__ import annotations
 
 import shlex
-import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import click
 
 from strongbox.cli.command_group import echo_advice
-from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
+from strongbox.cli.common import CliError
 from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
 from strongbox.inventory.cluster import Cluster
-from strongbox.operator_io import _prompts, atomic_write
+from strongbox.operator_io import atomic_write
 from strongbox.operator_io.shell_syntax import _find_unexpanded_home
-from strongbox.operator_io.uncommitted import remind_to_commit
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients import client_bundle, delivery
 from strongbox.roles.clients.client_bundle import Bundle, BundleClient, ClientCertIssuer, ScramLogin
@@ -92,8 +89,6 @@ _BUNDLE_OPTIONS = (
     ),
 )
 # Names that were more likely meant as a subcommand.
-_VERBS = {"add", "create", "delete", "forget", "help", "issue", "list", "ls", "new", "remove",
-          "renew", "revoke", "rm", "show", "status"}  # fmt: skip
 _CSR_STEPS = (
     "confirm the public key's SHA-256 with its owner, before you hand over the bundle",
     f"have the owner combine the private key with {CERTIFICATE}, also after each renewal: see "
@@ -122,47 +117,6 @@ def bundle_options(function: Callable[..., None]) -> Callable[..., None]:
     for option in reversed(_BUNDLE_OPTIONS):
         function = option(function)
     return function
-
-
-@click.command()
-@inventory_option
-@click.argument("name")
-@bundle_options
-@click.option("--renew", is_flag=True, help="As `strongbox clients renew`.")
-@click.option("--forget", is_flag=True, help="As `strongbox clients forget`.")
-def client(inventory: str, name: str, renew: bool, forget: bool, **options: Any) -> None:
-    """Issue a client bundle; the former form of `strongbox clients`.
-
-    On a terminal, it asks before it issues a bundle to a name such as `list`.
-
-    \b
-    Example:
-      strongbox client billing --renew
-    """
-    if forget and renew:
-        raise click.UsageError(
-            "--forget and --renew exclude each other: use --renew to replace the bundle, or "
-            "--forget to remove the client from the list of issued certificates"
-        )
-    refuse_operator_with_listener(options["operator"], options["listener"])
-    if name.lower() in _VERBS and not (renew or forget):
-        _confirm_verb_as_name(name)
-    cluster = load_cluster_for_cli(inventory)
-    if forget:
-        forget_client(cluster, name, options["operator"], options["listener"])
-    elif steps := write_bundle(cluster, inventory, name, renew=renew, **options):
-        remind_to_commit(list_record_folders(cluster), steps)
-
-
-def _confirm_verb_as_name(name: str) -> None:
-    """Ask on a terminal. Scripts are only warned, as such a name has always been valid."""
-    click.echo(
-        f"strongbox: this issues a bundle to a client named {name}. For the commands that list, "
-        "renew and forget clients, see `strongbox clients --help`",
-        err=True,
-    )
-    if sys.stdin.isatty() and not _prompts.confirm(f"Issue a bundle to {name}?", err=True):
-        raise CliError("nothing was issued")
 
 
 def refuse_operator_with_listener(operator: bool, listener: str) -> None:

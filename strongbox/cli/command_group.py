@@ -122,12 +122,12 @@ class ListedCommand(NamedTuple):
     """A command that is imported only when it runs.
 
     :param target: ``MODULE:NAME``, in the package ``strongbox.cli``.
-    :param summary: the first line of its help; empty for a former name, which is not listed.
+    :param summary: the first line of its help.
     """
 
     name: str
     target: str
-    summary: str = ""
+    summary: str
 
 
 class _ImportedOnUse(Mapping[str, click.Command]):
@@ -176,9 +176,7 @@ class SectionedGroup(CliGroup):
         width = max(len(item.name) for item in self.listed)
         for heading, section in self.sections.items():
             with formatter.section(heading):
-                formatter.write_dl(
-                    [(item.name.ljust(width), item.summary) for item in section if item.summary]
-                )
+                formatter.write_dl([(item.name.ljust(width), item.summary) for item in section])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         from click.shell_completion import CompletionItem
@@ -186,5 +184,5 @@ class SectionedGroup(CliGroup):
         return [
             CompletionItem(item.name, help=item.summary)
             for item in self.listed
-            if item.summary and item.name.startswith(incomplete)
+            if item.name.startswith(incomplete)
         ] + click.Command.shell_complete(self, ctx, incomplete)

@@ -24,7 +24,6 @@ from strongbox.cli.command_group import echo_advice as echo_advice
 from strongbox.cli.command_group import (
     replace_inventory_placeholder as replace_inventory_placeholder,
 )
-from strongbox.engine.setting_aliases import alias_conflict_message
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.inventory.role_hosts import SingleRolesError, load_key_settings
@@ -125,38 +124,6 @@ class InventoryFirstCommand(click.Command):
 
     def assign_arguments(self, values: dict[str, Any], named: str | None) -> None:
         """Move a first argument that is no inventory to its own parameter. For subclasses."""
-
-
-class OptionAlias(click.Option):
-    """The former name of a renamed option, which still works but is hidden from ``--help``."""
-
-    def __init__(self, *arguments: Any, current: str, **options: Any) -> None:
-        super().__init__(*arguments, **options | {"hidden": True})
-        self.current = current
-
-
-def renamed_option(flag: str, parameter: str, *, former: str, **options: Any) -> Callable[[_F], _F]:
-    """Declare a `click.option` that also accepts its `former` flag. Use it on a
-    `CommandWithAliases`.
-    """
-    new = click.option(flag, parameter, **options)
-    old = click.option(former, parameter, cls=OptionAlias, current=flag, **options)
-    return lambda function: new(old(function))
-
-
-class CommandWithAliases(click.Command):
-    """A click command that raises an error if an option is given under both its current and former
-    name.
-    """
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        given = self.make_parser(ctx).parse_args([*args])[2]
-        for parameter in given:
-            if isinstance(parameter, OptionAlias) and any(
-                parameter.current in other.opts for other in given
-            ):
-                raise CliError(alias_conflict_message(parameter.current, parameter.opts[0]))
-        return super().parse_args(ctx, args)
 
 
 def build_table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> Table:

@@ -16,12 +16,10 @@ from rich.console import Console
 from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import (
     CliError,
-    CommandWithAliases,
     build_table,
     end_with_next_steps,
     inventory_option,
     load_cluster_for_cli,
-    renamed_option,
 )
 from strongbox.compliance.cryptoperiods import DATES_SETTING, today_utc
 from strongbox.engine.settings import SettingsError
@@ -307,7 +305,7 @@ def _has_recipients_identity(wrapper: Custody) -> bool:
         return False
 
 
-@custody.command(cls=CommandWithAliases)
+@custody.command()
 @inventory_option
 @click.option(
     "--admin-role",
@@ -315,10 +313,9 @@ def _has_recipients_identity(wrapper: Custody) -> bool:
     show_default=True,
     help="IAM role that administers the key but cannot use it.",
 )
-@renamed_option(
+@click.option(
     "--operator-role",
     "controller_role",
-    former="--controller-role",
     default=f"{_ACCOUNT}strongbox-controller",
     show_default=True,
     help="IAM role of the operators who run the deploys.",
@@ -330,10 +327,9 @@ def _has_recipients_identity(wrapper: Custody) -> bool:
     help="IAM role of each host's instance profile; {host} is replaced by the host's name.",
 )
 @click.option("--key", "part", flag_value="key", help="Print only the key policy.")
-@renamed_option(
+@click.option(
     "--operator",
     "part",
-    former="--controller",
     flag_value="controller",
     help="Print only the policy of the operators' role.",
 )

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from strongbox.inventory.cluster import FORMER_KEYS
+from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from strongbox.operator_io._child_process import run_until_exit
 from strongbox.operator_io.text import escape_unprintable
 from strongbox.operator_io.unattended_command import find_last_error_line
@@ -40,8 +40,8 @@ def find_setting_commits(
 
 
 def _search_git_log(folder: Path, setting: str, paths: Sequence[Path]) -> list[SettingCommit]:
-    current = FORMER_KEYS.get(setting, setting)
-    names = "|".join([current, *(old for old, new in FORMER_KEYS.items() if new == current)])
+    current = RENAMED_SETTINGS.get(setting, setting)
+    names = "|".join([current, *(old for old, new in RENAMED_SETTINGS.items() if new == current)])
     options = [f"-G{names}", "-p", "--unified=0", "--no-color", "--no-ext-diff", "--no-textconv"]
     log_format = "--format=%x00%h%x01%an%x01%aI%x01%s%x01"
     log = _run_git(folder, "log", *options, log_format, "--", *map(str, paths))

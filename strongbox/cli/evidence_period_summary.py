@@ -22,7 +22,7 @@ from strongbox.cli.common import (
     inventory_argument,
 )
 from strongbox.compliance.cryptoperiods import today_utc
-from strongbox.inventory.cluster import FORMER_KEYS
+from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.text import count_with_noun, escape_unprintable
 
@@ -93,7 +93,7 @@ def evidence(
             f"{root} has no report from {first} to {last}: `pyinfra INVENTORY deploys/verify.py` "
             "writes one"
         )
-    history = ReportHistory(reports, stored.unread, first, last, renamed=FORMER_KEYS)
+    history = ReportHistory(reports, stored.unread, first, last, renamed=RENAMED_SETTINGS)
     history = _add_commits(history, Path(inventory))
 
     if as_json:

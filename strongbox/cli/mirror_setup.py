@@ -14,10 +14,8 @@ import click
 from strongbox.cli.cluster_folder import ClusterFolder
 from strongbox.cli.common import (
     CliError,
-    CommandWithAliases,
     inventory_option,
     json_option,
-    renamed_option,
 )
 from strongbox.cli.messages import run_module_and_exit
 from strongbox.inventory.cluster import Cluster
@@ -56,7 +54,7 @@ _LARGEST, _LARGEST_OF_TOPIC = "message.max.bytes", "max.message.bytes"
 _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
 
 
-@click.command(cls=CommandWithAliases)
+@click.command()
 @inventory_option
 @click.option(
     "--to",
@@ -83,10 +81,9 @@ _NEVER_COPIED = re.compile(r"(__|\.).*|.*[.-]internal|.*\.replica")
     help="Replace the existing bundles and configuration. --location keeps its previous "
     "value unless it is given.",
 )
-@renamed_option(
+@click.option(
     "--lag",
     "left",
-    former="--left",
     is_flag=True,
     help="Show the replication lag of each topic. If the source is down, show the "
     "time of the last mirrored message.",
@@ -208,7 +205,7 @@ def _print_missing_acls(clusters: Sequence[Cluster]) -> None:
 
 
 def _has_mirror_acls(cluster: Cluster) -> bool:
-    allowed = cluster.access_settings.rights.get(_NAME, PrincipalAcls()).to_kafka_acls(_NAME)
+    allowed = cluster.access_settings.acls.get(_NAME, PrincipalAcls()).to_kafka_acls(_NAME)
     needed = PrincipalAcls(may=MIRROR_ACLS, may_not=_connect_topic_deny_rules(cluster))
     return needed.to_kafka_acls(_NAME) <= allowed
 

@@ -159,7 +159,7 @@ def _look_up_principal(cluster: Cluster, name: str, operator: bool) -> Revocatio
         changed=False,
         user=user,
         outside=[*external_applications.values()],
-        declared=principal in cluster.any_host.access.rights,
+        declared=principal in cluster.any_host.access.acls,
         listeners=listeners,
         person=principal.partition("@")[2] in oidc_domains,
     )

@@ -34,15 +34,6 @@ An unknown key is refused before any host is contacted, unless it is one of pyin
 or durability: every compliance report lists it while it differs from its default. In the headings
 of nested keys, `NAME` stands for a name that you choose.
 """
-_FORMER_HEAD = """
-## Former names
-
-These names still work, without a warning. Giving a setting under both names is an error, even in
-different files or with `--data`.
-
-| Former name | Current name |
-|---|---|
-"""
 #: The introduction to each prefix's section of settings.
 _SUBJECTS = {
     "common": "The cluster and each host, whichever service it runs.",
@@ -105,13 +96,7 @@ def render_settings_page() -> str:
             f"\n## {role.prefix}\n{subject}",
             *_render_settings_table("Setting", [*list_role_settings(role)]),
         ]
-    renamed = (
-        pair
-        for row in list_setting_rows()
-        for item in row.flatten()
-        for pair in item.former_and_current_names
-    )
-    return "".join([*parts, _FORMER_HEAD, *(f"| `{old}` | `{new}` |\n" for old, new in renamed)])
+    return "".join(parts)
 
 
 def render_checks_table() -> str:

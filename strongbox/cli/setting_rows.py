@@ -15,7 +15,7 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from pydantic.fields import FieldInfo
 
-from strongbox.engine.setting_aliases import RenamedValue, current_and_former_keys
+from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from strongbox.engine.settings import RoleSettings, Settings
 from strongbox.inventory.cluster import ROLES
 from strongbox.operator_io.suggested_commands import rewrite_help
@@ -28,47 +28,35 @@ class SettingRow:
     """A setting or nested key in the settings reference. Its texts are Markdown.
 
     :param key: the full path, such as ``kafka_listeners.NAME.port``.
-    :param former: its former keys, also as full paths.
-    :param values: its values that were renamed.
     """
 
     key: str
     kind: str
     default: str
     meaning: str
-    former: Sequence[str] = ()
-    values: Sequence[RenamedValue] = ()
     nested: Sequence[SettingRow] = ()
 
     def flatten(self) -> list[SettingRow]:
         """Return this row and, recursively, the rows of its nested keys."""
         return [self, *(item for row in self.nested for item in row.flatten())]
 
+    @property
+    def former(self) -> list[str]:
+        """Its former keys, which are refused, but by which it can be looked up."""
+        return [old for old, new in RENAMED_SETTINGS.items() if new == self.key]
+
     def has_name(self, name: str) -> bool:
         return name.lower() in map(str.lower, (self.key, *self.former))
 
     @property
-    def former_and_current_names(self) -> list[tuple[str, str]]:
-        """Pairs of former and current name, for this setting and for its values."""
-        values = (
-            (f"{self.key}: {value.former}", f"{self.key}: {value.to}") for value in self.values
-        )
-        return [*((name, self.key) for name in self.former), *values]
-
-    @property
     def search_text(self) -> str:
-        former = (name for name, _ in self.former_and_current_names)
         choices = re.findall("`(.*?)`", self.kind)
-        return " ".join([self.key, *former, *choices, self.default, self.meaning])
+        return " ".join([self.key, *self.former, *choices, self.default, self.meaning])
 
     def format_for_terminal(self, width: int) -> str:
         """Return the setting's key, type, default and description as text wrapped at `width`."""
         default = self.default if self.default == "required" else f"default: {self.default}"
-        facts = [
-            self.kind,
-            default,
-            *(f"formerly {name}" for name, _ in self.former_and_current_names),
-        ]
+        facts = [self.kind, default, *(f"formerly {name}" for name in self.former)]
         lines = (
             line
             for text in ("; ".join(facts).replace("`", ""), rewrite_help(self.meaning))
@@ -90,21 +78,19 @@ def _unwrap_annotation(annotation: Any) -> Any:
     return annotation
 
 
-def _format_value(value: Any, renamed: Sequence[RenamedValue]) -> str:
+def _format_value(value: Any) -> str:
     """Return a value as it is written in group_data."""
     if isinstance(value, tuple):
-        return f"[{', '.join(_format_value(item, renamed) for item in value)}]"
-    for item in renamed:
-        value = item.current_name(value)
+        return f"[{', '.join(_format_value(item) for item in value)}]"
     if isinstance(value, float) and round(value, 6) != value:
         return str(Fraction(value).limit_denominator(1000))
     return json.dumps(value) if isinstance(value, str) else repr(value)
 
 
-def _describe_type(annotation: Any, renamed: Sequence[RenamedValue]) -> str:
+def _describe_type(annotation: Any) -> str:
     kind = _unwrap_annotation(annotation)
     if get_origin(kind) is Literal or (isinstance(kind, type) and issubclass(kind, Enum)):
-        *first, last = (f"`{_format_value(value, renamed)}`" for value in get_args(kind) or kind)
+        *first, last = (f"`{_format_value(value)}`" for value in get_args(kind) or kind)
         return f"{', '.join(first)} or {last}"
     if get_origin(kind) is tuple:
         return "list"
@@ -115,34 +101,25 @@ def _is_settings_class(kind: Any) -> bool:
     return isinstance(kind, type) and issubclass(kind, Settings)
 
 
-def _describe_default(field: FieldInfo, renamed: Sequence[RenamedValue]) -> str:
+def _describe_default(field: FieldInfo) -> str:
     if field.is_required():
         return "required"
     value = field.get_default(call_default_factory=True)
     if value is None:
         return "not set"
-    return "empty" if value in ("", (), {}) else f"`{_format_value(value, renamed)}`"
+    return "empty" if value in ("", (), {}) else f"`{_format_value(value)}`"
 
 
-def _make_setting_row(keys: Sequence[str], field: FieldInfo) -> SettingRow:
-    """Return the reference row for a pydantic field, with its nested keys.
-
-    :param keys: the field's current key, followed by its former keys.
-    """
-    renamed = [item for item in field.metadata if isinstance(item, RenamedValue)]
-    inner, path = _unwrap_annotation(field.annotation), keys[0]
+def _make_setting_row(key: str, field: FieldInfo) -> SettingRow:
+    """Return the reference row for a pydantic field, with its nested keys."""
+    inner, path = _unwrap_annotation(field.annotation), key
     if get_origin(inner) is dict:
         inner, path = _unwrap_annotation(get_args(inner)[1]), f"{path}.NAME"
-    nested = []
-    if _is_settings_class(inner):
-        for attribute, item in inner.model_fields.items():
-            names = current_and_former_keys(attribute, item)
-            nested.append(
-                _make_setting_row([f"{path}.{item.title or name}" for name in names], item)
-            )
+    fields = inner.model_fields if _is_settings_class(inner) else {}
+    nested = [_make_setting_row(f"{path}.{it.title or name}", it) for name, it in fields.items()]
     meaning = " ".join((field.description or "").split())
-    kind, default = _describe_type(field.annotation, renamed), _describe_default(field, renamed)
-    return SettingRow(keys[0], kind, default, meaning, keys[1:], renamed, nested)
+    kind, default = _describe_type(field.annotation), _describe_default(field)
+    return SettingRow(key, kind, default, meaning, nested)
 
 
 def list_role_settings(role: type[RoleSettings]) -> Iterator[SettingRow]:
@@ -153,7 +130,7 @@ def list_role_settings(role: type[RoleSettings]) -> Iterator[SettingRow]:
             key in other.field_names_by_key() for other in others
         ):
             continue
-        yield _make_setting_row([*map(role.full_key, current_and_former_keys(name, field))], field)
+        yield _make_setting_row(key, field)
 
 
 def list_setting_rows() -> list[SettingRow]:

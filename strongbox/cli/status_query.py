@@ -155,7 +155,7 @@ def collect_status(inventory: str, now: datetime.datetime, connect_s: int) -> Cl
 
     # 2. Compare their certificates with the folder.
     tls = cluster.any_host.tls
-    cas = cluster_cas.load_cluster_cas(tls.authority_dir, cluster.name)
+    cas = cluster_cas.load_cluster_cas(tls.ca_dir, cluster.name)
     issued = issued_client_certs.load_issued_cert_records(cas.folder)
     certificates = [
         *expiry_report.report_ca_certificates(cas, tls, now),

@@ -60,7 +60,7 @@ def adopt() -> None:
     require_adopted_cluster(cluster)
     if not all(map(is_host_in_limit, cluster.nodes)):
         raise host_error("a takeover works on all hosts, so --limit and --exclude cannot be used")
-    is_rollback, broker_to_replace = cluster.any_host.adopt.back, cluster.any_host.adopt.replace
+    is_rollback, broker_to_replace = cluster.any_host.adopt.rollback, cluster.any_host.adopt.replace
     if broker_to_replace is not None:
         move_partitions_and_drain(
             once_per_run(

@@ -65,7 +65,9 @@ def migrate_to_kraft() -> None:
     context = get_host_context(cluster, host.name)
     brokers_serve = partial(kafka.is_cluster_serving, context.brokers, context.has_usable_keystores)
     settings = cluster.any_host.migrate
-    step = once_per_run("step", lambda: ProcedureStep("migration", settings.back, cluster.brokers))
+    step = once_per_run(
+        "step", lambda: ProcedureStep("migration", settings.rollback, cluster.brokers)
+    )
     phase = migration.choose_migration_phase(
         partial(observe_migration_status, cluster, brokers_serve), settings, step
     )

@@ -161,7 +161,7 @@ def list_pin_paths(name: str, data: Any) -> list[Path]:
     """
     if not (cluster := data.get("common_cluster")):
         return []
-    ca_dir = Path(str(data.get("tls_ca_dir") or data.get("tls_authority_dir") or "ca"))
+    ca_dir = Path(str(data.get("tls_ca_dir") or "ca"))
     trust_dir = data.get("tls_trust_dir") or ca_dir.parent / f"{ca_dir.name or 'ca'}-trust"
     names = filter(None, (data.get("volumes_host"), data.get("common_hostname") or name))
     return [Path(str(trust_dir), str(cluster), "hosts", _name_pin(str(item))) for item in names]

@@ -7,7 +7,6 @@ and groups override it with pyinfra's own precedence.
 
 from __future__ import annotations
 
-import dataclasses
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -22,7 +21,6 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
-    PrivateAttr,
     ValidationError,
     model_validator,
 )
@@ -37,11 +35,7 @@ from strongbox.engine.name_suggestions import (
     suggest_number,
 )
 from strongbox.engine.recommendations import Recommended
-from strongbox.engine.setting_aliases import (
-    alias_conflict_message,
-    current_and_former_keys,
-    replace_setting_names,
-)
+from strongbox.engine.removed_settings import advise_on_removed_setting
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.secret_source import parse_command_setting
 from strongbox.system.distros import PackageNeed
@@ -221,21 +215,20 @@ class Settings(BaseModel):
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True, defer_build=True)
+    #: The key for each name that is used elsewhere, to suggest for an unknown one.
+    elsewhere: ClassVar[Mapping[str, str]] = {}
 
     @model_validator(mode="before")
     @classmethod
     def _check_keys_and_coerce(cls, data: Any) -> Any:
         if not isinstance(data, dict):
             return data
-        fields, former = cls._fields_by_name(), cls.former_names()
+        fields = cls.model_fields
         raise_problems(
             cls._describe_unknown_key(str(name), value)
             for name, value in data.items()
             if name not in fields
         )
-        for old, new in former.items():
-            if old in data and new in data:
-                raise ValueError(alias_conflict_message(repr(new), repr(old)))
         return {
             name: _coerce_value(value, fields[name].annotation, *fields[name].metadata)
             for name, value in data.items()
@@ -243,34 +236,12 @@ class Settings(BaseModel):
 
     @classmethod
     def _describe_unknown_key(cls, name: str, value: object) -> str:
-        if close := find_close_name(name, cls._fields_by_name()):
-            hint = format_suggestion(name, value, cls.current_name(close))
+        if close := cls.elsewhere.get(name) or find_close_name(name, cls.model_fields):
+            hint = format_suggestion(name, value, close)
         else:
-            keys = (it.title or cls.current_name(key) for key, it in cls.model_fields.items())
+            keys = (it.title or key for key, it in cls.model_fields.items())
             hint = f"the keys are {', '.join(keys)}"
         return f"unknown key {name[:60]!r}: {hint}"
-
-    @classmethod
-    @cache
-    def _fields_by_name(cls) -> dict[str, FieldInfo]:
-        fields = cls.model_fields.items()
-        return {
-            name: field
-            for attribute, field in fields
-            for name in current_and_former_keys(attribute, field)
-        }
-
-    @classmethod
-    def current_name(cls, field: str) -> str:
-        """Return the current, documented name of the attribute *field*."""
-        return cls.former_names().get(field, field)
-
-    @classmethod
-    @cache
-    def former_names(cls) -> dict[str, str]:
-        """Return the current name for each former name, without the role's prefix."""
-        names = (current_and_former_keys(*item) for item in cls.model_fields.items())
-        return {old: new for new, *former in names for old in former}
 
     @classmethod
     def security_weakening_fields(cls) -> dict[str, FieldInfo]:
@@ -325,22 +296,12 @@ def _coerce_number(value: Any, kind: Any) -> Any:
     return value
 
 
-@dataclasses.dataclass(frozen=True)
-class _FormerKeysUsed:
-    """The former keys that the user wrote, by current key. Ignored when settings are compared."""
-
-    keys: Mapping[str, str] = dataclasses.field(default_factory=dict, compare=False)
-
-
 class RoleSettings(Settings):
     """Base of each role's settings."""
 
     prefix: ClassVar[str]
-    #: The key for each name that other tools use, to suggest for an unknown setting.
-    elsewhere: ClassVar[Mapping[str, str]] = {}
     #: Keys that have this role's prefix but belong to another role.
     others: ClassVar[Collection[str]] = ()
-    _spelling: _FormerKeysUsed = PrivateAttr(default_factory=_FormerKeysUsed)
 
     @classmethod
     def full_key(cls, field: str) -> str:
@@ -353,15 +314,8 @@ class RoleSettings(Settings):
     @classmethod
     @cache
     def field_names_by_key(cls) -> dict[str, str]:
-        """Return the field name for each full key, current or former: ``{"kafka_client_port":
-        "client_port"}``.
-        """
-        fields = cls.model_fields.items()
-        return {
-            cls.full_key(name): field
-            for field, info in fields
-            for name in current_and_former_keys(field, info)
-        }
+        """Return the field name for each full key: ``{"kafka_client_port": "client_port"}``."""
+        return {cls.full_key(field): field for field in cls.model_fields}
 
     @classmethod
     def _advise_on_property(cls, key: str) -> str:
@@ -369,64 +323,26 @@ class RoleSettings(Settings):
         return ""
 
     @classmethod
-    def current_key(cls, field: str) -> str:
-        """Return the current, documented full key of the attribute *field*."""
-        return cls.full_key(cls.current_name(field))
-
-    @classmethod
-    @cache
-    def former_keys(cls) -> dict[str, str]:
-        """Return the current full key for each former one."""
-        return {cls.full_key(old): cls.full_key(new) for old, new in cls.former_names().items()}
-
-    @property
-    def former_keys_used(self) -> Mapping[str, str]:
-        """The former keys by which settings were given, by current key."""
-        return self._spelling.keys
-
-    def restore_former_keys_in_message(self, message: str) -> str:
-        """Rewrite a message to use the former names of renamed settings, where the user's inventory
-        still uses those.
-        """
-        return replace_setting_names(message, self.former_keys_used)
-
-    @classmethod
     def load(cls, data: Mapping[str, Any], host: str = "") -> Self:
         """Build the settings from host data, taking only the keys with this role's prefix.
 
         :raises SettingsError: with one line for each problem, naming host and key.
         """
-        fields_by_key, former = cls.field_names_by_key(), cls.former_keys()
+        fields_by_key = cls.field_names_by_key()
         prefix, known = f"{cls.prefix}_", {*fields_by_key, *cls.others}
         problems = [
-            _format_unknown_setting(key, data[key], fields_by_key, host, former, [cls])
+            _format_unknown_setting(key, data[key], fields_by_key, host, {}, [cls])
             for key in data
             if key.startswith(prefix) and key not in known
         ]
-        spelling = {new: old for old, new in former.items() if old in data}
-        # pyinfra has merged group_data, the inventory and --data by key, so precedence is lost.
-        problems += [
-            f"{_host_message_prefix(host)}{alias_conflict_message(new, old)} (see group_data, the "
-            "inventory and --data)"
-            for new, old in spelling.items()
-            if new in data
-        ]
-        values = {
-            cls.current_name(field): data[key]
-            for key, field in fields_by_key.items()
-            if key in data
-        }
+        values = {field: data[key] for key, field in fields_by_key.items() if key in data}
         try:
             # The context lets the validator of a nested key see the host's other settings.
             settings = cls.model_validate(values, context=data)
         except ValidationError as error:
-            problems += [
-                replace_setting_names(cls._format_validation_error(host, item), spelling)
-                for item in error.errors()
-            ]
+            problems += [cls._format_validation_error(host, item) for item in error.errors()]
         if problems:
             raise SettingsError("\n".join(problems))
-        settings._spelling = _FormerKeysUsed(spelling)
         return settings
 
     @classmethod
@@ -487,7 +403,11 @@ def _format_unknown_setting(
 ) -> str:
     names = {name: name for name in known} | dict(elsewhere)
     close = find_close_name(key, [name for name in names if _is_alike_after_prefix(key, name)])
-    advice = [advise_on_ansible_name(key), *(role._advise_on_property(key) for role in roles)]
+    advice = [
+        advise_on_removed_setting(key),
+        advise_on_ansible_name(key),
+        *(role._advise_on_property(key) for role in roles),
+    ]
     hint = next(filter(None, advice), "") or (
         format_suggestion(key, value, names[close])
         if close
@@ -512,7 +432,6 @@ def find_unknown_keys(
     role_keys = {key for role in roles for key in role.field_names_by_key()}
     accepted = role_keys | set(allowed)
     elsewhere = {name: own for role in roles for name, own in role.elsewhere.items()}
-    elsewhere |= {old: new for role in roles for old, new in role.former_keys().items()}
     return [
         _format_unknown_setting(key, data[key], accepted, host, elsewhere, roles)
         for key in data

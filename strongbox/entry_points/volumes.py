@@ -70,10 +70,10 @@ def _begin(
     roles = ("volumes", "custody", "evidence", *more_roles)
     cluster = load_with_peers(roles, "volumes_layout", volumes_layout=layout, **arguments)
     volumes = volumes_by_host(cluster)[host.name]
-    if volumes.settings.unencrypted or volumes.settings.without:
+    if volumes.settings.unencrypted:
         raise host_error(
-            "volumes_unencrypted and volumes_without are for whole clusters: leave out the call "
-            "for such a host, or the host with --exclude"
+            "volumes_unencrypted is for whole clusters: leave out the call for such a host, or the "
+            "host with --exclude"
         )
     declare_once("volumes", volumes.settings.layout)
     begin_role(read_only)

@@ -14,7 +14,7 @@ from strongbox.operator_io.text import abbreviate
 
 #: The settings that declare things by name. Replacing an entry drops all that it had.
 CATALOGUES = (
-    "access_acls", "access_quotas", "access_rights", "access_topics", "connectors",
+    "access_acls", "access_quotas", "access_acls", "access_topics", "connectors",
     "kafka_listeners", "kafka_users", "messages_topics",
 )  # fmt: skip
 # The line and the value of each entry of a dictionary, by key.

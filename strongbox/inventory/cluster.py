@@ -14,7 +14,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, get_type_hints
 
-from strongbox.engine.setting_aliases import alias_conflict_message, replace_setting_names
+from strongbox.engine.removed_settings import advise_on_removed_setting
 from strongbox.engine.settings import (
     CommonSettings,
     RoleSettings,
@@ -157,8 +157,6 @@ ROLES: tuple[type[RoleSettings], ...] = tuple(
     for kind in list(get_type_hints(DeclaredHost).values())[1:-1]
     for role in ([item.settings for item in SERVICES] if kind is ServiceSettings else [kind])
 )
-#: The current key for each former key of a renamed setting.
-FORMER_KEYS = {old: new for role in ROLES for old, new in role.former_keys().items()}
 
 
 # hashed by identity, so that values derived from it can be cached
@@ -186,18 +184,6 @@ class Cluster:
     def service_nodes(self) -> list[DeclaredHost]:
         """Every host once for each of its services."""
         return [item for node in self.nodes.values() for item in node.per_service]
-
-    def restore_former_keys_in_message(self, message: str) -> str:
-        """Return a message with each setting's key replaced by its former key, if any host uses
-        that.
-        """
-        return replace_setting_names(message, self._former_keys_used)
-
-    @cached_property
-    def _former_keys_used(self) -> dict[str, str]:
-        roles = (item for node in self.service_nodes for item in vars(node).values())
-        spellings = (item.former_keys_used for item in roles if isinstance(item, RoleSettings))
-        return {new: old for spelling in spellings for new, old in spelling.items()}
 
     @property
     def is_migrating_to_kraft(self) -> bool:
@@ -249,12 +235,11 @@ class Cluster:
 
     @property
     def excluded_hosts_by_setting(self) -> dict[str, Sequence[str]]:
-        """The hosts that this run must leave out, by ``skip_hosts`` and its two former names."""
+        """The hosts that this run must leave out, by the setting that names them."""
         nodes = self.nodes.values()
         return {
             "skip_hosts": sorted({name for node in nodes for name in node.skip.hosts}),
             "rotate_without": sorted({name for node in nodes for name in node.rotate.without}),
-            "volumes_without": sorted({name for node in nodes for name in node.volumes.without}),
         }
 
     @property
@@ -283,7 +268,7 @@ class Cluster:
     @property
     def ca_folder(self) -> Path:
         """The folder of the cluster's CAs, and of the list of certificates that they issued."""
-        return cluster_cas.cluster_ca_folder(self.any_host.tls.authority_dir, self.name)
+        return cluster_cas.cluster_ca_folder(self.any_host.tls.ca_dir, self.name)
 
     @property
     def message_encryption_settings(self) -> MessagesSettings:
@@ -323,7 +308,7 @@ class Cluster:
         added.
         """
         node = self.any_host
-        rights = dict(node.access.rights)
+        rights = dict(node.access.acls)
         for topic, item in node.messages.topics.items():
             for name in item.writers:
                 rights[name] = rights.get(name, PrincipalAcls()).with_more_acls(produces=[topic])
@@ -343,7 +328,7 @@ class Cluster:
             sources = [name for name, item in self.all_connectors.items() if not item.is_sink]
             super_users = self.kafka.super_user_names if self.kafka else ()
             rights = add_connect_deny_acls(rights, worker_group_id(self.name), sources, super_users)
-        return node.access.model_copy(update={"rights": rights})
+        return node.access.model_copy(update={"acls": rights})
 
     @property
     def evidence_dir(self) -> str:
@@ -428,7 +413,7 @@ def build_cluster(
     if not problems:
         cluster = Cluster(loaded)
         problems = [
-            *map(cluster.restore_former_keys_in_message, _cross_host_problems(cluster)),
+            *_cross_host_problems(cluster),
             *_evidence_accepted_problems(cluster.any_host.evidence),
         ]
     if problems:
@@ -574,7 +559,7 @@ def _service_problems(cluster: Cluster) -> list[str]:
 
 def _evidence_accepted_problems(evidence: EvidenceSettings) -> list[str]:
     """Return errors for names in ``evidence_accepted`` (the accepted security exceptions) that are
-    no setting or known CVE, or name one setting twice, and for CVEs without an expiry date.
+    no setting or known CVE, and for CVEs without an expiry date.
 
     With a misspelt name, the operator would wrongly believe that the exception's expiry date is
     watched.
@@ -600,14 +585,10 @@ def _evidence_accepted_problems(evidence: EvidenceSettings) -> list[str]:
             )
             continue
         close = difflib.get_close_matches(name, valid_keys, n=1)
-        meant = close and FORMER_KEYS.get(close[0], close[0])
-        hint = f"did you mean {meant!r}?" if close else "`strongbox settings weaker` lists them"
+        hint = f"did you mean {close[0]!r}?" if close else "`strongbox settings weaker` lists them"
+        hint = advise_on_removed_setting(name) or hint
         errors.append(f"evidence_accepted: there is no setting {name!r}: {hint}")
-    return errors + [
-        f"evidence_accepted: {alias_conflict_message(new, old)}"
-        for old, new in FORMER_KEYS.items()
-        if {old, new} <= evidence.accepted.keys()
-    ]
+    return errors
 
 
 def _port_problems(node: DeclaredHost) -> list[str]:
@@ -737,7 +718,7 @@ def _connector_problems(cluster: Cluster) -> list[str]:
         node.connectors != cluster.connector_settings for node in cluster.connect_workers.values()
     ):
         return ["connectors… differ between workers: set them once, for the group connect"]
-    problems, rights = [], cluster.access_settings.rights
+    problems, rights = [], cluster.access_settings.acls
     for name in cluster.all_connectors:
         try:
             rights[name].to_kafka_acls(name)

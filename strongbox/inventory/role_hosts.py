@@ -37,7 +37,7 @@ _COMMON_KEYS = (
     "common_base_dir",
     "common_java",
 )
-_ANCHOR_KEYS = ("tls_ca_dir", "tls_authority_dir", "tls_trust_dir")
+_ANCHOR_KEYS = ("tls_ca_dir", "tls_trust_dir")
 _MISSPELT = 0.9  # the similarity from which an unknown key is not taken for the user's own
 
 

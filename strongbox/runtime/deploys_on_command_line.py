@@ -1,7 +1,7 @@
 """Determines which deploys a pyinfra command line runs.
 
 A deploy can be given by module name (``strongbox.deploys.site``), or as a file that imports it, as
-in a cluster's folder. `runtime.copied_deploys` recognises copies of a deploy's code.
+in a cluster's folder.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from importlib.util import find_spec, module_from_spec
 from pathlib import Path
 
 from strongbox.engine.deploy_needs import SITE_NEEDS, DeployNeeds
-from strongbox.runtime.copied_deploys import find_copied_deploys
 
 PACKAGE = "strongbox.deploys"
 
@@ -81,10 +80,10 @@ def parse_deploy_name(operations: Sequence[str]) -> str:
 
 
 def _find_deploys_in_file(path: str) -> list[str]:
-    """Return the names of the strongbox deploys that a Python file calls or is a copy of."""
+    """Return the names of the strongbox deploys that a Python file calls."""
     tree = _parse_file(path)
     imported = set(_list_imported_names(tree))
-    if not any(name.partition(".")[0] in ("strongbox", "roles") for name in imported):
+    if not any(name.partition(".")[0] == "strongbox" for name in imported):
         return []
     identifiers = {name.rpartition(".")[2] for name in imported}
     identifiers |= {node.attr for node in ast.walk(tree) if isinstance(node, ast.Attribute)}
@@ -95,7 +94,7 @@ def _find_deploys_in_file(path: str) -> list[str]:
     else:
         named = (name.removeprefix(f"{PACKAGE}.") for name in imported if name.startswith(PACKAGE))
         called = {name.partition(".")[0] for name in named}
-    return sorted(called | find_copied_deploys(identifiers))
+    return sorted(called)
 
 
 def _list_imported_names(tree: ast.AST) -> Iterator[str]:

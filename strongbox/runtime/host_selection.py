@@ -11,7 +11,7 @@ from typing import Any
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
 
-_HOST_LISTS = ("skip_hosts", "rotate_without", "volumes_without", "move_off")
+_HOST_LISTS = ("skip_hosts", "rotate_without", "move_off")
 
 
 def match_hosts(inventory: Any, patterns: Iterable[str]) -> set[str]:

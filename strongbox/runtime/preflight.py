@@ -357,7 +357,7 @@ def _find_configuration_problems(
     problems += authentication_problems(cluster)
     if need is not ArchiveNeed.NOTHING:
         problems += siem_file_problems(cluster)
-    return [cluster.restore_former_keys_in_message(problem) for problem in problems]
+    return problems
 
 
 def _make_inventory_error(problems: Sequence[str]) -> PreflightError:

@@ -311,7 +311,7 @@ def _find_unused_pin(hosts: HostConnections, hostname: str) -> Path | None:
     tls = hosts.cluster.any_host.tls
     data = {
         "common_cluster": hosts.cluster.name,
-        "tls_ca_dir": tls.authority_dir,
+        "tls_ca_dir": tls.ca_dir,
         "tls_trust_dir": tls.trust_dir,
     }
     (path,) = list_pin_paths(hostname, data)
@@ -404,7 +404,7 @@ def _read_loaded(
     for unit, state in zip(context.node.units, states, strict=True):
         if not state.has_current_keystores:
             return f"{unit} has not loaded its current keystores: run `{_SITE}`"
-    cas = cluster_cas.load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
+    cas = cluster_cas.load_cluster_cas(cluster.any_host.tls.ca_dir, cluster.name)
     stores = parse_host_keystore_report(report).stores
     certificates = {}
     for base, subject in holders[context.name].items():

@@ -53,9 +53,9 @@ def _find_in_fields(settings: Settings, parent: tuple[str, ...]) -> Iterator[Wea
         if value == field.get_default(call_default_factory=True):
             continue
         if isinstance(settings, RoleSettings):
-            path: tuple[str, ...] = (settings.current_key(name),)
+            path: tuple[str, ...] = (settings.full_key(name),)
         else:
-            path = (*parent, settings.current_name(name))
+            path = (*parent, name)
         value_text = ", ".join(map(str, value)) if isinstance(value, tuple) else repr(value)
         meaning = (field.description or "").removeprefix("Weaker: ")
         yield WeakerSetting(path, value_text, meaning)

@@ -237,11 +237,7 @@ def load_declared_connectors(
         },
         complete=settings.complete,
         unjudged=sorted(name for name in missing if as_files[name]),
-        places=load_connector_offsets(
-            settings.places,
-            cluster.all_connectors,
-            settings.restore_former_keys_in_message("connectors_offsets"),
-        ),
+        places=load_connector_offsets(settings.offsets, cluster.all_connectors),
         unrecorded={
             name: partial(_publish_connector_signing_key, cluster, name, keys[name])
             for name in sorted(new_keys)
@@ -333,17 +329,14 @@ def _record_signing_key_use(cluster: Cluster, writer: str, private: bytes) -> No
     trust_anchor.write_list(_locate_anchor(cluster), trust_anchor.UNUSED_KEYS, writer, ())
 
 
-def load_connector_offsets(
-    folder: str, connectors: Collection[str], key: str = "connectors_offsets"
-) -> dict[str, Any]:
+def load_connector_offsets(folder: str, connectors: Collection[str]) -> dict[str, Any]:
     """Load each connector's initial offsets from ``NAME.json``, as exported from other workers.
 
-    :param key: the setting that names the folder, for errors.
     :raises SettingsError: if a file cannot be used, or the folder has none.
     """
     if not folder:
         return {}
-    offsets = {}
+    key, offsets = "connectors_offsets", {}
     for path in sorted(Path(folder).glob("[!.]*")):
         if path.suffix != ".json":
             raise SettingsError(

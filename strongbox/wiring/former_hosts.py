@@ -114,7 +114,7 @@ def record_revocation(cluster: Cluster, hostname: str, subjects: Collection[str]
 def _list_trusted_zookeeper_cas(cluster: Cluster) -> set[str]:
     if not cluster.zookeepers:
         return set()
-    cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
+    cas = load_cluster_cas(cluster.any_host.tls.ca_dir, cluster.name)
     generations = cas.generations.get(CaName.ZOOKEEPER, ())
     return {ca.id for ca in generations if ca.stage is not RotationStage.RETIRED}
 

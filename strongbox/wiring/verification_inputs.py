@@ -20,7 +20,7 @@ from strongbox.engine.operations import is_host_in_limit
 from strongbox.engine.probes import ProbeError
 from strongbox.engine.run_options import get_run_options, is_on_command_line
 from strongbox.engine.tls_port_spec import Listener
-from strongbox.inventory.cluster import FORMER_KEYS, Cluster, DeclaredHost
+from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.protocol.java_properties import parse_java_properties
 from strongbox.roles.evidence import canary_crash_proof, checks_lost_to_weak_settings, evaluate
 from strongbox.roles.evidence.canary_crash_proof import CrashTestBroker
@@ -169,7 +169,7 @@ def _load_ca_certificates(node: DeclaredHost) -> dict[str, Sequence[x509.Certifi
     """
     now = datetime.datetime.now(datetime.UTC)
     try:
-        cas = cluster_cas.load_cluster_cas(node.tls.authority_dir, node.common.cluster)
+        cas = cluster_cas.load_cluster_cas(node.tls.ca_dir, node.common.cluster)
     except CaError:
         return {}
     return {str(name): cas.trusted_certificates(name, now) for name in cas.generations}
@@ -180,10 +180,8 @@ def _build_expected_host(
 ) -> ExpectedHost:
     context = get_host_context(cluster, node.name)
     services = context.active_services
-    # Reports spell a setting as the cluster folder does, so the reports of a folder from an earlier
-    # release keep their keys.
     weaker_lines = [
-        *map(cluster.restore_former_keys_in_message, list_weaker_settings(node)),
+        *list_weaker_settings(node),
         *dict.fromkeys(
             line for service in services for line in _describe_takeover_risks(node.name, service)
         ),
@@ -195,10 +193,7 @@ def _build_expected_host(
     if node.kafka and len(cluster.brokers) == node.kafka.default_replication_factor == 1:
         weaker_lines.append(f"kafka_default_replication_factor = 1: {NO_REDUNDANCY}")
     metrics = context.get_role(MetricsHostRole).host
-    accepted = {
-        cluster.restore_former_keys_in_message(FORMER_KEYS.get(name, name)): item.model_dump()
-        for name, item in node.evidence.accepted.items()
-    }
+    accepted = {name: item.model_dump() for name, item in node.evidence.accepted.items()}
     by_unit = {
         service.node.unit: replace(_build_expected_service(service), accepted=accepted)
         for service in services
@@ -390,7 +385,7 @@ def _load_external_root_cas(cluster: Cluster, node: DeclaredHost) -> dict[str, s
 def _load_company_roots(cluster: Cluster, node: DeclaredHost) -> dict[str, str]:
     """Return the root in PEM of each CA whose servers present a chain to one."""
     try:
-        cas = cluster_cas.load_cluster_cas(node.tls.authority_dir, cluster.name)
+        cas = cluster_cas.load_cluster_cas(node.tls.ca_dir, cluster.name)
     except CaError:  # `wire.issuer` is then unknown
         return {}
     stage = cluster_cas.RotationStage.ISSUING
@@ -407,10 +402,9 @@ def _find_switched_off_checks(
     """Return the checks that are switched off on a host by settings that give up a protection, with
     those settings.
     """
+    switched_off = checks_lost_to_weak_settings.SWITCHED_OFF
     ids = {
-        cluster.restore_former_keys_in_message(choice).partition(": ")[
-            0
-        ]: checks_lost_to_weak_settings.SWITCHED_OFF.get(parse_setting_name(choice), ())
+        choice.partition(": ")[0]: switched_off.get(parse_setting_name(choice), ())
         for choice in list_weaker_settings(node)
     }
     if _takeover_plaintext_ports(context):
@@ -520,8 +514,8 @@ def check_accepted_risks(declared: tuple[DeclaredHost, Sequence[str]]) -> CheckR
     """
     node, choices = declared
     accepted = node.evidence.accepted
-    chosen = {FORMER_KEYS.get(name, name) for name in map(parse_setting_name, choices)}
-    in_force = sorted(name for name in accepted if FORMER_KEYS.get(name, name) in chosen)
+    chosen = set(map(parse_setting_name, choices))
+    in_force = sorted(chosen & accepted.keys())
     today = today_utc()
     findings = [
         f"{name} is still in use, but was accepted only until {accepted[name].until}: "

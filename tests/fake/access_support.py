@@ -7,7 +7,7 @@ from strongbox.services.host.own_broker import BrokerReport, BrokerState
 from tests.support.hosts import call_replies
 
 LIST = ("-m", "strongbox", "access", "-i")
-NOTHING = {"topics": [], "rights": [], "quotas": []}
+NOTHING = {"topics": [], "acls": [], "quotas": []}
 CURRENT, STOPPED, OUTDATED, SILENT = (call_replies.answer(BrokerReport(it)) for it in BrokerState)
 
 
@@ -24,7 +24,7 @@ def answer(inventory, outdated=(), changes=(), **changed):
     ]
     changed |= {"changes": list_unmarked_lines(pending), "pending": pending}
     reply = {"refused": [], "others": NOTHING,
-            "kept": {"topics": 1, "rights": 9998, "quotas": 0},
+            "kept": {"topics": 1, "acls": 9998, "quotas": 0},
             "replicas": [], "absent": []}  # fmt: skip
     inventory.data("kafka1")["fake_responses"] = {
         ".compare_access": call_replies.answer(reply | changed),

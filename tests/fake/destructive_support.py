@@ -126,7 +126,7 @@ class DestructiveSite(Site):
     def deleted_acl(self):
         acl = Acl("TOPIC", "orders", "LITERAL", "User:shop", "*", "READ", True)
         found = ObservedAccess(acls=frozenset({acl}))
-        return self._change_access(found, DesiredAccess(complete=frozenset({"rights"})))
+        return self._change_access(found, DesiredAccess(complete=frozenset({"acls"})))
 
     def deleted_topic(self):
         found = ObservedAccess({"orders": ExistingTopic([[1, 2, 3]])})
@@ -254,7 +254,7 @@ class DestructiveSite(Site):
         self.inventory.everywhere(
             kafka_archive=str(self.inventory.archive.rename(archive)),
             common_cluster=CLUSTER,
-            tls_authority_dir=str(self.folder / "ca"),
+            tls_ca_dir=str(self.folder / "ca"),
         )
         if voters:
             replicas = [QuorumReplica(it, "0" * 32, 1) for it in voters]

@@ -46,7 +46,7 @@ class Recorded:
     hosts: dict[str, HostCertificates] = field(init=False)
 
     def __post_init__(self):
-        self.inventory.everywhere(common_cluster=CLUSTER, tls_authority_dir=str(self.folder))
+        self.inventory.everywhere(common_cluster=CLUSTER, tls_ca_dir=str(self.folder))
         made, self.keyring = make_cluster(NOW - datetime.timedelta(days=100))
         self.authorities = ClusterCas(CLUSTER, self.folder / CLUSTER, made.generations)
         self.authorities.folder.mkdir(parents=True)

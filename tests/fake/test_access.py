@@ -252,8 +252,8 @@ def test_used_acls_are_printed_under_the_setting_name_that_the_folder_uses(inven
     """Users append the output to their settings, where a setting and its alias would conflict."""
     inventory.everywhere(fake_responses={".read_usage_log": call_replies.answer([1, []])})
     assert pyinfra(inventory, "--used", before=LIST).stdout == "access_acls = {\n}\n"
-    inventory.everywhere(access_rights={})
-    assert pyinfra(inventory, "--used", before=LIST).stdout == "access_rights = {\n}\n"
+    inventory.everywhere(access_acls={})
+    assert pyinfra(inventory, "--used", before=LIST).stdout == "access_acls = {\n}\n"
 
 
 @pytest.mark.parametrize("log", [[10**20, []], [1, [[10**20, *"abcdefgh"]]]])
@@ -292,7 +292,7 @@ def test_verify_reports_acls_that_differ_from_the_declaration(inventory, pyinfra
 
     answer(inventory, changes=BOTH, others=NOTHING | {"topics": ["old"]})
     assert claimed() == [], "nothing is declared"
-    assert claimed(access_rights={"billing": {"consumes": "orders"}}) == BOTH
+    assert claimed(access_acls={"billing": {"consumes": "orders"}}) == BOTH
     answer(inventory, outdated=["kafka2.fake.test:9093"])
     assert claimed()[0].startswith("kafka2.fake.test:9093 enforces other ACLs")
     answer(inventory, changes=BOTH, others=NOTHING | {"topics": ["old"]})
@@ -302,7 +302,7 @@ def test_verify_reports_acls_that_differ_from_the_declaration(inventory, pyinfra
     assert claimed() == [*BOTH, "- topic old", "- topic workers-fake-configs"]
     software = {"kafka_archive": str(inventory.archive), "kafka_archive_sha512": "0" * 128}
     inventory.groups["connect"] = [("@fake/connect1", {"common_hostname": "connect1", **software})]
-    assert claimed(access_rights={"billing": {"consumes": "orders"}}, access_complete="topics",
+    assert claimed(access_acls={"billing": {"consumes": "orders"}}, access_complete="topics",
                    evidence_dir=str(tmp_path / "evidence")) == [*BOTH, "- topic old"]  # fmt: skip
 
 

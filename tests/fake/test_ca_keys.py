@@ -18,7 +18,7 @@ from strongbox.roles.tls.keystore_planning import get_renewal_reference_time
 
 keyring = get_shared_ca_keyring(settings)
 now = get_renewal_reference_time()
-ca_lifecycle.create_initial_cas(settings.authority_dir, "payments", keyring, now)
+ca_lifecycle.create_initial_cas(settings.ca_dir, "payments", keyring, now)
 """
 CHECK = """
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable

@@ -189,7 +189,7 @@ def test_operator_is_revoked_by_its_full_principal_name(recorded, revoke):
 
 
 def test_revoke_advises_redeclaring_declared_acls_for_the_new_principal(recorded, revoke):
-    recorded.inventory.everywhere(access_rights={"orders": {"produces": ["orders"]}})
+    recorded.inventory.everywhere(access_acls={"orders": {"produces": ["orders"]}})
     done = revoke(in_force(ALLOWED), "orders", "--dry")
     output = ended(done, 0, "declare NEW_NAME in access_acls in place of orders")
     assert "kafka-cli" not in output

@@ -101,7 +101,7 @@ class Pipeline:
         create(self.folder, "github")
         (self.folder / "group_data/payments.py").unlink()
         Recorded(inventory, self.folder / "ca").record()
-        inventory.everywhere(tls_authority_dir="ca")
+        inventory.everywhere(tls_ca_dir="ca")
         inventory.write(tmp_path).replace(self.folder / "inventories/payments.py")
         git(tmp_path, "init", "-q", "--bare", "-b", "main", "origin")
         git(self.folder, "init", "-q", "-b", "main")

@@ -11,7 +11,7 @@ from tests.fake.recorded_certificates import NOW, Recorded
 from tests.unit.ca_directory import directory_of
 from tests.unit.tls_support import canary
 
-CLIENT = ("-m", "strongbox", "client", "-i")
+CLIENTS = ("-m", "strongbox", "clients")
 
 
 @pytest.fixture
@@ -44,9 +44,9 @@ def declared(inventory, tmp_path, password):
 def test_scram_bundle_contains_the_password_and_is_recorded_as_issued(
     declared, pyinfra, tmp_path, password
 ):
-    def client(*more):
+    def client(*more, verb="issue"):
         out = ("--out", str(tmp_path / "out"), "--listener", "PARTNERS")
-        return pyinfra(declared.inventory, "billing", *out, *more, before=CLIENT)
+        return pyinfra(declared.inventory, "billing", *out, *more, before=(*CLIENTS, verb, "-i"))
 
     made = client()
     assert made.returncode == 0, made.stdout + made.stderr
@@ -58,7 +58,7 @@ def test_scram_bundle_contains_the_password_and_is_recorded_as_issued(
     assert f"sasl.password={password}" in settings
     assert "bootstrap.servers=lb.example:19091,lb.example:19092,lb.example:19093" in settings
     assert "already exists" in client().stderr
-    assert client("--renew").returncode == 0
+    assert client(verb="renew").returncode == 0
     # The bundle is listed like a client certificate, so a CA rotation waits for its renewal.
     declared.record()
     listed = pyinfra(declared.inventory, before=("-m", "strongbox", "certs"))
@@ -88,7 +88,13 @@ def test_invalid_client_request_is_refused_and_writes_no_bundle(
     declared, pyinfra, tmp_path, words, message
 ):
     out = tmp_path / "out"
-    ended(pyinfra(declared.inventory, *words.split(), "--out", str(out), before=CLIENT), 1, message)
+    ended(
+        pyinfra(
+            declared.inventory, *words.split(), "--out", str(out), before=(*CLIENTS, "issue", "-i")
+        ),
+        1,
+        message,
+    )
     assert not out.exists()
 
 
@@ -96,9 +102,9 @@ def test_invalid_client_request_is_refused_and_writes_no_bundle(
 def test_bundle_renewal_keeps_the_scram_mechanism(declared, pyinfra, tmp_path, kept):
     """The bundle may have been deleted, and the record of an earlier release has no mechanism."""
 
-    def client(*more):
+    def client(*more, verb="issue"):
         out = ("--out", str(tmp_path / "out"), "--listener", "PARTNERS")
-        ended(pyinfra(declared.inventory, "two", *out, *more, before=CLIENT), 0)
+        ended(pyinfra(declared.inventory, "two", *out, *more, before=(*CLIENTS, verb, "-i")), 0)
         return (tmp_path / "out/two/librdkafka.properties").read_text()
 
     client("--mechanism", "sha256")
@@ -107,5 +113,5 @@ def test_bundle_renewal_keeps_the_scram_mechanism(declared, pyinfra, tmp_path, k
     else:
         (record,) = (declared.authorities.folder / "issued").glob("*.pem")
         record.write_text(re.sub("mechanism: .*\n", "", record.read_text()))
-    assert "=SCRAM-SHA-256\n" in client("--renew")
-    assert "=SCRAM-SHA-512\n" in client("--renew", "--mechanism", "sha512")
+    assert "=SCRAM-SHA-256\n" in client(verb="renew")
+    assert "=SCRAM-SHA-512\n" in client("--mechanism", "sha512", verb="renew")

@@ -113,7 +113,7 @@ def test_single_role_is_refused_if_the_inventory_declares_a_whole_cluster(
 def test_only_ca_and_custody_commands_work_without_kafka_groups(project):
     ended(project.run("strongbox", "ca", "show", "-i", "inventory.py"), 0, "payments clients CA")
     ended(project.run("strongbox", "custody", "show", "-i", "inventory.py"), 0, page.HOST)
-    refused = project.run("strongbox", "client", "-i", "inventory.py", "billing")
+    refused = project.run("strongbox", "clients", "issue", "-i", "inventory.py", "billing")
     ended(refused, 1, "strongbox help roles")
 
 

@@ -96,7 +96,7 @@ class Host:
         """Run the deploy, and return its exit code, a space and its output as one string."""
         has_trust = any(self.tls.glob("client-trust.*"))
         settings = {
-            "tls_authority_dir": str(self.folder / "ca"),
+            "tls_ca_dir": str(self.folder / "ca"),
             "tls_client_issuer": "external",
             "tls_store_type": self.store_type,
             "tls_external_signer": self.signer,

@@ -1,11 +1,10 @@
-"""A deploy's restrictions apply however it is run: by name, renamed, copied or included."""
+"""A deploy's restrictions apply however it is run: by name, renamed or included."""
 
 import shutil
 
 import pytest
 
 from tests.fake.conftest import PROJECT, ended
-from tests.fake.released_support import RELEASED
 
 
 def named(deploy, _):
@@ -20,19 +19,13 @@ def renamed(deploy, folder):
     return str(shutil.copy(named_file(deploy), folder / f"our_{deploy}.py"))
 
 
-def copied_when_deploys_were_files(deploy, folder):
-    return str(shutil.copy(RELEASED / f"deploys/{deploy}.py", folder / "ours.py"))
-
-
 def refused(result, refusal):
     output = ended(result, 1, refusal)
     assert " on 6 hosts" not in output, "what a run says once it is connected"
 
 
-@pytest.mark.parametrize("way", [named, renamed, copied_when_deploys_were_files])
-def test_limit_is_refused_for_rotate_certs_also_when_renamed_or_copied(
-    inventory, pyinfra, tmp_path, way
-):
+@pytest.mark.parametrize("way", [named, renamed])
+def test_limit_is_refused_for_rotate_certs_also_when_renamed(inventory, pyinfra, tmp_path, way):
     result = pyinfra(inventory, way("rotate_certs", tmp_path), "--limit", "@fake/kafka1")
     refused(result, "--limit and --exclude cannot be used")
 
@@ -49,7 +42,7 @@ def test_limit_is_refused_for_rotate_certs_included_from_another_deploy(
 @pytest.mark.parametrize(
     ("deploy", "options", "refusal"),
     [
-        ("erase_volumes", ("--data", "volumes_without=@fake/zk1"), "needs all hosts"),
+        ("erase_volumes", ("--data", "skip_hosts=@fake/zk1"), "needs all hosts"),
         ("rotate_volume_keys", ("--data", "rotate_without=@fake/zk1"), "needs all hosts"),
         ("site", ("--data", "move_off=@fake/kafka1"), "is for deploys/move_partitions.py only"),
         ("site", ("deploys/prove.py", "-y"), "run it alone"),
@@ -66,7 +59,7 @@ def test_each_deploy_refuses_the_options_that_it_forbids(
 
 
 @pytest.mark.parametrize(
-    ("deploy", "setting"), [("unlock", "volumes_without"), ("rotate_certs", "rotate_without")]
+    ("deploy", "setting"), [("unlock", "skip_hosts"), ("rotate_certs", "rotate_without")]
 )
 def test_unlock_and_rotate_certs_can_leave_out_a_host(
     inventory, pyinfra, tmp_path, deploy, setting

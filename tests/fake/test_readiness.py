@@ -220,7 +220,7 @@ def test_useless_values_leave_their_items_open(folder):
         "kafka_default_replication_factor": 2,
     }
     folder.add("brokers", **useless, kafka_min_insync_replicas=1)
-    folder.add("brokers", kafka_allow_acks_from_one_copy=True)
+    folder.add("brokers", kafka_allow_acks_from_one_replica=True)
     (folder.path / "ci").mkdir()
     (folder.path / "ci/run").touch()
     items = folder.items()

@@ -80,7 +80,7 @@ def confirms(inventory, reply):
 def add_workers(inventory, *replies):
     """Add a Connect worker for each reply to a request that blocks or unblocks an operator."""
     calls = (".revoke_operator", ".lift_operator_revocation")
-    keys = ("common_cluster", "tls_authority_dir")
+    keys = ("common_cluster", "tls_ca_dir")
     shared = {key: value for key, value in inventory.data("kafka1").items() if key in keys}
     shared |= {"kafka_archive": str(inventory.archive), "kafka_archive_sha512": "0" * 128}
     inventory.groups["connect"] = [

@@ -70,7 +70,7 @@ def test_deploy_missing_from_the_project_folder_is_run_from_the_package(folder):
         ("site --rotate leaf", "No such option"),
         ("rotate-certs --rotate lief", "is not one of"),
         ("rotate-certs --rotate leaf --rotate ca", "--rotate is given twice"),
-        ("rotate-certs --rotate-ca clients --data rotate_authority=cluster", "is given twice"),
+        ("rotate-certs --rotate-ca clients --data rotate_ca=cluster", "is given twice"),
         ("heap-dump a --hardening-heap-dump b", "--hardening-heap-dump is given twice"),
         ("site --data nothing", "write --data KEY=VALUE"),
         ("site --data ssh_password=hunter2", "other users can read a command's arguments"),
@@ -163,7 +163,7 @@ def test_every_data_key_in_the_manual_is_an_option_of_some_deploy():
     ]
     offered = {key for row in rows for key in (row.key, *row.former)}
     pages = "".join(path.read_text() for path in (PROJECT / "docs").glob("*.md"))
-    superseded = {"rotate_without", "volumes_without"}
+    superseded = {"rotate_without"}
     assert {*re.findall(r"--data ([a-z_]+)=", pages)} <= offered | superseded
 
 

@@ -189,7 +189,7 @@ def test_existing_folder_is_upgraded_with_a_gitignore_that_git_does_not_read(fol
     ],
 )
 def test_ignored_state_is_reported_until_the_printed_command_has_run(folder, rule, name):
-    folder.inventory.everywhere(common_cluster="payments", tls_authority_dir="ca")
+    folder.inventory.everywhere(common_cluster="payments", tls_ca_dir="ca")
     folder.write("../../.git/info/exclude", f"{rule}\nroot.*\n.DS_Store\n".encode())
     private = {"ca/payments/root.pem", "ca/payments/.DS_Store", "ca/payments/local/orders.pem"}
     for file in (name, *private):

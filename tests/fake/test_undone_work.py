@@ -73,7 +73,7 @@ def test_unlock_ends_with_site_only_if_a_host_is_behind(inventory, pyinfra, tmp_
 
 
 def test_unlock_gives_a_worker_the_revocations_of_operators(inventory, pyinfra, tmp_path, workers):
-    inventory.everywhere(common_cluster="fake", tls_authority_dir=str(tmp_path / "ca"))
+    inventory.everywhere(common_cluster="fake", tls_ca_dir=str(tmp_path / "ca"))
     (tmp_path / "ca/fake").mkdir(parents=True)
     (tmp_path / "ca/fake/revoked.txt").write_text("eve@operators\n")
     path = "/etc/strongbox/kafka-connect/revoked-eve@operators"

@@ -115,7 +115,7 @@ class Site:
 
     def connectors(self):
         self.request.getfixturevalue("workers")
-        self.inventory.everywhere(common_cluster=CLUSTER, tls_authority_dir=str(self.folder / "ca"))
+        self.inventory.everywhere(common_cluster=CLUSTER, tls_ca_dir=str(self.folder / "ca"))
         connectors_support.answer(self.inventory, kept=(1, 2))
 
     def ebs(self):
@@ -162,7 +162,7 @@ class Site:
             for it in (11, 12, 13)
         ]
         self.inventory.everywhere(
-            **self.software, common_cluster=CLUSTER, tls_authority_dir=str(self.folder / "ca")
+            **self.software, common_cluster=CLUSTER, tls_ca_dir=str(self.folder / "ca")
         )
 
     def move_partitions(self):

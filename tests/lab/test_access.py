@@ -161,11 +161,12 @@ def test_scram_passwords_and_an_external_client_ca_are_rotated_under_load_withou
             signed = cluster.python("-m", "strongbox", *sign)
             assert signed.returncode == 0, signed.stderr
             run(cluster, declared.inventory)
-            renew = ("--renew", "--mechanism", "sha256")
+            sha256 = ("--mechanism", "sha256")
             after = [
-                bundle(cluster, declared, "after", "billing", "PARTNERS", *renew),
+                bundle(cluster, declared, "after", "billing", "PARTNERS", *sha256, verb="renew"),
                 certified(
-                    bundle(cluster, declared, "after", "payroll", "COMPANY", "--renew"), SUCCESSOR
+                    bundle(cluster, declared, "after", "payroll", "COMPANY", verb="renew"),
+                    SUCCESSOR,
                 ),
             ]
             reports += loads(after_clients, "after", *after)

@@ -128,7 +128,7 @@ class Operator:
         )  # fmt: skip
         self.declare(
             "brokers", kafka_default_replication_factor=1, kafka_min_insync_replicas=1,
-            kafka_allow_acks_from_one_copy=True, kafka_allow_unsafe_restart=True,
+            kafka_allow_acks_from_one_replica=True, kafka_allow_unsafe_restart=True,
         )  # fmt: skip
         self.succeeds("strongbox", "ca", "init", "-i", INVENTORY)
 
@@ -140,9 +140,9 @@ class Operator:
             text = re.sub(rf"(?m)^{line.partition(' = ')[0]} = .*\n", "", text) + f"{line}\n"
         file.write_text(text)
 
-    def issue_client(self, *options):
+    def issue_client(self, verb="issue"):
         self.succeeds(
-            "strongbox", "client", "-i", INVENTORY, "admin", "--operator", *options,
+            "strongbox", "clients", verb, "-i", INVENTORY, "admin", "--operator",
             "--location", str(self.folder / "clients/admin"),
         )  # fmt: skip
 
@@ -212,7 +212,7 @@ def test_replaced_instance_gets_its_ebs_volumes_reattached(operator, role):
         operator.deploy(name)
 
     assert {volume["VolumeId"] for volume in cluster_volumes(aws)} == volumes
-    operator.issue_client("--renew")  # for the new broker's name
+    operator.issue_client("renew")  # for the new broker's name
     assert operator.load("first", "--kept").startswith(f"{MESSAGES} of {MESSAGES} messages")
     nothing_lost(json.loads(operator.load(f"after-{role}")))
 

@@ -134,7 +134,7 @@ def test_internal_cas_are_rotated_under_load_without_restart(bank: Bank) -> None
         with bank.under_load():
             stopped = failure_output(bank.cluster.python(*rotate, "--data", "rotate=ca", *AT_ONCE))
         assert re.search(r"strongbox clients renew -i \S+ demo\b", stopped)
-        bank.issue_bundles("--renew")
+        bank.issue_bundles("renew")
         with bank.under_load():
             waiting = failure_output(bank.cluster.python(*rotate))
             assert "cluster-g2.offered.crt" in waiting
@@ -155,7 +155,7 @@ def test_external_root_ca_is_replaced_under_load_without_restart(bank: Bank) -> 
     with bank.orders_come():
         new = bank.new_external_ca()
         bank.trust_external(old, new)
-        bank.issue_bundles("--renew")
+        bank.issue_bundles("renew")
         with bank.under_load():
             bank.run("site")
             assert_listeners_chain_to(bank, old)
@@ -211,7 +211,7 @@ def test_open_rest_port_is_reported_and_workers_restart_one_at_a_time(bank: Bank
 def test_operator_has_rest_access_once_declared_and_until_revoked(bank: Bank) -> None:
     """The run that declares the operator also starts a stopped worker."""
     cluster, with_ann = bank.cluster, ("--data", "connect_operators=ann@operators")
-    bank.strongbox("client", "ann", "--operator", "--out", str(cluster.lab.clients))
+    bank.strongbox("clients", "issue", "ann", "--operator", "--out", str(cluster.lab.clients))
     assert rest_status(bank, "ann") == "403"
     cluster.ssh("connect1", "systemctl stop kafka-connect")
     assert run_site(bank, *with_ann)["Kafka Connect: start stopped nodes"] == ["connect1"]

@@ -71,8 +71,8 @@ def test_ca_keys_move_to_hsm_and_vault_without_restart_or_message_loss(
             assert re.search(r"strongbox clients renew -i \S+ demo\b", waiting)
         nothing_lost(report)
         for client in (("admin", "--operator"), ("demo",)):
-            out = ("--renew", "--out", str(small.lab.clients))
-            works("strongbox", "client", "-i", str(inventory), *client, *out)
+            out = ("--out", str(small.lab.clients))
+            works("strongbox", "clients", "renew", "-i", str(inventory), *client, *out)
         with small.under_load("ca-keys", tmp_path / f"{step}-issue", 50) as report:
             output = works(*rotate)
         nothing_lost(report)

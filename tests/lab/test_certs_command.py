@@ -72,7 +72,7 @@ def test_a_revoked_client_is_refused_on_its_open_connection(
 ) -> None:
     name = f"leaky-{uuid.uuid4().hex[:8]}"
     identity = ("-i", INVENTORY, name)
-    made = cluster.python("-m", "strongbox", "client", *identity, "--out", str(tmp_path))
+    made = cluster.python("-m", "strongbox", "clients", "issue", *identity, "--out", str(tmp_path))
     assert made.returncode == 0, made.stderr
     properties = tmp_path / name / "librdkafka.properties"
     used = cluster.load("--topic", "leaky", "--messages", "3", "--principal", f"User:{name}",

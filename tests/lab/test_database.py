@@ -52,7 +52,16 @@ def cluster(ready: subprocess.Popen[str]) -> Iterator[Cluster]:
     try:
         made.up("--brokers", "1", "--shared-zookeepers", "1", "--workers", "2")
         for who in (("admin", "--operator"), ("demo",)):
-            words = ("-m", "strongbox", "client", "-i", INVENTORY, "--out", str(made.lab.clients))
+            words = (
+                "-m",
+                "strongbox",
+                "clients",
+                "issue",
+                "-i",
+                INVENTORY,
+                "--out",
+                str(made.lab.clients),
+            )
             if not (made.lab.clients / who[0]).exists():
                 made.python(*words, *who).check_returncode()
         yield made

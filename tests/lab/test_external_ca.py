@@ -38,8 +38,8 @@ def renew_applications(cluster: Cluster, elsewhere: Path) -> None:
     for item in issued_client_certs.load_issued_cert_records(cluster.lab.authority_dir / "lab"):
         if not item.operator:
             out = cluster.lab.clients if item.name == "demo" else elsewhere
-            renewed = cluster.python("-m", "strongbox", "client", "-i", INVENTORY, item.name,
-                                     "--renew", "--out", str(out))  # fmt: skip
+            renewed = cluster.python("-m", "strongbox", "clients", "renew", "-i", INVENTORY,
+                                     item.name, "--out", str(out))  # fmt: skip
             assert renewed.returncode == 0, renewed.stderr
 
 

@@ -53,7 +53,7 @@ def test_host_without_kafka_gets_the_archive_uploaded_and_the_redactor_compiled(
 def test_missing_ca_directory_is_refused_even_if_a_stale_folder_is_confirmed(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    options = ("-y", "--data", f"tls_authority_dir={tmp_path}")
+    options = ("-y", "--data", f"tls_ca_dir={tmp_path}")
     assert "this folder is out of date" in failure_output(cluster.pyinfra(*options))
     assert "strongbox ca init" in failure_output(cluster.pyinfra(*options, *CONFIRM_STALE))
 
@@ -154,7 +154,7 @@ def test_expired_cas_are_refused(cluster: Cluster, tmp_path: Path) -> None:
         tmp_path, "lab", Passphrase("CANARY-of-an-old-authority"), long_ago, days=30
     )
     output = failure_output(
-        cluster.pyinfra("-y", "--data", f"tls_authority_dir={tmp_path}", *CONFIRM_STALE)
+        cluster.pyinfra("-y", "--data", f"tls_ca_dir={tmp_path}", *CONFIRM_STALE)
     )
     assert re.search(r"CA (cluster|clients) g1 expired on \d{4}-", output), output
     serves(cluster)
@@ -237,7 +237,7 @@ def test_unlock_can_skip_an_unreachable_host_and_start_the_others(cluster: Clust
 
     Drift cannot be checked meanwhile.
     """
-    without = ("--data", "volumes_without=kafka3")
+    without = ("--data", "skip_hosts=kafka3")
     cluster.tool("stop", "kafka3")
     for host in ("kafka1", "controller1"):
         cluster.ssh(host, f"systemctl stop {cluster.service(host)}")
@@ -249,7 +249,7 @@ def test_unlock_can_skip_an_unreachable_host_and_start_the_others(cluster: Clust
         refused = failure_output(
             cluster.pyinfra("-y", *without, deploy="deploys/move_partitions.py")
         )
-        assert "volumes_without: deploys/move_partitions.py needs all hosts" in refused
+        assert "skip_hosts: deploys/move_partitions.py needs all hosts" in refused
         opened = cluster.pyinfra("-y", *without, deploy=UNLOCK)
         assert opened.returncode == 0, (opened.stdout + opened.stderr)[-3000:]
         assert cluster.active("controller1") == cluster.active("kafka1") == "active"

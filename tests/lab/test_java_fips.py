@@ -43,7 +43,8 @@ def run(cluster, *words):
 def issue(cluster, name, *options):
     """Issue or renew a bundle, and return its folder."""
     inventory, clients = cluster.lab.folder / "lab.py", cluster.lab.clients
-    run(cluster, "strongbox", "client", "-i", inventory, name, "--out", clients, *options)
+    verb = "renew" if (clients / name).exists() else "issue"
+    run(cluster, "strongbox", "clients", verb, "-i", inventory, name, "--out", clients, *options)
     return clients / name
 
 
@@ -131,7 +132,7 @@ def test_revoked_certificate_is_refused_on_open_resumed_and_new_connections(clus
     connect = partial(revocation.hold, cluster, HOST, 9094, leaked, TLSVersion.TLSv1_2)
     assert connect().close_and_list_served() == ALL
     held = connect()
-    renewed = issue(cluster, "demo", "--renew")
+    renewed = issue(cluster, "demo")
     inventory = cluster.lab.folder / "lab.py"
     run(cluster, "strongbox", "revoke", "-i", inventory, "demo", "--superseded")
     assert held.close_and_list_served() == set()

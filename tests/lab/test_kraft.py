@@ -146,7 +146,7 @@ def test_rolling_restart_does_controllers_before_brokers_and_loses_no_message(
         found = kraft.site(
             "--data", "controller_heap=200m", "--data", "kafka_heap=390m",
             "--data", "kafka_min_insync_replicas=1",
-            "--data", "kafka_allow_acks_from_one_copy=True",
+            "--data", "kafka_allow_acks_from_one_replica=True",
         )  # fmt: skip
     nothing_lost(report)
     assert followers(kraft).keys() == {1001, 1002, 1003}

@@ -100,7 +100,7 @@ def sites(
             site.succeed("-m", "strongbox", "ca", "init", "-i", str(site.inventory))
             for name in ("shop", "payments", "billing"):
                 where = ("-i", str(site.inventory), "--out", str(folder))
-                site.succeed("-m", "strongbox", "client", name, *where)
+                site.succeed("-m", "strongbox", "clients", "issue", name, *where)
             found.append(site)
         yield found[0], found[1]
     finally:
@@ -130,9 +130,7 @@ class Mirror:
         return output
 
     def left(self, topic: str = "orders") -> int:
-        found = re.search(
-            rf"^{topic}: (\d+) messages are not mirrored to", self.run("--left"), re.M
-        )
+        found = re.search(rf"^{topic}: (\d+) messages are not mirrored to", self.run("--lag"), re.M)
         assert found
         return int(found[1])
 
@@ -200,7 +198,7 @@ def test_applications_fail_over_to_the_standby_cluster_and_fail_back(
     lost = len(acknowledged) - len(copied)
     print(f"{lost} of {len(acknowledged)} messages were lost with their site")
     assert copied == acknowledged[: len(copied)] and lost >= left > 0
-    output = mirror.run("--left", status=1)
+    output = mirror.run("--lag", status=1)
     assert "east does not answer" in output and "last message in west was written 20" in output
     went_on = west.read("shop")
     assert went_on and [*dict.fromkeys(read + went_on)] == copied
@@ -247,8 +245,8 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
             for name in sources
         }
         kept_out = {"mirror": {"may": [*MIRROR_ACLS], "may_not": ["All topic workers-*"]}}
-        rights = ALONE["access_rights"] | kept_out
-        site.declare(topics, connect_mirrors=found, access_rights=rights)
+        rights = ALONE["access_acls"] | kept_out
+        site.declare(topics, connect_mirrors=found, access_acls=rights)
 
     def stop(site: Site, topics: dict[str, dict[str, int]]) -> None:
         copies(site, topics)

@@ -13,7 +13,7 @@ from tests.support.execution.speed import until
 ACCESS = "deploys/access.py"
 DECLARED = {
     "access_topics": {"declared": {"partitions": 2}},
-    "access_rights": {
+    "access_acls": {
         "demo": {"produces": "declared", "consumes": "declared", "groups": "declared"},
     },
 }

@@ -32,7 +32,8 @@ pytestmark = takes_long
 NO_REDUNDANCY = "a cluster of one broker has no redundancy"
 # The lab's inventory may set these, and one host must not need them.
 GUARDED = (
-    "--data", "kafka_allow_unsafe_restart=False", "--data", "kafka_allow_acks_from_one_copy=False",
+    "--data", "kafka_allow_unsafe_restart=False",
+    "--data", "kafka_allow_acks_from_one_replica=False",
 )  # fmt: skip
 CONTROLLER = "/srv/strongbox/kafka-controller"
 OVERRIDE = "/run/systemd/system/host-metrics.service.d"

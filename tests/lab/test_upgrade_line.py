@@ -110,7 +110,7 @@ def standby(primary):
     site.declare({})
     where = ("-i", str(site.inventory))
     site.succeed("-m", "strongbox", "ca", "init", *where)
-    site.succeed("-m", "strongbox", "client", "shop", *where, "--out", str(site.clients))
+    site.succeed("-m", "strongbox", "clients", "issue", "shop", *where, "--out", str(site.clients))
     return site
 
 

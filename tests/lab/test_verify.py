@@ -67,7 +67,7 @@ def test_verification_of_an_unmodified_cluster_has_no_finding(cluster: Cluster) 
     assert answers(report, "finding") == answers(report, "could not tell") == {}
     weaker = {choice.partition(" ")[0] for choice in report["weaker_by_setting"]}
     of_one_broker = {
-        "kafka_allow_acks_from_one_copy",
+        "kafka_allow_acks_from_one_replica",
         "kafka_allow_unsafe_restart",
         "kafka_default_replication_factor",
     }

@@ -30,7 +30,7 @@ from tests.support.releases.earlier_releases import extract_release
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
 
-CONTROLLER = BOOT | {"volumes_unlock": "controller"}
+CONTROLLER = BOOT | {"volumes_unlock": "operator"}
 
 
 @pytest.fixture(scope="module")

@@ -37,7 +37,7 @@ def whole(booting: Booting) -> Cluster:
     """Its cluster, with client bundles."""
     cluster = booting.cluster
     for name, options in (("admin", ["--operator"]), ("demo", [])):
-        result = cluster.python("-m", "strongbox", "client", "-i", INVENTORY, name,
+        result = cluster.python("-m", "strongbox", "clients", "issue", "-i", INVENTORY, name,
                                 "--out", str(cluster.lab.clients), *options)  # fmt: skip
         assert result.returncode == 0, result.stdout + result.stderr
     return cluster

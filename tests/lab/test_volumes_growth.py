@@ -155,7 +155,7 @@ def site(ready, tmp_path_factory):
         made.run("-y")
         for name, options in (("admin", ["--operator"]), ("demo", [])):
             out = ("--out", str(cluster.lab.clients), *options)
-            cluster.python("-m", "strongbox", "client", "-i", INVENTORY, name, *out)
+            cluster.python("-m", "strongbox", "clients", "issue", "-i", INVENTORY, name, *out)
         yield made
     finally:
         cluster.down()

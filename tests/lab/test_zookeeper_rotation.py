@@ -67,7 +67,7 @@ def test_all_cas_are_rotated_under_load_without_a_restart(cluster: Cluster, tmp_
 
 def test_frozen_broker_is_named_when_the_rotation_times_out(cluster: Cluster) -> None:
     frozen = cluster.brokers[-1]
-    only = ("--data", "rotate=ca", "--data", "rotate_authority=zookeeper", *AT_ONCE)
+    only = ("--data", "rotate=ca", "--data", "rotate_ca=zookeeper", *AT_ONCE)
     cluster.ssh(frozen, "systemctl kill --signal STOP kafka")
     try:
         patience = ("--data", "kafka_start_timeout_s=30")
@@ -86,7 +86,7 @@ def test_killed_rotation_of_zookeepers_ca_is_finished_by_the_next_run(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     """Most steps change each of the three servers, so every third change suffices."""
-    kill_and_finish(cluster, tmp_path, "rotate=ca", "rotate_authority=zookeeper", every=3)
+    kill_and_finish(cluster, tmp_path, "rotate=ca", "rotate_ca=zookeeper", every=3)
 
 
 @pytest.mark.parametrize("with_cas", [False, True], ids=["certificates", "CAs"])

@@ -72,7 +72,7 @@ class Keycloak:
         """Return the value of a listener's `provider` setting."""
         return {
             "issuer": self.issuer, "keys": f"{self._pages}/certs", "tokens": f"{self._pages}/token",
-            "audience": "kafka", "claim": "azp", "authorities": str(self.authorities), **more,
+            "audience": "kafka", "claim": "azp", "ca_file": str(self.authorities), **more,
         }  # fmt: skip
 
     def secret(self, client: str) -> str:

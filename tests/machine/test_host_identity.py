@@ -209,7 +209,7 @@ class Operator:
 @pytest.fixture
 def operator(tmp_path_factory, ready, inventory):
     folder = tmp_path_factory.mktemp("tpm")  # a socket's path must be short
-    inventory.all["tls_authority_dir"] = "ca"
+    inventory.all["tls_ca_dir"] = "ca"
     made = Operator(folder, ready, inventory)
     yield made
     for machine in made.machines.values():

@@ -80,7 +80,7 @@ def controller(
         "common_cluster": volume.keys.cluster,
         "common_hostname": volume.keys.host,
         "common_addresses": ["10.0.0.1"],
-        "tls_authority_dir": str(tmp_path / "ca"),
+        "tls_ca_dir": str(tmp_path / "ca"),
         "custody_recipients": [create_age_identity(tmp_path / "second"), *custody._recipients],
         "custody_identity_file": str(identity),
         "custody_records_dir": str(tmp_path / "records"),

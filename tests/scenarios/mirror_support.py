@@ -74,7 +74,7 @@ def create_standby(cluster):
         "kafka_default_replication_factor": 1,
         "kafka_min_insync_replicas": 1,
         "volumes_unencrypted": True,
-        "tls_authority_dir": str(folder / "ca"),
+        "tls_ca_dir": str(folder / "ca"),
         "tls_passphrase_file": str(folder / "passphrase"),
         "access_topics": {TOPIC: {}},
     }

@@ -151,7 +151,7 @@ class Scenario(Cluster):
 
     def issue_bundles(self, *options: str) -> None:
         for who in (("admin", "--operator"), ("demo",)):
-            self.strongbox("client", *who, "--out", str(self.lab.clients), *options)
+            self.strongbox("clients", "issue", *who, "--out", str(self.lab.clients), *options)
 
     def assert_verified(self, *options: str) -> dict[str, Any]:
         return assert_verified(self, *options)

@@ -20,7 +20,7 @@ def build_desired_access(settings: AccessSettings, super_users: Collection[str])
             for name, item in settings.topics.items()
         },
         acls=frozenset(
-            acl for name, item in settings.rights.items() for acl in item.to_kafka_acls(name)
+            acl for name, item in settings.acls.items() for acl in item.to_kafka_acls(name)
         ),
         quotas={
             acl_format.parse_quota_entity(name): values for name, values in settings.quotas.items()

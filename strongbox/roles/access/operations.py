@@ -41,7 +41,7 @@ from strongbox.services.dynamic_settings import UNDECLARED, describe_topic_setti
 from strongbox.services.host.own_broker import BrokerReport
 
 _MAX_REPLICAS_SHOWN, _MAX_SETTINGS_SHOWN = 50, 10
-_LABELS = {"rights": "ACLs"}
+_LABELS = {"acls": "ACLs"}
 _LONG_S = 60
 _LIMIT_S = 3600  # ten thousand ACLs take minutes
 _MAX_THROTTLING_S = 365 * 86_400

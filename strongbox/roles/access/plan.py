@@ -17,7 +17,7 @@ from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl, request_client_id
 
 # The values that access_complete can list.
-PARTS = ("topics", "rights", "quotas")
+PARTS = ("topics", "acls", "quotas")
 CLUSTER = "kafka-cluster"
 INTERNAL = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 # Topic properties that are set only during a partition reassignment.
@@ -143,7 +143,7 @@ def plan_access_changes(found: ObservedAccess, wanted: DesiredAccess) -> AccessC
         if entity in wanted.quotas or not is_super_user_quota(entity, wanted)
     }
     old_acls = found.acls & wanted.lifted
-    if "rights" in complete:
+    if "acls" in complete:
         old_acls |= undeclared_acls(found, wanted) - find_revocation_acls(found.acls | wanted.acls)
     return AccessChanges(
         topics={name: item for name, item in wanted.topics.items() if name not in existing},

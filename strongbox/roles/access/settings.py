@@ -8,7 +8,6 @@ from typing import Annotated, ClassVar, Self
 
 from pydantic import (
     AfterValidator,
-    AliasChoices,
     BeforeValidator,
     Field,
     ValidationInfo,
@@ -17,7 +16,6 @@ from pydantic import (
 )
 
 from strongbox.engine.recommendations import Recommended
-from strongbox.engine.setting_aliases import RenamedValue
 from strongbox.engine.settings import (
     CLIENT_NAME,
     Names,
@@ -57,7 +55,6 @@ _CLIENT_QUOTAS = (
 _IP_QUOTAS = ("connection_creation_rate",)
 # What Strimzi, Terraform and other tools call `settings`.
 _CONFIG_KEYS = ("config", "configs")
-_ACLS = RenamedValue("rights", to="acls", keep_former=True)
 
 
 def _collect_topic_properties(value: object) -> object:
@@ -299,9 +296,7 @@ def _validate_quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str,
 def _validate_access_complete_values(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
         if name not in PARTS:
-            raise ValueError(
-                f"{name[:60]!r} is not one of {', '.join(map(_ACLS.current_name, PARTS))}"
-            )
+            raise ValueError(f"{name[:60]!r} is not one of {', '.join(PARTS)}")
     return names
 
 
@@ -311,7 +306,7 @@ _ONLY_DECLARED_ACLS = Recommended(
     why="Otherwise, an ACL that someone creates by hand stays, and verification passes.",
     value=["acls"],
     page="topics-acls-quotas",
-    judge=lambda parts: "" if "rights" in parts else 'lacks "acls"',
+    judge=lambda parts: "" if "acls" in parts else 'lacks "acls"',
     note="Declare every ACL that is needed first, as the run deletes the others.",
     then=["strongbox run access --dry", "strongbox run access"],
 )
@@ -335,9 +330,8 @@ class AccessSettings(RoleSettings):
         "strongbox does not know yet. Kafka validates them before any change. See `strongbox help "
         "upgrade-kafka`.",
     )
-    rights: Annotated[dict[str, PrincipalAcls], AfterValidator(_validate_acl_principals)] = Field(
+    acls: Annotated[dict[str, PrincipalAcls], AfterValidator(_validate_acl_principals)] = Field(
         default={},
-        validation_alias=AliasChoices("acls", "rights"),
         description="ACLs (authorization) by principal, which is an application, a user or an "
         'operator, such as `{"billing": {"consumes": ["orders"]}}`. The writers and readers in '
         "messages_topics get their ACLs automatically.",
@@ -350,7 +344,6 @@ class AccessSettings(RoleSettings):
     complete: Annotated[
         tuple[str, ...],
         AfterValidator(_validate_access_complete_values),
-        _ACLS,
         BeforeValidator(split_comma_separated),
         _ONLY_DECLARED_ACLS,
     ] = Field(
@@ -425,12 +418,12 @@ def problems(
     errors += [
         f"access_acls: {name} cannot log in: no listener's `people` have the domain {domain}: add "
         "the domain there (kafka_listeners), or remove the entry"
-        for name in settings.rights
+        for name in settings.acls
         if "." in (domain := name.partition("@")[2]) and domain not in domains
     ]
     return errors + [
         f"access_acls: {name} is a super user and bypasses ACLs: remove the entry"
-        for name in sorted({*super_users} & {*settings.rights})
+        for name in sorted({*super_users} & {*settings.acls})
     ]
 
 
@@ -453,7 +446,7 @@ def find_regex_like_prefixes(
     topics = [*settings.topics, *other_topics]
     patterns = [
         (f"access_acls: {principal}", *acl[:3])
-        for principal, item in settings.rights.items()
+        for principal, item in settings.acls.items()
         for acl in item.to_kafka_acls(principal)
     ]
     patterns += [

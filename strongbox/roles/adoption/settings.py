@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from pydantic import AliasChoices, Field
+from pydantic import Field
 
 from strongbox.engine.settings import RoleSettings
 
@@ -12,9 +12,8 @@ from strongbox.engine.settings import RoleSettings
 class AdoptSettings(RoleSettings):
     prefix: ClassVar[str] = "adopt"
 
-    back: bool = Field(
+    rollback: bool = Field(
         default=False,
-        validation_alias=AliasChoices("rollback", "back"),
         description="Roll the takeover back by one phase, towards the old brokers. For one run of "
         "deploys/adopt.py: --data adopt_rollback=True.",
     )

@@ -128,7 +128,7 @@ def load_siem_client_certificate(host: AuditHost) -> x509.Certificate:
 def unused_tls_paths(host: AuditHost) -> list[str]:
     """Return the paths of keys and CA certificates that the current settings do not use."""
     store_path, settings = forwarder_keystore_path(host.root), host.settings
-    paths = [] if settings.siem_authority else [TRUSTED]
+    paths = [] if settings.siem_ca_file else [TRUSTED]
     if not settings.siem:
         return [*paths, host.client_certificate_folder]
     if settings.identity:
@@ -160,7 +160,7 @@ def problems(settings: AuditSettings, hostname: str) -> list[str]:
     """Return a line for each unusable SIEM certificate or CA file on the operator's machine."""
     found = []
     for given, read in (
-        (settings.siem_authority, _read_ca_file),
+        (settings.siem_ca_file, _read_ca_file),
         (settings.identity.replace("{host}", hostname), _read_client_key_and_cert),
     ):
         try:
@@ -196,8 +196,8 @@ def render_audit_files(host: AuditHost) -> list[ManagedFile]:
         identity = siem_client_key_and_cert_path(host)
         content = _read_client_key_and_cert(host.settings.identity.replace("{host}", host.hostname))
         managed.append(ManagedFile(identity, content, "root", host.service, "640", secret=True))
-    if host.settings.siem_authority:
-        content = _read_ca_file(host.settings.siem_authority)
+    if host.settings.siem_ca_file:
+        content = _read_ca_file(host.settings.siem_ca_file)
         managed.append(ManagedFile(TRUSTED, content, "root", "root", "644"))
     texts = {CONFIG: _render_config(host, identity, host.services)}
     texts |= {
@@ -243,7 +243,7 @@ def _render_config(host: AuditHost, identity: str, services: Sequence[AuditedSer
         "unit": first.service,
         **({"further_units": [item.service for item in additional]} if additional else {}),
         "receiver": {"kind": kind, "host": name, "port": int(port)} if kind else None,
-        "trusted": TRUSTED if host.settings.siem_authority else "",
+        "trusted": TRUSTED if host.settings.siem_ca_file else "",
         "identity": identity,
         "folders": folders,
         "places": f"{host.host_log_folder}/places",

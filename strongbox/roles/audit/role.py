@@ -79,7 +79,7 @@ class AuditHostRole(HostRole):
     def packages(self) -> Iterable[str]:
         """The system's CA certificates, if a SIEM is declared without ``audit_siem_ca_file``."""
         settings = self.settings
-        return (PackageNeed.CERTIFICATES,) if settings.siem and not settings.siem_authority else ()
+        return (PackageNeed.CERTIFICATES,) if settings.siem and not settings.siem_ca_file else ()
 
     @property
     def accounts(self) -> Iterable[str]:

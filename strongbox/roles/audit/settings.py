@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, ClassVar
 
-from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field
+from pydantic import AfterValidator, BeforeValidator, Field
 
 from strongbox.engine.recommendations import (
     Recommended,
@@ -82,9 +82,8 @@ class AuditSettings(RoleSettings):
         "it does not support RELP. Both use TLS. If empty, audit events stay on the hosts. See "
         "`strongbox help audit`.",
     )
-    siem_authority: str = Field(
+    siem_ca_file: str = Field(
         default="",
-        validation_alias=AliasChoices("siem_ca_file", "siem_authority"),
         description="PEM file on the operator's machine with the CAs that verify the SIEM's "
         "certificate, which must include the SIEM's host name. Default: the host's system trust "
         "store.",

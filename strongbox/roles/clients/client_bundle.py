@@ -209,7 +209,7 @@ class ClientCertIssuer:
         cls, settings: TlsSettings, cluster: str, refuses_tracked: bool = False
     ) -> ClientCertIssuer:
         return cls(
-            cluster_cas.load_cluster_cas(settings.authority_dir, cluster),
+            cluster_cas.load_cluster_cas(settings.ca_dir, cluster),
             CaKeyring.from_settings(settings),
             datetime.timedelta(days=settings.leaf_days),
             datetime.datetime.now(datetime.UTC),

@@ -8,7 +8,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Annotated, ClassVar, Self
 
-from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 from typing_extensions import override
 
 from strongbox.engine.settings import (
@@ -370,9 +370,8 @@ class ConnectorsSettings(RoleSettings):
     complete: bool = Field(
         default=False, description="Delete every connector that is not declared."
     )
-    places: str = Field(
+    offsets: str = Field(
         default="",
-        validation_alias=AliasChoices("offsets", "places"),
         description="Directory with the offsets, as CONNECTOR.json, of connectors that move here "
         "from other workers. For one run of deploys/connectors.py: --data "
         "connectors_offsets=DIRECTORY. See `strongbox help connect`.",

@@ -11,7 +11,6 @@ from functools import cached_property
 from itertools import groupby
 from typing import NamedTuple
 
-from strongbox.engine.setting_aliases import replace_setting_names
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.evidence.model import CheckOutcome, parse_setting_name, worst_outcome
 from strongbox.roles.evidence.open_cves import ACCEPTED_PREFIX
@@ -615,6 +614,12 @@ def _outcome_cap_for_partial_report(history: CheckHistory, report: StoredReport)
     return history.latest_outcome if is_settled else CheckOutcome.UNKNOWN
 
 
+def _rename_setting(text: str, renamed: Mapping[str, str]) -> str:
+    """Return a text that begins with a setting's name, with today's name of that setting."""
+    name = parse_setting_name(text)
+    return text.replace(name, renamed.get(name, name), 1)
+
+
 def _build_weaker_setting_periods(
     reports: Sequence[StoredReport], renamed: Mapping[str, str]
 ) -> list[WeakerSettingPeriod]:
@@ -623,7 +628,7 @@ def _build_weaker_setting_periods(
     active: dict[str, WeakerSettingPeriod] = {}
     for report in reports:
         listed = {
-            replace_setting_names(_weaker_setting_key(text), renamed): (text, hosts)
+            _rename_setting(_weaker_setting_key(text), renamed): (text, hosts)
             for text, hosts in report.weaker_by_setting.items()
         }
         for name, (text, hosts) in listed.items():

@@ -129,7 +129,7 @@ def _listener_template_vars(host: BrokerHost, item: ClientListener) -> dict[str,
     elif item.provider:
         comment = "Applications and users: OIDC tokens (SASL/OAUTHBEARER) over TLS."
         principals = "strongbox.TokenNames"
-        file = item.provider.authorities
+        file = item.provider.ca_file
         logins = {
             MECHANISM: item.provider.broker_properties(host.authorities(file) if file else ())
         }

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Self
+from typing import Annotated, ClassVar, Self
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
-from pydantic import AfterValidator, AliasChoices, Field, model_validator
+from pydantic import AfterValidator, Field, model_validator
 
 from strongbox.engine.settings import HOSTNAME, WEAKER, Settings, refuse_long_name
 from strongbox.roles.clients import application_token_rules
@@ -70,6 +70,8 @@ Domains = Annotated[tuple[str, ...], AfterValidator(_validate_email_domains)]
 class OidcProvider(Settings):
     """The OIDC identity provider of a listener."""
 
+    elsewhere: ClassVar[Mapping[str, str]] = {"authorities": "ca_file"}
+
     issuer: Annotated[str, AfterValidator(_validate_issuer)] = Field(
         json_schema_extra=WEAKER,
         description="Weaker: the listener trusts the tokens of this OIDC issuer, so whoever runs "
@@ -110,9 +112,8 @@ class OidcProvider(Settings):
         description="Scopes that users request beside `openid`, such as `offline_access` for "
         "refresh tokens. Default: `scope`.",
     )
-    authorities: str = Field(
+    ca_file: str = Field(
         default="",
-        validation_alias=AliasChoices("ca_file", "authorities"),
         description="File with the CA certificates that verify the provider's TLS certificate, if "
         "it is not from a public CA.",
     )

@@ -10,7 +10,6 @@ from typing import Annotated, Any, ClassVar, Literal, Self
 
 from pydantic import (
     AfterValidator,
-    AliasChoices,
     BeforeValidator,
     Field,
     ValidationInfo,
@@ -524,10 +523,9 @@ class KafkaSettings(KafkaNodeSettings):
         "acknowledged. It must be less than kafka_default_replication_factor, or every restart of "
         "a broker would block writes. A cluster of one broker has 1 for both.",
     )
-    allow_acks_from_one_copy: bool = Field(
+    allow_acks_from_one_replica: bool = Field(
         default=False,
         json_schema_extra=WEAKER,
-        validation_alias=AliasChoices("allow_acks_from_one_replica", "allow_acks_from_one_copy"),
         description="Weaker: permits kafka_min_insync_replicas = 1, so a record may be "
         "acknowledged while only one broker has it.",
     )
@@ -732,7 +730,7 @@ class KafkaSettings(KafkaNodeSettings):
                 "cluster of one broker needs 1 for both, and shrinking to one broker is not "
                 "supported"
             )
-        if min_isr == 1 and not self.allow_acks_from_one_copy:
+        if min_isr == 1 and not self.allow_acks_from_one_replica:
             return (
                 "kafka_min_insync_replicas = 1 is refused: acknowledged records could be lost with "
                 "one broker; use 2, or set kafka_allow_acks_from_one_replica = True"

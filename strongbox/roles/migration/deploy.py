@@ -40,7 +40,7 @@ def choose_migration_phase(
 
     def find() -> MigrationPhase | str:
         current = standing()
-        target = next_migration_phase(current, settings.back, settings.finalise)
+        target = next_migration_phase(current, settings.rollback, settings.finalise)
         is_resumed = target is current.phase and explain_incomplete_phase(current)
         logger.info(
             f"{current.name}: "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from pydantic import AliasChoices, Field
+from pydantic import Field
 
 from strongbox.engine.settings import RoleSettings
 
@@ -12,9 +12,8 @@ from strongbox.engine.settings import RoleSettings
 class MigrateSettings(RoleSettings):
     prefix: ClassVar[str] = "migrate"
 
-    back: bool = Field(
+    rollback: bool = Field(
         default=False,
-        validation_alias=AliasChoices("rollback", "back"),
         description="Roll the migration to KRaft back by one phase, towards ZooKeeper. For one "
         "run of deploys/migrate_to_kraft.py: --data migrate_rollback=True.",
     )

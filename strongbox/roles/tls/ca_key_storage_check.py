@@ -31,9 +31,7 @@ def check_ca_keys_not_exportable(
     keys remain.
     """
     try:
-        generations = list(
-            cluster_cas.load_cluster_cas(settings.authority_dir, cluster).all_generations()
-        )
+        generations = list(cluster_cas.load_cluster_cas(settings.ca_dir, cluster).all_generations())
     except OperatorError as error:
         raise InspectionError(str(error)) from None
     used = [ca for ca in generations if ca.stage is not RotationStage.RETIRED]

@@ -116,7 +116,7 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
     names = {store.spec.authority for store in host.stores.values()}
     warnings = [
         f"CA {ca.id}: {text}"
-        for ca in load_cluster_cas(host.settings.authority_dir, host.cluster).all_generations()
+        for ca in load_cluster_cas(host.settings.ca_dir, host.cluster).all_generations()
         if ca.name in names and ca.stage is not RotationStage.RETIRED
         for text in list_stored_chain_warnings(ca, get_renewal_reference_time())
     ]
@@ -126,7 +126,7 @@ def _warn_of_permissive_chains(host: HostCertificates) -> list[str]:
 
 
 def _find_chain_problems(host: HostCertificates) -> list[str]:
-    cas = load_cluster_cas(host.settings.authority_dir, host.cluster)
+    cas = load_cluster_cas(host.settings.ca_dir, host.cluster)
     names = {
         store.spec.authority for base, store in host.stores.items() if host.presents_ca_chain(base)
     }

@@ -222,7 +222,7 @@ def list_certificate_assets(
     certificates: HostCertificates, key_protection: str, with_cluster: bool
 ) -> Iterator[Asset]:
     """Yield a host's certificates, and if *with_cluster*, first those of the CAs and clients."""
-    cas = cluster_cas.load_cluster_cas(certificates.settings.authority_dir, certificates.cluster)
+    cas = cluster_cas.load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
     records = TrustedRecords.locate(cas.folder, certificates.settings.trust_dir)
     if with_cluster:
         yield from list_ca_inventory_entries(cas, certificates.settings.ca_key_services)

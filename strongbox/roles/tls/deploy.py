@@ -91,9 +91,7 @@ def require_ca_dir_matches_host(
     :raises CertificateError: if the directory belongs to another cluster, is a copy from before a
         CA rotation, or fails authentication.
     """
-    authorities = cluster_cas.load_cluster_cas(
-        certificates.settings.authority_dir, certificates.cluster
-    )
+    authorities = cluster_cas.load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
     for base, mismatch in find_ca_directory_mismatches(
         certificates, observed, authorities, get_renewal_reference_time()
     ).items():
@@ -194,7 +192,7 @@ def preload_ca_private_keys(
     else:
         settings, cluster = certificates.settings, certificates.cluster
     try:
-        authorities = cluster_cas.load_cluster_cas(settings.authority_dir, cluster)
+        authorities = cluster_cas.load_cluster_cas(settings.ca_dir, cluster)
         for name in names:
             for ca in (
                 authorities.get_host_cert_issuer(name, get_renewal_reference_time()),

@@ -175,7 +175,7 @@ def build_desired_stores(
         not due.
     """
     settings = certificates.settings
-    authorities = cluster_cas.load_cluster_cas(settings.authority_dir, certificates.cluster)
+    authorities = cluster_cas.load_cluster_cas(settings.ca_dir, certificates.cluster)
     folder, external_ca = authorities.folder, None
     if settings.client_issuer == "external":
         issued = issued_client_certs.load_issued_cert_records(folder)

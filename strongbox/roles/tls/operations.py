@@ -95,9 +95,7 @@ def write_key_and_trust_stores(
         return
 
     # 3. Have the host generate keys, certify them, and write the stores.
-    authorities = cluster_cas.load_cluster_cas(
-        certificates.settings.authority_dir, certificates.cluster
-    )
+    authorities = cluster_cas.load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
     for_own_cas, for_external_ca = _split_keystores_by_issuer(due, only_trust=only_trust)
     try:
         _authenticate_newly_trusted_cas(certificates, plan, authorities)

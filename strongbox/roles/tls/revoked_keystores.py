@@ -25,7 +25,7 @@ def replace_revoked_certificates(
 ) -> dict[str, StoreDecision]:
     """Return the decisions, with a new certificate for each that the trust anchor revokes."""
     settings = certificates.settings
-    anchor = locate_anchor(Path(settings.authority_dir) / certificates.cluster, settings.trust_dir)
+    anchor = locate_anchor(Path(settings.ca_dir) / certificates.cluster, settings.trust_dir)
     listed = revoked_hosts.load_revoked_hosts(anchor).values()
     entries = [entry for of_name in listed for entry in of_name if entry]
     return {

@@ -8,7 +8,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, ClassVar, Literal, Self
 
-from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from strongbox.engine.recommendations import Recommended, judge_server
 from strongbox.engine.settings import (
@@ -175,9 +175,8 @@ _CA_KEY_SERVICE = Recommended(
 class TlsSettings(RoleSettings):
     prefix: ClassVar[str] = "tls"
 
-    authority_dir: Annotated[str, AfterValidator(_validate_not_blank)] = Field(
+    ca_dir: Annotated[str, AfterValidator(_validate_not_blank)] = Field(
         default="ca",
-        validation_alias=AliasChoices("ca_dir", "authority_dir"),
         description="Directory on the operator's machine for the certificate authorities (CAs), "
         "with a subdirectory for each cluster. It holds certificates and encrypted private keys, "
         "and can be committed.",
@@ -229,11 +228,10 @@ class TlsSettings(RoleSettings):
         description="Algorithm of new keys: ECDSA P-256, which has faster handshakes, or RSA with "
         "3072 bits.",
     )
-    authority_days: int = Field(
+    ca_days: int = Field(
         default=3650,
         ge=2,
         le=LONGEST_AUTHORITY,
-        validation_alias=AliasChoices("ca_days", "authority_days"),
         description="Validity of a new CA certificate, in days.",
     )
     leaf_days: Annotated[int, AfterValidator(_validate_leaf_days)] = Field(
@@ -302,10 +300,10 @@ class TlsSettings(RoleSettings):
             raise ValueError(
                 f"{' and '.join(sources)} are set: keep only one source for the passphrase"
             )
-        if self.leaf_days > self.authority_days:
+        if self.leaf_days > self.ca_days:
             raise ValueError(
                 f"tls_leaf_days ({self.leaf_days}) is longer than tls_ca_days "
-                f"({self.authority_days}): a certificate cannot outlive its CA, so lower the "
+                f"({self.ca_days}): a certificate cannot outlive its CA, so lower the "
                 "first or raise the second"
             )
         reject_shared_credentials(self.ca_key_services)
@@ -314,7 +312,7 @@ class TlsSettings(RoleSettings):
     @model_validator(mode="after")
     def _validate_trust_dir(self) -> Self:
         if self.trust_dir:
-            trust, ca = Path(self.trust_dir).resolve(), Path(self.authority_dir).resolve()
+            trust, ca = Path(self.trust_dir).resolve(), Path(self.ca_dir).resolve()
             # tls_ca_dir may be the cluster's folder itself.
             if trust == ca or (trust.is_relative_to(ca) and not Path.cwd().is_relative_to(ca)):
                 raise ValueError(
@@ -352,10 +350,10 @@ class TlsSettings(RoleSettings):
 
 # One machine signs for the whole cluster, so its hosts must agree on these.
 _CLUSTER_WIDE = (
-    "authority_dir",
+    "ca_dir",
     "trust_dir",
     "passphrase_source",
-    "authority_days",
+    "ca_days",
     "ca_key_service",
     "ca_old_key_services",
     "ca_old_key_files",
@@ -374,7 +372,7 @@ def problems(hosts: Mapping[str, TlsSettings], hostnames: Mapping[str, str]) -> 
     """
     errors = []
     for field, who in find_differing_settings(hosts, _CLUSTER_WIDE).items():
-        key = "tls_passphrase_*" if field == "passphrase_source" else TlsSettings.current_key(field)
+        key = "tls_passphrase_*" if field == "passphrase_source" else TlsSettings.full_key(field)
         errors.append(
             f"{key} differs between {who}: set it once for the whole cluster, in group_data/all.py"
         )

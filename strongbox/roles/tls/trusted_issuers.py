@@ -27,7 +27,7 @@ _KIND = "issuers"
 
 def locate_anchor(certificates: HostCertificates) -> Path:
     settings = certificates.settings
-    folder = cluster_ca_folder(settings.authority_dir, certificates.cluster)
+    folder = cluster_ca_folder(settings.ca_dir, certificates.cluster)
     return trust_anchor.locate_anchor(folder, settings.trust_dir)
 
 

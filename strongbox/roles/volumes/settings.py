@@ -9,7 +9,6 @@ from typing import Annotated, ClassVar, Literal
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from strongbox.engine.recommendations import Recommended
-from strongbox.engine.setting_aliases import RenamedValue
 from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
@@ -193,13 +192,11 @@ class VolumesSettings(RoleSettings):
         description="Weaker: no volume is encrypted, and all data is stored on the root file "
         "system. For tests only.",
     )
-    unlock: Annotated[Literal["operator", "boot"], RenamedValue("controller", to="operator")] = (
-        Field(
-            default="operator",
-            description="Who unlocks the LUKS volumes after a reboot: `operator` (with "
-            "deploys/unlock.py; the host stores no usable key) or `boot` (the host itself, through "
-            "a key service).",
-        )
+    unlock: Literal["operator", "boot"] = Field(
+        default="operator",
+        description="Who unlocks the LUKS volumes after a reboot: `operator` (with "
+        "deploys/unlock.py; the host stores no usable key) or `boot` (the host itself, through "
+        "a key service).",
     )
     unlock_identity: str = Field(
         default="",
@@ -233,10 +230,6 @@ class VolumesSettings(RoleSettings):
         "the recovery key, each as VOLUME/NUMBER, such as one enrolled with Clevis. Their keys "
         "open the volume, and strongbox does not rotate them.",
     )
-    without: Names = Field(
-        default=(),
-        description="Former name of skip_hosts.",
-    )
     wipe_confirm: Annotated[str, BeforeValidator(_validate_wipe_confirmation)] = Field(
         default="",
         description="Confirms that a disk may be wiped, by the host's common_hostname and the "
@@ -244,11 +237,8 @@ class VolumesSettings(RoleSettings):
         "volumes_wipe_confirm=HOST:SERIAL. Copy it from the refusal; separate several by commas.",
     )
 
-    rotate: Annotated[
-        Literal["volume", "recovery", "all", "due"],
-        RenamedValue("volume", to="machine", keep_former=True),
-    ] = Field(
-        default="volume",
+    rotate: Literal["machine", "recovery", "all", "due"] = Field(
+        default="machine",
         description="Which LUKS keyslot keys deploys/rotate_volume_keys.py replaces: the machine "
         "keys, the recovery keys, both, or those that are due by evidence_cryptoperiod_days. For "
         "one run: --data volumes_rotate=all.",

@@ -77,7 +77,7 @@ def is_known_by_ssh_key_only(node: DeclaredHost) -> bool:
         "common_cluster": node.common.cluster,
         "common_hostname": node.common.hostname,
         "volumes_host": node.volumes.host,
-        "tls_ca_dir": node.tls.authority_dir,
+        "tls_ca_dir": node.tls.ca_dir,
         "tls_trust_dir": node.tls.trust_dir,
     }
     if node.common.host_identity != "ssh":
@@ -109,9 +109,7 @@ def list_cas_outside_key_service(cluster: Cluster) -> list[CertificateAuthority]
     trusted = {entry.split()[1] for entry in entries if entry.startswith("trusted ")}
     return [
         ca
-        for ca in load_cluster_cas(
-            cluster.any_host.tls.authority_dir, cluster.name
-        ).all_generations()
+        for ca in load_cluster_cas(cluster.any_host.tls.ca_dir, cluster.name).all_generations()
         if (ca.stage is not RotationStage.RETIRED or ca.id in trusted)
         and not (ca.reference and trust_anchor.format_key_entry(ca.id, ca.reference) in entries)
     ]
@@ -245,7 +243,7 @@ CONNECT_BESIDE_BROKER = _when(
 CONNECT_WITH_OPEN_ACLS = _when(
     "The cluster runs Kafka Connect, and undeclared ACLs are kept",
     lambda cluster: bool(
-        cluster.connect_workers and "rights" not in cluster.any_host.access.complete
+        cluster.connect_workers and "acls" not in cluster.any_host.access.complete
     ),
 )
 ENCRYPTING_CONNECTOR = _when(

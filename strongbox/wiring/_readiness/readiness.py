@@ -24,7 +24,7 @@ from strongbox.compliance.gap_types import GapKind, Risk, Severity
 from strongbox.engine.host_identity import list_pin_paths, normalize_certificate
 from strongbox.engine.recommendations import Recommended, judge_server
 from strongbox.engine.settings import RoleSettings, SettingsError
-from strongbox.inventory.cluster import FORMER_KEYS, ROLES, Cluster
+from strongbox.inventory.cluster import ROLES, Cluster
 from strongbox.operator_io import git
 from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.roles.custody import recovery_drill_log
@@ -130,7 +130,7 @@ class RecommendedSetting:
 def list_recommended_settings() -> list[RecommendedSetting]:
     """Return the settings whose fields have a recommendation, the most important first."""
     found = [
-        RecommendedSetting(role.current_key(name), role, name, item)
+        RecommendedSetting(role.full_key(name), role, name, item)
         for role in ROLES
         for name, info in role.model_fields.items()
         for item in info.metadata
@@ -331,7 +331,7 @@ def _refine_siem(found: _Assessment) -> None:
     for name in list_own_receivers(found.cluster):
         found.problems.append(f"audit_siem names {name}, which is one of the cluster's hosts")
         found.before.append("Name a receiver that the cluster's operators do not control.")
-    for path in sorted({node.audit.siem_authority for node in found.cluster.nodes.values()}):
+    for path in sorted({node.audit.siem_ca_file for node in found.cluster.nodes.values()}):
         if path and not Path(path).expanduser().is_file():
             found.problems.append(f"audit_siem_ca_file names {path}, which does not exist")
             found.before.append(f"Save the CA of the receiver's certificate as {path}.")
@@ -431,7 +431,7 @@ def _refine_ca_keys(found: _Assessment) -> None:
             found.problems.append("the cluster has no CAs yet")
         found.after += map(_with_inventory, ("strongbox ca policy", "strongbox ca init"))
         return
-    cas = load_cluster_cas(cluster.any_host.tls.authority_dir, cluster.name)
+    cas = load_cluster_cas(cluster.any_host.tls.ca_dir, cluster.name)
     outside = list_cas_outside_key_service(cluster)
     unlisted = [ca.key_path.name for ca in outside if ca.reference]
     if unlisted:
@@ -480,7 +480,7 @@ def _add_cleanup_of_ca_key_files(found: _Assessment, cas: ClusterCas) -> None:
 
 
 def _refine_declared_acls(found: _Assessment) -> None:
-    parts = [part for part in found.cluster.any_host.access.complete if part != "rights"]
+    parts = [part for part in found.cluster.any_host.access.complete if part != "acls"]
     found.value = [*found.value, *parts]
 
 
@@ -835,8 +835,7 @@ def _validate_accepted_ids(cluster: Cluster) -> None:
 
 
 def _apply_acceptance(cluster: Cluster, item: Item) -> Item:
-    declared = cluster.any_host.evidence.accepted
-    accepted = {FORMER_KEYS.get(name, name): risk for name, risk in declared.items()}
+    accepted = cluster.any_host.evidence.accepted
     names = [item.id] if item.id in accepted else item.gaps
     if item.state is State.DONE or not names or not accepted.keys() >= {*names}:
         return item

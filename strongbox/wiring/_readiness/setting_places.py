@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from strongbox.inventory.cluster import FORMER_KEYS
 from strongbox.inventory.python_literal import format_literal
 from strongbox.operator_io.suggested_commands import list_inventories
 from strongbox.operator_io.text import abbreviate
@@ -74,18 +73,17 @@ class SettingPlaces:
 
         :param is_shared: name all.py even if other clusters use it.
         """
-        names = {key, *(old for old, new in FORMER_KEYS.items() if new == key)}
         is_alone = is_shared or len(list_inventories()) < 2
         common = "all" if is_alone else Path(self.path).stem
         groups, entries = [], []
         for name in hosts:
-            if names & self.inventory.get_host_data(name).keys():
+            if key in self.inventory.get_host_data(name):
                 entries.append(name)
                 continue
             own = [
                 group
                 for group in self.inventory.get_host(name).groups
-                if group != "all" and names & self.inventory.get_group_data(group).keys()
+                if group != "all" and key in self.inventory.get_group_data(group)
             ]
             groups += own or [common]
         return [self._name_file(group) for group in dict.fromkeys(groups)], entries

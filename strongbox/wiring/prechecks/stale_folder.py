@@ -310,12 +310,12 @@ def _find_newer_cas(context: HostContext, report: HostStoresReport) -> Iterator[
     """Yield a line for each truststore that has a CA rotation that the folder lacks."""
     certificates, now = context.certificates, get_renewal_reference_time()
     on_host = parse_host_keystore_report(report).stores
-    folder = Path(certificates.settings.authority_dir) / certificates.cluster
+    folder = Path(certificates.settings.ca_dir) / certificates.cluster
     if not any(folder.glob("*.crt")):
         if any(store.trusted for store in on_host.values()):
             yield f"{context.name} trusts CAs that are not in {folder}"
         return
-    cas = load_cluster_cas(certificates.settings.authority_dir, certificates.cluster)
+    cas = load_cluster_cas(certificates.settings.ca_dir, certificates.cluster)
     for base, store in certificates.stores.items():
         trusted = cas.trusted_certificates(store.spec.authority, now)
         # A certificate of a foreign CA says nothing about this folder's age.

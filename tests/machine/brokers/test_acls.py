@@ -110,7 +110,7 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
         "billing/etl": {"controller_mutation_rate": 5}, "/etl": {"consumer_byte_rate": 7},
         "ip:10.0.0.1": {"connection_creation_rate": 5}, "ip:*": {"connection_creation_rate": 50},
     }  # fmt: skip
-    first = declared_access(topics=topics, rights=rights, quotas=quotas)
+    first = declared_access(topics=topics, acls=rights, quotas=quotas)
     found = access(broker, "compare", first)
     assert "+ billing: Read group billing" in found["changes"]
     assert found["refused"] == []
@@ -118,26 +118,26 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
     listing = call_locally(host_call(list_access, build_broker_connection(broker.node)))
     assert first.acls <= listing.acls and first.quotas.items() <= dict(listing.quotas).items()
     assert (found["changes"], found["refused"]) == ([], [])
-    assert found["kept"] == {"topics": 2, "rights": 18, "quotas": 7}
+    assert found["kept"] == {"topics": 2, "acls": 18, "quotas": 7}
 
     # What is no longer declared is kept, unless access_complete lists its kind.
     topics = {"orders": {"partitions": 5, "replicas": 2, "min.insync.replicas": 1}}
-    less = {"topics": topics, "rights": {"billing": {"consumes": "orders"}},
+    less = {"topics": topics, "acls": {"billing": {"consumes": "orders"}},
             "quotas": {"billing": {"consumer_byte_rate": 2e6}}}  # fmt: skip
     found = access(broker, "change", declared_access(**less))
     assert found["changes"] == []
     assert "bills" in found["others"]["topics"]
-    assert "shop: IdempotentWrite cluster" in found["others"]["rights"]
+    assert "shop: IdempotentWrite cluster" in found["others"]["acls"]
     assert "billing/etl" in found["others"]["quotas"]
-    complete = declared_access(**less, complete=["topics", "rights", "quotas"])
+    complete = declared_access(**less, complete=["topics", "acls", "quotas"])
     assert {line[0] for line in access(broker, "compare", complete)["changes"]} == {"-"}
     found = access(broker, "change", complete)
     assert found["changes"] == []
-    assert found["kept"] == {"topics": 1, "rights": 3, "quotas": 1}
+    assert found["kept"] == {"topics": 1, "acls": 3, "quotas": 1}
     denied = ["cluster", "group *", "topic *", "transactional-id *"]
     leaked = {f"leaked: not All {what}" for what in denied}
     assert "bills" in found["others"]["topics"]
-    assert leaked <= {*found["others"]["rights"]} and not found["others"]["quotas"]
+    assert leaked <= {*found["others"]["acls"]} and not found["others"]["quotas"]
     # A topic is deleted only if access_delete_topics names it, and is then reported as absent.
     gone = declared_access(delete_topics="bills,orders")
     assert access(broker, "compare", gone)["changes"] == [
@@ -150,7 +150,7 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
 def test_broker_makes_no_destructive_change_that_arose_after_the_approval(broker: Running) -> None:
     def declare(**properties):
         topic = {"replicas": 2, "min.insync.replicas": 1, **properties}
-        return declared_access(topics={"approved": topic}, complete=["rights"])
+        return declared_access(topics={"approved": topic}, complete=["acls"])
 
     def list_destructive(declared):
         pending = access(broker, "compare", declared)["pending"]
@@ -166,7 +166,7 @@ def test_broker_makes_no_destructive_change_that_arose_after_the_approval(broker
     assert approved == ["+ topic approved: retention.ms=60000"]
     with pytest.raises(HostCallError, match=r"plan lacks '\+ topic approved: retention"):
         apply(shorter, [])
-    access(broker, "change", declared_access(rights={"late": {"may": "Read, Write topic a"}}))
+    access(broker, "change", declared_access(acls={"late": {"may": "Read, Write topic a"}}))
     with pytest.raises(HostCallError, match="plan lacks '- late: Read, Write topic a'"):
         apply(shorter, approved)
     assert list_destructive(shorter) == [*approved, "- late: Read, Write topic a"]
@@ -186,7 +186,7 @@ def test_viewer_in_the_manual_sees_topics_lag_and_acls_but_no_message(
     rights = json.loads(f"{{{printed}}}") | {
         "seller": {"may": ["All topic viewed", "All group seller"]}
     }
-    access(broker, "change", declared_access(topics=topics, rights=rights))
+    access(broker, "change", declared_access(topics=topics, acls=rights))
     seller, viewer = (
         read_properties(broker.bundle(tmp_path, name, "CLIENT") / "librdkafka.properties")
         for name in ("seller", "viewer")
@@ -235,7 +235,7 @@ def test_viewer_in_the_manual_sees_topics_lag_and_acls_but_no_message(
         with pytest.raises(KafkaException, match="AUTHORIZATION_FAILED"):
             result(refused)
     rights["viewer"]["may"].append("DescribeConfigs cluster")
-    access(broker, "change", declared_access(rights=rights))
+    access(broker, "change", declared_access(acls=rights))
     assert "log.retention.ms" in result(admin.describe_configs(of_broker))
     assert not access(broker, "change", declared_access(delete_topics="viewed"))["changes"]
 
@@ -245,7 +245,7 @@ def test_revoked_principal_is_denied_on_its_open_connection(
 ) -> None:
     topics = {"seen": {"replicas": 2, "min.insync.replicas": 1}}
     rights = {"stolen": {"may": "All topic *"}}
-    access(broker, "change", declared_access(topics=topics, rights=rights))
+    access(broker, "change", declared_access(topics=topics, acls=rights))
     bundle = broker.bundle(tmp_path, "stolen", "CLIENT")
     client = AdminClient(read_properties(bundle / "librdkafka.properties"))
     until(lambda: "seen" in client.list_topics(timeout=HANGS_S).topics, "its rights")
@@ -323,10 +323,10 @@ def test_declared_acls_equal_those_that_kafka_acls_creates(broker: Running, libs
         "--resource-pattern-type", "prefixed",
     )  # fmt: skip
     rights = {"produces": "a-*", "consumes": "a-*", "groups": "g-*", "transactions": "t-*"}
-    declared = declared_access(rights={"cli": rights | {"idempotent": True}}, complete="rights")
+    declared = declared_access(acls={"cli": rights | {"idempotent": True}}, complete="acls")
     found = access(broker, "compare", declared)
     assert not [line for line in found["changes"] if "cli" in line]
-    assert found["kept"]["rights"] == len(declared.acls)
+    assert found["kept"]["acls"] == len(declared.acls)
 
 
 def test_topic_change_that_kafka_rejects_is_reported_before_any_change(broker: Running) -> None:
@@ -349,7 +349,7 @@ def test_topic_change_that_kafka_rejects_is_reported_before_any_change(broker: R
 def test_killed_acl_update_is_finished_by_the_next_run(broker: Running) -> None:
     count = 2000 if broker.node.quorum else 600  # KRaft applies ACLs faster
     declared = declared_access(
-        rights={f"app{number}": {"produces": f"t{number}"} for number in range(count)}
+        acls={f"app{number}": {"produces": f"t{number}"} for number in range(count)}
     )
     command = CallCommand(make_access_change_call(build_broker_connection(broker.node), declared))
     words = ["sh", "-c", command.get_raw_value().replace("timeout $t", "timeout --foreground $t")]
@@ -357,10 +357,10 @@ def test_killed_acl_update_is_finished_by_the_next_run(broker: Running) -> None:
         assert run.stdin is not None
         run.stdin.write("".join(command.payload).encode())
         run.stdin.close()
-        while not access(broker, "compare", declared)["kept"]["rights"]:
+        while not access(broker, "compare", declared)["kept"]["acls"]:
             assert run.poll() is None
         os.killpg(run.pid, signal.SIGKILL)
     assert run.returncode == -signal.SIGKILL, "it had come to its end already"
     assert access(broker, "compare", declared)["changes"]
     found = access(broker, "change", declared)
-    assert (found["changes"], found["kept"]["rights"]) == ([], len(declared.acls))
+    assert (found["changes"], found["kept"]["acls"]) == ([], len(declared.acls))

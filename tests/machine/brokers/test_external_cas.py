@@ -58,7 +58,7 @@ def test_listed_principal_produces_with_a_certificate_from_an_external_ca(
     client = client_bundle.BundleClient("billing", listener="COMPANY", outside=True)
     topic = {"company": {"replicas": 2, "min.insync.replicas": 1}}
     rights = {"billing": {"produces": "company"}}
-    assert not access(broker, "change", declared_access(topics=topic, rights=rights))["changes"]
+    assert not access(broker, "change", declared_access(topics=topic, acls=rights))["changes"]
     made = client_bundle.create_bundle(tmp_path, client, issuer, bootstrap=[broker.at("COMPANY")])
     folder = made.folder
     assert not list(folder.glob("keystore*"))
@@ -80,7 +80,7 @@ def test_listed_principal_produces_with_a_certificate_from_an_external_ca(
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert java.stdout.split() == ["company"], java.stderr
-    gone = declared_access(complete=["rights"], delete_topics="company")
+    gone = declared_access(complete=["acls"], delete_topics="company")
     assert not access(broker, "change", gone)["changes"]
 
 

@@ -57,9 +57,23 @@ class Declared:
 
 
 def bundle(
-    cluster: Cluster, declared: Declared, out: str, name: str, listener: str, *options: str
+    cluster: Cluster,
+    declared: Declared,
+    out: str,
+    name: str,
+    listener: str,
+    *options: str,
+    verb="issue",
 ) -> Path:
-    words = ("client", "-i", str(declared.inventory), "--out", str(declared.folder / out), name)
+    words = (
+        "clients",
+        verb,
+        "-i",
+        str(declared.inventory),
+        "--out",
+        str(declared.folder / out),
+        name,
+    )
     made = cluster.python("-m", "strongbox", *words, "--listener", listener, *options)
     assert made.returncode == 0, made.stderr
     assert "canary" not in made.stdout + made.stderr
@@ -114,7 +128,7 @@ def assert_oidc_principals_lose_access(cluster: Cluster, folder: Path) -> None:
                 kafka_listeners={"STAFF": staff | listed},
                 kafka_users={},
                 access_topics={"tokens": {}},
-                access_rights={name: {"consumes": ["tokens"]} for name in names},
+                access_acls={name: {"consumes": ["tokens"]} for name in names},
             )
             run(cluster, declared.inventory)
 

@@ -62,7 +62,7 @@ def bundles(
     """Run `strongbox clients` for each name, and return the bundles' folders."""
     for name in names:
         made = cluster.python(
-            "-m", "strongbox", "client", "-i", str(inventory), name, "--out", str(folder)
+            "-m", "strongbox", "clients", "issue", "-i", str(inventory), name, "--out", str(folder)
         )
         assert made.returncode == 0, made.stderr
     return [folder / name for name in names]
@@ -71,7 +71,7 @@ def bundles(
 def forget(cluster: Cluster, *names: str) -> None:
     """Remove the clients' records, if any. A later test's CA rotation would wait for them."""
     for name in names:
-        cluster.python("-m", "strongbox", "client", "-i", INVENTORY, "--forget", name)
+        cluster.python("-m", "strongbox", "clients", "forget", "-i", INVENTORY, name)
 
 
 def exchange(

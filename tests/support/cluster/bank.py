@@ -67,10 +67,10 @@ class Bank(Copies):
         (self.ca_dir / "external/trusted.pem").write_text("".join(f"{it}\n" for it in roots))
         self.strongbox("ca", "sign", "--yes")
 
-    def issue_bundles(self, *options: str) -> None:
+    def issue_bundles(self, verb: str = "issue") -> None:
         clients = self.cluster.lab.clients
         for who in (("admin", "--operator"), ("demo",), ("billing", "--listener", "STAFF")):
-            self.strongbox("client", *who, "--out", str(clients), *options)
+            self.strongbox("clients", verb, *who, "--out", str(clients))
         properties = clients / "billing/librdkafka.properties"
         secret = self.provider.secret("billing-prod")
         text = re.sub(r"(?m)^(.*client\.secret=).*", rf"\g<1>{secret}", properties.read_text())

@@ -16,9 +16,9 @@ from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 
 ALONE = {
     "kafka_default_replication_factor": 1, "kafka_min_insync_replicas": 1,
-    "kafka_allow_acks_from_one_copy": True, "kafka_allow_unsafe_restart": True,
+    "kafka_allow_acks_from_one_replica": True, "kafka_allow_unsafe_restart": True,
     "messages_domain": "shops",
-    "access_rights": {
+    "access_acls": {
         "shop": {"produces": ["*"], "consumes": ["*"], "groups": ["*"]},
         "payments": {"produces": ["*"]}, "billing": {"consumes": ["*"], "groups": ["*"]},
         "mirror": {"may": [*MIRROR_ACLS]},

@@ -27,7 +27,15 @@ def racked(kind, ready, folder, *options, release, settings=()):
     try:
         cluster.up(*options, release=release)
         run(SITE, "-y")
-        client = ("strongbox", "client", "-i", INVENTORY, "--out", str(cluster.lab.clients))
+        client = (
+            "strongbox",
+            "clients",
+            "issue",
+            "-i",
+            INVENTORY,
+            "--out",
+            str(cluster.lab.clients),
+        )
         for who in (("admin", "--operator"), ("demo",)):
             issued = cluster.python("-m", *client, *who)
             assert issued.returncode == 0, issued.stderr

@@ -95,7 +95,7 @@ class Taken:
     def bundle_on_host(self, name: str) -> str:
         """Copy a new client bundle to kafka1, and return the path of its Java properties."""
         folder = self.inventory.parent
-        self.strongbox("client", "-i", str(self.inventory), name, "--out", str(folder),
+        self.strongbox("clients", "issue", "-i", str(self.inventory), name, "--out", str(folder),
                        "--location", f"/tmp/{name}")  # fmt: skip
         packed = subprocess.run(
             ["tar", "-C", folder, "--mode=a+rX", "-c", name], capture_output=True, check=True
@@ -143,7 +143,7 @@ class Taken:
     def bundle(self, name: str) -> Path:
         """Issue a client bundle, and return the path of its librdkafka properties."""
         folder = self.inventory.parent
-        self.strongbox("client", "-i", str(self.inventory), name, "--out", str(folder))
+        self.strongbox("clients", "issue", "-i", str(self.inventory), name, "--out", str(folder))
         return folder / name / "librdkafka.properties"
 
     def phase(self, *options: str, deploy: str = ADOPT) -> str:

@@ -50,7 +50,7 @@ def received(cluster: Cluster, folder: Path) -> Iterator[Siem]:
     search = [sys.executable, "-m", "lab", "--name", cluster.lab.name, "ssh", receiver]
     settings = {
         "audit_siem": f"relp://{name}:{PORT}",
-        "audit_siem_authority": authority,
+        "audit_siem_ca_file": authority,
         "audit_found": f"{' '.join(search)} 'sudo grep -o {{id}} {OUT}'",
     }
     given = [word for item in settings.items() for word in ("--data", "=".join(map(str, item)))]

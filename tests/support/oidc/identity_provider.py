@@ -82,7 +82,7 @@ class Provider:
         """Return the value of a listener's `provider` setting."""
         return {
             "issuer": self.issuer, "keys": f"{self.issuer}/keys", "tokens": f"{self.issuer}/token",
-            "audience": "kafka", "claim": "azp", "authorities": str(self.authorities), **more,
+            "audience": "kafka", "claim": "azp", "ca_file": str(self.authorities), **more,
         }  # fmt: skip
 
     def rotate(self, keep: bool = False, key: rsa.RSAPrivateKey | None = None) -> None:

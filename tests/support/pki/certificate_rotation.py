@@ -23,7 +23,7 @@ def rotate(cluster: Cluster, *options: str) -> dict[str, list[str]]:
 def renew_identities(cluster: Cluster) -> None:
     for name, options in (("admin", ["--operator"]), ("demo", [])):
         result = cluster.python(
-            "-m", "strongbox", "client", "-i", INVENTORY, name, "--renew",
+            "-m", "strongbox", "clients", "renew", "-i", INVENTORY, name,
             "--out", str(cluster.lab.clients), *options,
         )  # fmt: skip
         assert result.returncode == 0, result.stderr

@@ -37,11 +37,18 @@ from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
 from tests.unit.tls_support import CLUSTER
 
 CA = Path("ca", CLUSTER)
-BILLING = ("client", "billing")
+BILLING = ("clients", "issue", "billing")
 SETTINGS = ("messages", "settings", "billing")
-PARTNER = ("client", "partner", "--listener", "PARTNERS")
+PARTNER = ("clients", "issue", "partner", "--listener", "PARTNERS")
 SIGN = ("ca", "sign", "--yes")
 REPLACE = ("ca", "init", "--replace-lost")
+
+
+def renewal(words):
+    """Return the command that renews what *words* issue."""
+    return ("clients", "renew", *words[2:]) if words[0] == "clients" else (*words, "--renew")
+
+
 CHECK = ("ca", "show", "--check")
 ANCHOR = anchor_of(CA)
 READER = str(pyrage.x25519.Identity.generate().to_public())
@@ -98,8 +105,8 @@ def edit_record(name, line):
     ("name", "words"),
     [
         (CaName.CLIENTS, BILLING),
-        (CaName.CLIENTS, ("client", "partner", "--listener", "PARTNERS")),
-        (CaName.CLUSTER, ("client", "ann", "--operator")),
+        (CaName.CLIENTS, ("clients", "issue", "partner", "--listener", "PARTNERS")),
+        (CaName.CLUSTER, ("clients", "issue", "ann", "--operator")),
         (CaName.CLUSTER, ("metrics",)),
         (CaName.CLUSTER, ("ca", "sign", "--yes")),
     ],
@@ -144,15 +151,15 @@ def test_external_root_ca_is_trusted_only_after_ca_sign_confirms_it(cluster):
     )
 
 
-@pytest.mark.parametrize("words", [BILLING, SETTINGS, ("client", "payments", "--renew")])
+@pytest.mark.parametrize("words", [BILLING, SETTINGS, ("clients", "renew", "payments")])
 def test_writer_public_key_planted_in_the_ca_directory_is_refused(cluster, words):
-    works(cluster, "client", "payments")
+    works(cluster, "clients", "issue", "payments")
     genuine = (CA / "issued/writer-payments.pem").read_bytes()
     plant_writer_key()
     refused(cluster, "in issued/writer-payments.pem", *words)
     (CA / "issued/writer-payments.pem").write_bytes(genuine)
     works(cluster, *SIGN)
-    works(cluster, "client", "payments", "--renew")
+    works(cluster, "clients", "renew", "payments")
     as_format_5(CA)
     plant_writer_key()
     refused(cluster, "in issued/writer-payments.pem", *words)
@@ -162,13 +169,13 @@ def test_writer_public_key_planted_in_the_ca_directory_is_refused(cluster, words
 
 def test_public_key_of_one_writer_copied_to_another_writers_file_is_refused(cluster):
     cluster.declare(orders=ORDERS, tills=ORDERS | {"writers": ["till"]})
-    works(cluster, "client", "till")
+    works(cluster, "clients", "issue", "till")
     shutil.copy(CA / "issued/writer-till.pem", CA / "issued/writer-payments.pem")
     refused(cluster, "in issued/writer-payments.pem", *SETTINGS)
 
 
 def test_removed_writer_key_cannot_be_restored_after_the_removal_is_signed(cluster):
-    works(cluster, "client", "payments")
+    works(cluster, "clients", "issue", "payments")
     record = CA / "issued/writer-payments.pem"
     before = record.read_bytes()
     record.unlink()
@@ -179,12 +186,12 @@ def test_removed_writer_key_cannot_be_restored_after_the_removal_is_signed(clust
 
 
 def test_trust_anchor_authenticates_the_ca_directory_without_the_passphrase(cluster, monkeypatch):
-    works(cluster, "client", "payments")
+    works(cluster, "clients", "issue", "payments")
     proven = works(cluster, *SETTINGS)
     result = without_passphrase(monkeypatch, *SETTINGS)
     assert (result.exit_code, result.stdout, result.stderr) == (0, proven.stdout, "")
-    for words in (("--out", "elsewhere"), ("--renew",)):
-        result = without_passphrase(monkeypatch, *PARTNER, *words)
+    for words in ((*PARTNER, "--out", "elsewhere"), renewal(PARTNER)):
+        result = without_passphrase(monkeypatch, *words)
         assert (result.exit_code, result.stderr) == (0, "")
     as_format_5(CA)
     result = without_passphrase(monkeypatch, *SETTINGS)
@@ -194,7 +201,7 @@ def test_trust_anchor_authenticates_the_ca_directory_without_the_passphrase(clus
 def test_unsigned_ca_directory_of_an_earlier_release_works_with_a_warning(cluster):
     as_released(CA)
     add_root()
-    works(cluster, "client", "payments")
+    works(cluster, "clients", "issue", "payments")
     for words in (BILLING, SETTINGS):
         output = works(cluster, *words).stderr
         assert (
@@ -217,19 +224,19 @@ def test_renewal_refuses_an_output_folder_that_was_edited_into_the_certificate_e
     cluster, words, record, data_format
 ):
     works(cluster, *words, "--out", "safe")
-    works(cluster, *words, "--renew")
+    works(cluster, *renewal(words))
     as_format(data_format, CA)
     edit_record(record, "out: ca/shared")
-    refused(cluster, "names 'ca/shared' as the folder for its private key", *words, "--renew")
-    works(cluster, *words, "--renew", "--out", "safe")
+    refused(cluster, "names 'ca/shared' as the folder for its private key", *renewal(words))
+    works(cluster, *renewal(words), "--out", "safe")
 
 
 def test_renewal_refuses_a_recorded_lifetime_above_825_days(cluster):
     works(cluster, *BILLING, "--days", "825")
-    works(cluster, *BILLING, "--renew")
+    works(cluster, *renewal(BILLING))
     edit_record("client-billing.pem", "days: 826")
-    refused(cluster, "826 days exceeds the maximum of 825", *BILLING, "--renew")
-    works(cluster, *BILLING, "--renew", "--days", "30")
+    refused(cluster, "826 days exceeds the maximum of 825", *renewal(BILLING))
+    works(cluster, *renewal(BILLING), "--days", "30")
 
 
 def git(*words):
@@ -252,7 +259,7 @@ def test_restoring_an_older_ca_directory_does_not_restore_trust_in_removed_cas_o
     """In data format 5 the older copy has validly signed manifests, and must still be refused."""
     add_root()
     works(cluster, *SIGN)
-    works(cluster, "client", "payments")
+    works(cluster, "clients", "issue", "payments")
     as_format(data_format, CA)
     earlier = snapshot(CA)
     if removed == "clients-g1.crt":
@@ -494,7 +501,7 @@ def test_ca_sign_lists_a_root_that_only_one_side_of_a_merge_conflict_trusts(clus
 
 
 def test_edited_creation_date_of_a_signing_key_is_refused(cluster):
-    works(cluster, "client", "payments")
+    works(cluster, "clients", "issue", "payments")
     path = CA / "issued/dates-payments.json"
     path.write_text(re.sub(r"\d{4}-\d\d-\d\d", "2020-02-02", path.read_text()))
     refused(cluster, "does not list the date 2020-02-02 in issued/dates-payments.json", *SETTINGS)
@@ -512,7 +519,7 @@ def test_tls_trust_dir_sets_the_location_of_the_trust_anchor(cluster):
     cluster.declare(orders=ORDERS)
     refused(cluster, "reviewed/payments is missing", *BILLING)
     ANCHOR.parent.rename("reviewed")
-    works(cluster, "client", "payments")
+    works(cluster, "clients", "issue", "payments")
     assert Path("reviewed/payments/client-payments.txt").exists() and not ANCHOR.exists()
 
 
@@ -529,7 +536,7 @@ def test_interrupted_conversion_to_a_trust_anchor_is_finished_with_the_same_resu
 ):
     add_root()
     works(cluster, *SIGN)
-    works(cluster, "client", "payments", "--out", "safe")
+    works(cluster, "clients", "issue", "payments", "--out", "safe")
     for name in ("records", "complete"):  # only `ca sign` takes records on trust
         shutil.rmtree(ANCHOR / name)
     (ANCHOR / "salts/scram.list").unlink()  # only a new cluster gets one
@@ -560,21 +567,21 @@ def test_absolute_bundle_output_folder_is_remembered_for_renewal_but_kept_out_of
 ):
     out = tmp_path_factory.mktemp("bundles")
     works(cluster, *words, "--out", str(out))
-    assert str(out) in works(cluster, *words, "--renew").output
+    assert str(out) in works(cluster, *renewal(words)).output
     (local,) = CA.glob("issued/.local/[!.]*")
     # Earlier releases stored the output folder in the issued certificate's file.
     edit_record(f"{local.name}.pem", local.read_text().strip())
     shutil.rmtree(local.parent)
     as_format_5(CA)
     works(cluster, *SIGN)
-    assert str(out) in works(cluster, *words, "--renew").output
+    assert str(out) in works(cluster, *renewal(words)).output
     git("init", "-q")
     git("add", "ca", "ca-trust")
     assert str(out).encode() not in git("diff", "--cached")
     local.write_text("out: /mnt/shared\n")
-    refused(cluster, "names '/mnt/shared' as the folder", *words, "--renew")
+    refused(cluster, "names '/mnt/shared' as the folder", *renewal(words))
     git("clean", "-qfdx", "ca", "ca-trust")  # leaves only what another clone would have
-    assert str(out) not in works(cluster, *words, "--renew").output
+    assert str(out) not in works(cluster, *renewal(words)).output
 
 
 @pytest.mark.parametrize("fixture", ["format-5", "format-6"])
@@ -602,7 +609,7 @@ def test_new_private_key_is_not_written_to_a_file_that_git_tracks(cluster, words
     git("init", "-q")
     works(cluster, *words, "--out", "safe")
     git("add", "--force", "safe")
-    assert "warning: Git tracks safe/" in works(cluster, *words, "--renew").stderr
+    assert "warning: Git tracks safe/" in works(cluster, *renewal(words)).stderr
     cluster.settings["common_refuse_tracked_secrets"] = True
     cluster.declare(orders=ORDERS)
-    refused(cluster, "Git tracks safe/", *words, "--renew")
+    refused(cluster, "Git tracks safe/", *renewal(words))

@@ -1,16 +1,14 @@
 """`strongbox clients` on clusters with several listeners and authentication methods."""
 
 import json
-import os
 import shutil
-import sys
 from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from lab.load import read_properties
-from strongbox.cli import common, main
+from strongbox.cli import common
 from strongbox.engine.tls_port_spec import LOGIN
 from strongbox.roles.clients.standalone.client_properties import parse_client_properties
 from strongbox.roles.tls.pki import issued_client_certs, keystores
@@ -79,7 +77,7 @@ def test_renewed_oidc_bundle_keeps_the_client_secret_added_by_its_owner(site):
     site.client("billing", "--listener", "STAFF")
     java, c = (site.bundle("billing", f"{of}.properties") for of in ("client", "librdkafka"))
     java.write_text(java.read_text().replace("YOUR-SECRET", r's3\\"cret'))
-    output = site.client("billing", "--listener", "STAFF", "--renew")
+    output = site.renew("billing", "--listener", "STAFF")
     assert "its OIDC client secret was kept in the properties" in output
     assert read_properties(c)["sasl.oauthbearer.client.secret"] == 's3"cret'
     for path in (java, c, site.bundle("billing", "client-spring.properties")):
@@ -88,7 +86,7 @@ def test_renewed_oidc_bundle_keeps_the_client_secret_added_by_its_owner(site):
         assert "YOUR-" not in path.read_text()
     # The secret is not kept when the application's OIDC client ID changes.
     site.write(kafka_listeners={"STAFF": staff(applications={"billing": "77aa"})}, kafka_users={})
-    site.client("billing", "--listener", "STAFF", "--renew")
+    site.renew("billing", "--listener", "STAFF")
     assert read_properties(c)["sasl.oauthbearer.client.secret"] == "YOUR-SECRET"
 
 
@@ -114,9 +112,9 @@ def compressions(site, name):
     ("name", "declared", "is_compressed"),
     [
         ("orders", {}, True),
-        ("orders", {"access_rights": {"orders": {"produces": ["bills"]}}}, True),
-        ("orders", {"access_rights": {"orders": {"may": ["All topic bills"]}}}, True),
-        ("orders", {"access_rights": {"orders": {"consumes": ["bills"]}}}, False),
+        ("orders", {"access_acls": {"orders": {"produces": ["bills"]}}}, True),
+        ("orders", {"access_acls": {"orders": {"may": ["All topic bills"]}}}, True),
+        ("orders", {"access_acls": {"orders": {"consumes": ["bills"]}}}, False),
         ("example.com", {"kafka_listeners": {"STAFF": staff()}}, False),
     ],
 )
@@ -141,17 +139,17 @@ def test_java_bundles_let_the_kernel_size_socket_buffers(site):
 def test_renewed_bundle_keeps_its_compression_setting(site):
     """The setting is kept if the bundle was deleted, or was edited in only one of its files."""
     site.client("orders")
-    site.client("orders", "--renew")
+    site.renew("orders")
     assert {*compressions(site, "orders").values()} == {"lz4"}
     shutil.rmtree("clients/orders")
-    site.client("orders", "--renew")
+    site.renew("orders")
     assert {*compressions(site, "orders").values()} == {"lz4"}
     path = site.bundle("orders", "client.properties")
     path.write_text(path.read_text().replace("compression.type=lz4\n", ""))
-    site.client("orders", "--renew")
+    site.renew("orders")
     assert {*compressions(site, "orders").values()} == {None}
     shutil.rmtree("clients/orders")
-    site.client("orders", "--renew")
+    site.renew("orders")
     assert {*compressions(site, "orders").values()} == {None}
 
 
@@ -173,7 +171,7 @@ def test_verify_expects_an_oidc_port_to_need_a_login_and_no_client_certificate(s
 )
 def test_principal_not_listed_on_an_oidc_listener_gets_no_bundle(site, name, reason):
     site.write(kafka_listeners={"STAFF": staff()}, kafka_users={})
-    refused = site.run("client", *INVENTORY, name, "--listener", "STAFF")
+    refused = site.run("clients", "issue", *INVENTORY, name, "--listener", "STAFF")
     assert (refused.exit_code, reason in refused.output) == (1, True), refused.output
 
 
@@ -187,12 +185,12 @@ def on_record(site):
 def test_forgetting_a_bundle_for_one_listener_keeps_the_records_of_the_others(site):
     site.client("orders")
     site.client("orders", "--listener", "EDGE", "--out", "edge")
-    assert "removed from the list of issued certificates for EDGE. Its certificate" in site.client(
-        "orders", "--forget", "--listener", "EDGE"
+    assert "removed from the list of issued certificates for EDGE. Its certificate" in site.forget(
+        "orders", "--listener", "EDGE"
     )
     assert on_record(site) == [""]
     site.client("orders", "--listener", "EDGE", "--out", "edge2")
-    site.client("orders", "--forget", "--listener", "CLIENT")
+    site.forget("orders", "--listener", "CLIENT")
     assert on_record(site) == ["EDGE"]
 
 
@@ -202,7 +200,7 @@ def test_forget_reports_each_removed_record_and_what_stays_valid(site):
     user = {**site.settings["kafka_users"]["billing"], "same_as_certificate": True}
     site.write(kafka_users={"billing": user})
     site.client("billing", "--listener", "PARTNERS", "--out", "partners")
-    certificate, password = site.client("billing", "--forget").splitlines()
+    certificate, password = site.forget("billing").splitlines()
     assert (
         "billing was removed from the list of issued certificates. Its certificate stays valid "
         "until" in certificate
@@ -216,11 +214,11 @@ def test_renewal_does_not_switch_a_bundle_to_another_listener(site):
     site.client("billing", "--listener", "PARTNERS")
     user = {**site.settings["kafka_users"]["billing"], "same_as_certificate": True}
     site.write(kafka_users={"billing": user})
-    refused = site.run("client", *INVENTORY, "billing", "--renew")
+    refused = site.run("clients", "renew", *INVENTORY, "billing")
     assert refused.exit_code == 1
     assert "billing has no bundle for CLIENT" in refused.output
     assert "`strongbox clients renew -i cluster.py --listener PARTNERS billing`" in refused.output
-    site.client("billing", "--renew", "--listener", "PARTNERS")
+    site.renew("billing", "--listener", "PARTNERS")
     assert on_record(site) == ["PARTNERS"]
 
 
@@ -252,7 +250,7 @@ def test_renewal_reuses_the_options_of_the_first_bundle(site, handed_over):
         )
         assert (certificate.not_valid_after_utc - datetime.now(UTC)).days in (29, 30)
     assert not Path("clients").exists()
-    site.client("orders", "--listener", "EDGE", "--renew", "--location", "/srv", "--out", "other")
+    site.renew("orders", "--listener", "EDGE", "--location", "/srv", "--out", "other")
     assert site.run(*printed(site)).exit_code == 0
     assert used_in(site.folder / "other/orders") == "/srv"
 
@@ -260,16 +258,16 @@ def test_renewal_reuses_the_options_of_the_first_bundle(site, handed_over):
 def test_bundle_without_a_location_is_renewed_for_its_new_output_folder(site):
     site.client("orders")
     shutil.move("clients", "former")
-    site.client("orders", "--renew", "--out", "clients2")
+    site.renew("orders", "--out", "clients2")
     assert used_in(site.folder / "clients2/orders") == str(site.folder / "clients2/orders")
 
 
 def test_bundle_of_an_earlier_release_is_renewed_for_the_location_in_its_files(site):
     site.client("orders", "--location", PLACE)
     as_released(site)
-    assert f"for use in {PLACE}" in site.client("orders", "--renew")
+    assert f"for use in {PLACE}" in site.renew("orders")
     shutil.rmtree("clients")
-    site.client("orders", "--renew")
+    site.renew("orders")
     assert used_in(site.folder / "clients/orders") == PLACE
 
 
@@ -278,41 +276,44 @@ def test_moved_bundle_of_an_earlier_release_suggests_the_location_option(site):
     as_released(site)
     shutil.move("clients", "our clients")
     here = site.folder / "our clients/orders"
-    renew = ("orders", "--renew", "--out", "our clients")
-    assert f"if it is used here, run this again with --location '{here}'" in site.client(*renew)
-    site.client(*renew, "--location", str(here))
+    renew = ("orders", "--out", "our clients")
+    assert f"if it is used here, run this again with --location '{here}'" in site.renew(*renew)
+    site.renew(*renew, "--location", str(here))
     assert used_in(here) == str(here)
-    assert "run this again" not in site.client(*renew)
+    assert "run this again" not in site.renew(*renew)
 
 
 def test_renewal_asks_for_the_location_of_a_deleted_bundle_of_an_earlier_release(site):
     site.client("orders", "--location", PLACE)
     as_released(site)
     shutil.rmtree("clients")
-    assert "renew it again with --location" in site.client("orders", "--renew")
-    assert f"for use in {PLACE}" in site.client("orders", "--renew", "--location", PLACE)
+    assert "renew it again with --location" in site.renew("orders")
+    assert f"for use in {PLACE}" in site.renew("orders", "--location", PLACE)
     as_released(site)
-    assert "for use in" not in site.client(
-        "orders", "--renew", "--location", str(site.folder / "clients/orders")
+    assert "for use in" not in site.renew(
+        "orders", "--location", str(site.folder / "clients/orders")
     )
 
 
 def test_a_bundle_for_a_second_listener_needs_another_folder(site):
     site.client("orders")
-    refused = site.run("client", *INVENTORY, "orders", "--listener", "EDGE")
+    refused = site.run("clients", "issue", *INVENTORY, "orders", "--listener", "EDGE")
     assert refused.exit_code == 1
     assert "choose another folder with --out" in refused.output
     site.client("orders", "--listener", "EDGE", "--out", "edge")
     before = site.bundle("orders", "librdkafka.properties").read_text()
     other = site.run(
-        "client", *INVENTORY, "orders", "--renew", "--listener", "EDGE", "--out", "clients"
+        "clients", "renew", *INVENTORY, "orders", "--listener", "EDGE", "--out", "clients"
     )
     assert other.exit_code == 1
     assert "clients/orders is the bundle of User:orders of cluster payments: choose" in other.output
     assert site.bundle("orders", "librdkafka.properties").read_text() == before
-    site.client("orders", "--renew", "--listener", "EDGE")
-    site.client("orders", "--renew")
-    assert "`strongbox clients renew` replaces" in site.run("client", *INVENTORY, "orders").output
+    site.renew("orders", "--listener", "EDGE")
+    site.renew("orders")
+    assert (
+        "`strongbox clients renew` replaces"
+        in site.run("clients", "issue", *INVENTORY, "orders").output
+    )
 
 
 def test_scram_users_can_be_readers_and_writers_of_encrypted_topics(site):
@@ -332,7 +333,7 @@ def test_scram_users_can_be_readers_and_writers_of_encrypted_topics(site):
 def test_bundle_for_an_external_ca_listener_needs_a_listed_application_and_has_no_key(site):
     Path("company.pem").write_bytes(pem(signing_ca.root("Bank root", NOW).root))
     site.write(kafka_listeners=company())
-    refused = site.run("client", *INVENTORY, "payrol", "--listener", "COMPANY")
+    refused = site.run("clients", "issue", *INVENTORY, "payrol", "--listener", "COMPANY")
     assert refused.exit_code == 1
     assert "payrol is not among the applications of COMPANY" in refused.output
     output = site.client("payroll", "--listener", "COMPANY")
@@ -347,13 +348,13 @@ def test_bundle_for_an_external_ca_listener_needs_a_listed_application_and_has_n
     assert authentication_problems(site.cluster("cluster.py")) == []
     # Renewal never overwrites the application's own key.
     (folder / "own.pem").write_text("a key")
-    renew = ("client", *INVENTORY, "payroll", "--listener", "COMPANY", "--renew")
+    renew = ("clients", "renew", *INVENTORY, "payroll", "--listener", "COMPANY")
     (folder / "own.p12").write_text("a key")
     assert "contains files that are not part of a bundle (own.p12)" in site.run(*renew).output
     (folder / "own.p12").unlink()
     assert site.run(*renew).exit_code == 0
     assert (folder / "own.pem").read_text() == "a key"
-    forgotten = site.client("payroll", "--forget")
+    forgotten = site.forget("payroll")
     assert "It can authenticate until it is removed from the applications of COMPANY" in forgotten
 
 
@@ -368,10 +369,10 @@ def test_external_ca_application_cannot_share_a_principal_with_another_client(si
     site.client("payroll")
     assert problems() == ["kafka_listeners: COMPANY: payroll"]
     assert problems(kafka_listeners=company(same_as_certificate=True)) == []
-    site.client("payroll", "--renew")
-    site.client("payroll", "--forget")
+    site.renew("payroll")
+    site.forget("payroll")
     assert problems() == []
-    refused = site.run("client", *INVENTORY, "payroll", "--out", "other")
+    refused = site.run("clients", "issue", *INVENTORY, "payroll", "--out", "other")
     assert "payroll would share its principal and ACLs with the application" in refused.output
     # It cannot share a principal with a SCRAM user or another listener's application either.
     user = site.settings["kafka_users"]["billing"]
@@ -411,8 +412,8 @@ def test_mirror_command_configures_two_distinct_clusters_and_does_not_overwrite(
     assert site.run("ca", "init", "-i", "standby.py").exit_code == 0
     assert "both clusters have orders.v1" in site.run("mirror", *both).output
     same = False
-    assert "without --lag and --resume" in site.run("mirror", *both, "--left").output
-    assert "cannot be combined" in site.run("mirror", *both, "--left", "--resume").output
+    assert "without --lag and --resume" in site.run("mirror", *both, "--lag").output
+    assert "cannot be combined" in site.run("mirror", *both, "--lag", "--resume").output
     result = site.run("mirror", *both, "--location", "/etc/mirror")
     assert result.exit_code == 0, result.output
     assert "bin/connect-mirror-maker.sh /etc/mirror/mirror.properties" in result.output
@@ -470,30 +471,6 @@ def test_all_bundles_are_renewed_except_a_revoked_one_and_a_failure_stops_no_oth
 @pytest.mark.parametrize("words", [[], ["shop", "--all"], ["--all", "--out", "elsewhere"]])
 def test_renew_takes_either_one_client_or_all(site, words):
     assert site.run("clients", "renew", *INVENTORY, *words).stderr.startswith("Usage:")
-
-
-@pytest.mark.parametrize(("answer", "issued"), [(b"\n", []), (b"y\n", ["list"])])
-def test_former_client_command_asks_before_issuing_to_a_name_like_a_subcommand(
-    site, monkeypatch, answer, issued
-):
-    ours, theirs = os.openpty()
-    os.write(ours, b"y\n")  # before the question, so it does not count
-
-    def answer_question(_prompt):
-        os.write(ours, answer)
-        return sys.stdin.readline().strip()
-
-    monkeypatch.setattr("click.termui.visible_prompt_func", answer_question)
-    monkeypatch.setenv("STRONGBOX_CA_PASSPHRASE", "correct horse battery staple")
-    with os.fdopen(ours, "rb"), os.fdopen(theirs) as terminal, monkeypatch.context() as patch:
-        patch.setattr("sys.stdin", terminal)
-        with pytest.raises(SystemExit):
-            main(["client", *INVENTORY, "list"])
-    assert [item["name"] for item in listed(site)] == issued
-
-
-def test_former_client_command_in_a_script_warns_of_a_name_like_a_subcommand(site):
-    assert "this issues a bundle to a client named list" in site.client("list")
 
 
 def test_the_cas_are_listed_as_json(site):

@@ -127,10 +127,9 @@ def test_renewal_keeps_the_password_only_of_a_keystore_that_the_owner_builds(sit
     assert Path("clients/shop/password").read_text() != generated
 
 
-@pytest.mark.parametrize("command", [("clients", "issue"), ("client",)])
-def test_only_the_keys_digest_is_printed_and_confirming_it_is_the_next_step(site, command):
+def test_only_the_keys_digest_is_printed_and_confirming_it_is_the_next_step(site):
     key = write_csr()
-    result = site.run(*command, "billing", *CSR, *INVENTORY)
+    result = site.run("clients", "issue", "billing", *CSR, *INVENTORY)
     assert re.findall(r"\b[0-9a-f]{64}\b", result.output) == [spki_sha256(key)]
     assert "to do next:\n    confirm the public key's SHA-256" in result.stderr
 

@@ -16,7 +16,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, manual, reference_pages
 from strongbox.cli.deploy_catalog import list_packaged_deploys, read_docstring
-from strongbox.inventory.cluster import FORMER_KEYS
+from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from tests.unit.cli.help_support import parse, run
 from tests.unit.engine.settings_support import cluster
 
@@ -66,7 +66,7 @@ def test_each_command_has_a_summary_and_examples_that_parse(entry, tmp_path, mon
             continue
         assert (PROJECT / words[2]).is_file()
         data = dict(word.split("=") for word in words[3:] if word not in ("--data", "--dry"))
-        assert not data.keys() & FORMER_KEYS
+        assert not data.keys() & RENAMED_SETTINGS
         assert cluster(**data)
 
 
@@ -78,13 +78,13 @@ def test_no_summary_is_cut_off_in_80_columns_and_each_option_is_explained(contex
     assert shown.exit_code == 0
     for command in getattr(context.command, "commands", {}).values():
         summary = command.help.partition("\n")[0]
-        assert (f"  {summary}\n" in shown.output) == (command.name != "client")
+        assert f"  {summary}\n" in shown.output
     options = (item for item in context.command.params if item.param_type_name == "option")
     assert all(len(item.help) > 10 for item in options)
 
 
 def test_help_and_descriptions_use_no_former_name():
-    former = "|".join([*FORMER_KEYS, "--left", r"--controller\b", "volumes_rotate=volume"])
+    former = "|".join([*RENAMED_SETTINGS, "--left", r"--controller\b", "volumes_rotate=volume"])
     meanings = (
         item.meaning for row in reference_pages.list_setting_rows() for item in row.flatten()
     )
@@ -378,7 +378,6 @@ def keys(words):
         ("authority", "tls_ca_dir", {"tls_ca_days", "rotate_ca", "audit_siem_ca_file"}),
         ("ACCESS_RIGHTS", "access_acls", {"access_acls.NAME.produces"}),
         ("kafka_listeners", "kafka_listeners", {"kafka_listeners.NAME.provider.ca_file"}),
-        ("provider.authorities", "kafka_listeners.NAME.provider.ca_file", set()),
         ("pkcs12", "tls_store_type", set()),
     ],
 )

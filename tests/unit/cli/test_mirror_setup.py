@@ -71,10 +71,10 @@ def test_moved_mirror_folder_of_an_earlier_release_suggests_the_location_option(
 
 
 def test_cluster_that_lacks_mirrormaker_acls_is_named(mirrored):
-    allowed = {"access_rights": {"mirror": {"may": [*MIRROR_ACLS]}}}
+    allowed = {"access_acls": {"mirror": {"may": [*MIRROR_ACLS]}}}
     # Without Alter, MirrorMaker would restart in a loop once a topic gets more partitions.
     before = {
-        "access_rights": {
+        "access_acls": {
             "mirror": {"may": [MIRROR_ACLS[0].replace("Alter, ", ""), *MIRROR_ACLS[1:]]}
         }
     }
@@ -87,6 +87,6 @@ def test_cluster_that_lacks_mirrormaker_acls_is_named(mirrored):
 def test_mirror_acls_must_deny_the_internal_topics_of_connect():
     """Otherwise its ACL for all topics would let MirrorMaker write to the workers' topics."""
     may = {"may": [*MIRROR_ACLS]}
-    assert not _has_mirror_acls(cluster(access_rights={"mirror": may}))
+    assert not _has_mirror_acls(cluster(access_acls={"mirror": may}))
     kept = may | {"may_not": ["All topic workers-a-*"]}
-    assert _has_mirror_acls(cluster(access_rights={"mirror": kept}))
+    assert _has_mirror_acls(cluster(access_acls={"mirror": kept}))

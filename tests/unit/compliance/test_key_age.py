@@ -259,14 +259,14 @@ def test_signing_key_age_is_checked_and_is_unknown_without_a_date(site):
     dates = site.folder / "ca/payments/issued/dates-payments.json"
     dates.write_text(dates.read_text().replace(str(today_utc()), str(THEN.date())))
     assert site.run("ca", "sign", "--yes", "-i", "cluster.py").exit_code == 0
-    site.client("payments", "--renew")  # renewal keeps the key and its creation date
+    site.renew("payments")  # renewal keeps the key and its creation date
     steps = rotation(of_kind("signing", here))
     assert steps.startswith("delete writer.pem")
     site.bundle("payments", "writer.pem").unlink()
     run_printed(site, steps.split("`")[1])
     assert of_kind("signing", here).outcome is CheckOutcome.HOLDS
     dates.unlink()  # earlier releases did not write this file
-    site.client("payments", "--renew")
+    site.renew("payments")
     assert of_kind("signing", here).outcome is CheckOutcome.UNKNOWN
 
 

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from strongbox.cli import command_reference, main, reference_pages
 from strongbox.cli.manual import PAGE_ALIASES
-from strongbox.inventory.cluster import FORMER_KEYS, ROLES
+from strongbox.inventory.cluster import ROLES
 
 PROJECT = Path(__file__).resolve().parents[3]
 
@@ -52,7 +52,7 @@ def test_every_setting_has_a_description():
         for item in row.flatten():
             assert len(item.meaning) > 10, item.key
     assert {row.key for row in reference_pages.list_setting_rows()} == {
-        key for role in ROLES for key in role.field_names_by_key() if key not in FORMER_KEYS
+        key for role in ROLES for key in role.field_names_by_key()
     }
 
 

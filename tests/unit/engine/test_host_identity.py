@@ -53,11 +53,11 @@ def write_pin(name, content):
 
 @pytest.mark.parametrize(
     "settings",
-    [{}, {"tls_ca_dir": "a/b"}, {"tls_authority_dir": "/a/b/"}, {"tls_trust_dir": "anchor"}],
+    [{}, {"tls_ca_dir": "a/b"}, {"tls_ca_dir": "/a/b/"}, {"tls_trust_dir": "anchor"}],
 )
 def test_pin_is_in_the_trust_anchor(settings):
     tls = TlsSettings.load(settings)
-    anchor = locate_anchor(cluster_ca_folder(tls.authority_dir, "payments"), tls.trust_dir)
+    anchor = locate_anchor(cluster_ca_folder(tls.ca_dir, "payments"), tls.trust_dir)
     assert get_pin(make_host(**TPM, **settings)).path == anchor / "hosts/kafka1.test.pem"
 
 

@@ -86,9 +86,9 @@ ROLES = {
         ("tls_leaf_days", 0, "tls_leaf_days: Input should be greater than or equal to 1"),
         ("tls_leaf_days", 826, "tls_leaf_days: 826 days is refused, as Kafka checks no CRLs"),
         ("tls_leaf_days", "a year", "tls_leaf_days: must be a whole number"),
-        ("tls", {"tls_leaf_days": 400, "tls_authority_days": 399}, "cannot outlive its CA"),
-        ("tls_authority_days", 1, "greater than or equal to 2"),
-        ("tls_authority_days", 7306, "less than or equal to 7305"),
+        ("tls", {"tls_leaf_days": 400, "tls_ca_days": 399}, "cannot outlive its CA"),
+        ("tls_ca_days", 1, "greater than or equal to 2"),
+        ("tls_ca_days", 7306, "less than or equal to 7305"),
         ("tls_renew_fraction", 0.0, "0.05 to 0.8"),
         ("tls_renew_fraction", 0.9, "0.05 to 0.8"),
         ("tls_passphrase_file", "", "tls_passphrase_file: is empty"),
@@ -256,7 +256,7 @@ ROLES = {
         ("hardening_heap_dump_minutes", 100000, "hardening_heap_dump_minutes"),
         ("hardening_core_dumps", True, "hardening_core_dumps"),
         # Rotations
-        ("rotate_authority", "clients", "--data rotate=ca to replace them"),
+        ("rotate_ca", "clients", "--data rotate=ca to replace them"),
     ],
 )
 def test_invalid_setting_is_refused_by_name_without_echoing_its_value(

@@ -8,7 +8,7 @@ def cluster(own=None, **more):
     shared = {
         "common_cluster": "a", "volumes_unencrypted": True, "kafka_archive": "a",
         "kafka_default_replication_factor": 1, "kafka_min_insync_replicas": 1,
-        "kafka_allow_acks_from_one_copy": True, "kafka_allow_unsafe_restart": True, **more,
+        "kafka_allow_acks_from_one_replica": True, "kafka_allow_unsafe_restart": True, **more,
     }  # fmt: skip
     hosts = {
         "zk": (["zookeepers"], {"zookeeper_id": 1, "zookeeper_archive": "a"}),

@@ -53,7 +53,7 @@ def test_planned_reader_config_equals_the_one_after_the_signing_key_is_recorded(
         messages_topics={"shop.orders": topic},
         messages_age_recipients={"a": [str(x25519.Identity.generate().to_public())]},
         messages_age_identity_file="/etc/reader.age",
-        tls_authority_dir=str(tmp_path),
+        tls_ca_dir=str(tmp_path),
     )
     declared.ca_folder.mkdir()
     key = signing_keys.generate_signing_key()
@@ -141,7 +141,7 @@ def test_connectors_that_differ_between_workers_are_refused():
 
 
 def test_application_cannot_use_the_principal_of_the_connect_workers(tmp_path):
-    declared = cluster(tls_authority_dir=str(tmp_path))
+    declared = cluster(tls_ca_dir=str(tmp_path))
     assert principal_clash_problem(declared, "billing") == ""
     assert "is the principal of the Kafka Connect workers" in principal_clash_problem(
         declared, "connect"
@@ -162,7 +162,7 @@ def test_application_cannot_use_the_principal_of_the_connect_workers(tmp_path):
 
 def test_connector_named_like_a_client_is_refused_without_same_as_certificate(tmp_path):
     def of(**more):
-        return cluster(connectors={"billing": SOURCE | more}, tls_authority_dir=str(tmp_path))
+        return cluster(connectors={"billing": SOURCE | more}, tls_ca_dir=str(tmp_path))
 
     assert authentication_problems(of()) == []
     assert "connectors: billing would share its principal" in principal_clash_problem(
@@ -183,7 +183,7 @@ def test_connector_named_like_a_client_is_refused_without_same_as_certificate(tm
 
 
 def denied(declared, name):
-    acls = declared.access_settings.rights[name].to_kafka_acls(name)
+    acls = declared.access_settings.acls[name].to_kafka_acls(name)
     return {(it.kind, it.name + "*" * (it.pattern == "PREFIXED")) for it in acls if not it.allows}
 
 
@@ -215,7 +215,7 @@ def test_connector_is_denied_the_offset_topics_of_other_connectors():
 
 def test_rest_api_access_files_list_super_users_operators_viewers_and_revocations(tmp_path):
     declared = cluster(
-        tls_authority_dir=str(tmp_path), kafka_super_users=["ann@operators"],
+        tls_ca_dir=str(tmp_path), kafka_super_users=["ann@operators"],
         connect_operators=["bob@operators"], connect_viewers=["monitor@operators"],
     )  # fmt: skip
     revocation_list.update(declared.ca_folder, add=["bob@operators", "billing"])

@@ -28,7 +28,7 @@ def declare(folder):
     (folder / "billing").touch(0o600)
     (folder / "billing").write_text(PASSWORD)
     return declare_shared(
-        folder, ("controllers", "brokers"), tls_authority_dir=str(folder / "ca"),
+        folder, ("controllers", "brokers"), tls_ca_dir=str(folder / "ca"),
         kafka_listeners={"PARTNERS": {"port": 9095, "auth": "scram"}},
         kafka_users={"billing": {"sha512_file": str(folder / "billing")}},
     )  # fmt: skip

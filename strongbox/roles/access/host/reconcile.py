@@ -380,13 +380,13 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
         )
     others = {
         "topics": sorted(state.topics.keys() - wanted.topics.keys() - wanted.delete),
-        "rights": _list_undeclared_acls(state, wanted, changes),
+        "acls": _list_undeclared_acls(state, wanted, changes),
         "quotas": _list_undeclared_quotas(state, wanted),
     }
     changing = changes.settings.keys() | changes.partitions.keys()
     kept = {
         "topics": len(state.topics.keys() & (wanted.topics.keys() - changing)),
-        "rights": len(state.acls & wanted.acls),
+        "acls": len(state.acls & wanted.acls),
         "quotas": len(state.quotas.keys() & (wanted.quotas.keys() - changes.quotas.keys())),
     }
     shortened = _find_shortened_topics(connection, changes)

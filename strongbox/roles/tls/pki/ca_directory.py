@@ -52,7 +52,7 @@ class CaDirectory:
 
     @classmethod
     def load(cls, settings: TlsSettings, cluster: str, now: datetime.datetime) -> CaDirectory:
-        cas = load_cluster_cas(settings.authority_dir, cluster)
+        cas = load_cluster_cas(settings.ca_dir, cluster)
         return cls(cas, CaKeyring.from_settings(settings), now)
 
     @property

@@ -53,7 +53,7 @@ from strongbox.roles.tls.pki.private_keys import KeyType, PrivateKey
 
 
 def create_initial_cas(
-    authority_dir: str | Path,
+    ca_dir: str | Path,
     cluster: str,
     passphrase: Passphrase | CaKeyring,
     now: datetime.datetime,
@@ -73,7 +73,7 @@ def create_initial_cas(
     :raises WrongPassphraseError: if the passphrase does not decrypt the existing keys.
     """
     # 1. Find the CAs to create, and check that the existing ones are whole.
-    folder = cluster_ca_folder(authority_dir, cluster)
+    folder = cluster_ca_folder(ca_dir, cluster)
     rotated_cas = _list_rotated_cas(folder)
     paths = {name: folder / f"{name}-g1.crt" for name in names if name not in rotated_cas}
     key_paths = {name: find_ca_key_path(folder, name, 1) for name in paths}
@@ -92,7 +92,7 @@ def create_initial_cas(
     _require_shared_passphrase_of_rotated_cas(folder, rotated_cas, keyring)
 
     def load_directory() -> CaDirectory:
-        return CaDirectory(load_cluster_cas(authority_dir, cluster, partial=True), keyring, now)
+        return CaDirectory(load_cluster_cas(ca_dir, cluster, partial=True), keyring, now)
 
     # 2. An anchor that remains from lost CAs is replaced, but a key that it has retired stays so.
     old_anchor = trust_anchor.read_anchor(load_directory().anchor_path)
@@ -122,7 +122,7 @@ def create_initial_cas(
                     record=record,
                     reusable=old_entries,
                 )
-    return load_cluster_cas(authority_dir, cluster)
+    return load_cluster_cas(ca_dir, cluster)
 
 
 def _list_rotated_cas(folder: Path) -> set[CaName]:

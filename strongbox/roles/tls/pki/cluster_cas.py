@@ -296,18 +296,18 @@ class ClusterCas:
         )
 
 
-def cluster_ca_folder(authority_dir: str | Path, cluster: str) -> Path:
-    return Path(authority_dir) / cluster
+def cluster_ca_folder(ca_dir: str | Path, cluster: str) -> Path:
+    return Path(ca_dir) / cluster
 
 
-def load_cluster_cas(authority_dir: str | Path, cluster: str, partial: bool = False) -> ClusterCas:
+def load_cluster_cas(ca_dir: str | Path, cluster: str, partial: bool = False) -> ClusterCas:
     """Read the certificates of a cluster's CAs from the CA directory. Needs no passphrase.
 
     A missing or retired ``zookeeper`` CA is an error only once it is looked up.
 
     :param partial: the same for the other CAs, which are being created.
     """
-    folder = cluster_ca_folder(authority_dir, cluster)
+    folder = cluster_ca_folder(ca_dir, cluster)
     by_name = _read_ca_generations(folder, cluster)
 
     # A cluster without ZooKeeper never had that CA, or has retired it.

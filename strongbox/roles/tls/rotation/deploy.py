@@ -449,9 +449,7 @@ def _collect_lost_ca_key_ids(rotation: RotationHosts, authorities: ClusterCas) -
     has declared lost, now or earlier.
     """
     known_ids = [
-        item.id
-        for item in authorities.all_generations()
-        if item.name in rotation.settings.authority
+        item.id for item in authorities.all_generations() if item.name in rotation.settings.ca
     ]
     if unknown := [item for item in rotation.settings.lost_keys if item not in known_ids]:
         raise CertificateError(
@@ -523,12 +521,11 @@ def _select_cas_to_rotate(rotation: RotationHosts, authorities: ClusterCas) -> S
     """
     if rotation.settings.rotate is not CertRotationMode.CA:
         return []
-    names = [name for name in rotation.settings.authority if name in authorities.generations]
+    names = [name for name in rotation.settings.ca if name in authorities.generations]
     if not names and not list_unused_ca_generations(rotation):
         raise CertificateError(
-            f"{rotation.settings.restore_former_keys_in_message('rotate_ca')}: "
-            f"{rotation.first.cluster} has no CA named {' or '.join(rotation.settings.authority)}: "
-            f"choose from {', '.join(authorities.generations)}"
+            f"rotate_ca: {rotation.first.cluster} has no CA named "
+            f"{' or '.join(rotation.settings.ca)}: choose from {', '.join(authorities.generations)}"
         )
     recent_since = get_renewal_reference_time() - rotation.settings.min_rotation_age
     due = []

@@ -74,7 +74,7 @@ def create_successor_cas(
             now,
             lost=lost,
             anchors=anchors,
-            days=settings.authority_days,
+            days=settings.ca_days,
             key_type=settings.key_type,
         )
         host.log(f"CA {name} g{successor.generation} was created")

@@ -95,14 +95,12 @@ class RotationHosts:
         if self.settings.rotate is not CertRotationMode.LEAF:
             return {}
         return dict.fromkeys(
-            self.settings.authority, get_renewal_reference_time() - self.settings.min_rotation_age
+            self.settings.ca, get_renewal_reference_time() - self.settings.min_rotation_age
         )
 
 
 def _load_cas(rotation: RotationHosts) -> ClusterCas:
-    return cluster_cas.load_cluster_cas(
-        rotation.first.settings.authority_dir, rotation.first.cluster
-    )
+    return cluster_cas.load_cluster_cas(rotation.first.settings.ca_dir, rotation.first.cluster)
 
 
 def list_unused_ca_generations(rotation: RotationHosts) -> list[CertificateAuthority]:

@@ -10,7 +10,7 @@ from enum import StrEnum
 from functools import partial
 from typing import Annotated, ClassVar, Self
 
-from pydantic import AfterValidator, AliasChoices, BeforeValidator, Field, model_validator
+from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
 from strongbox.engine.settings import Names, RoleSettings
 from strongbox.roles.tls.pki.certificate_profiles import CaName
@@ -62,9 +62,8 @@ class RotateSettings(RoleSettings):
         "(`due`), renew all certificates (`leaf`), replace CAs (`ca`), or recover a cluster whose "
         "certificates have expired (`recover`). For one run: --data rotate=leaf.",
     )
-    authority: Annotated[tuple[CaName, ...], BeforeValidator(_parse_ca_names)] = Field(
+    ca: Annotated[tuple[CaName, ...], BeforeValidator(_parse_ca_names)] = Field(
         default=tuple(CaName),
-        validation_alias=AliasChoices("ca", "authority"),
         description="The CAs that rotate=ca replaces, or whose certificates rotate=leaf renews. "
         "For one run: --data rotate_ca=zookeeper,cluster.",
     )
@@ -106,7 +105,7 @@ class RotateSettings(RoleSettings):
 
     @model_validator(mode="after")
     def _validate_options_for_mode(self) -> Self:
-        if "authority" in self.model_fields_set and self.rotate not in (
+        if "ca" in self.model_fields_set and self.rotate not in (
             CertRotationMode.LEAF,
             CertRotationMode.CA,
         ):

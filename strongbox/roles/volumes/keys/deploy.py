@@ -34,9 +34,9 @@ from strongbox.roles.volumes.plan import VolumeAction
 from strongbox.roles.volumes.token import Purpose
 
 Hosts = Mapping[str, VolumesHost]
-# By the value of volumes_rotate. The settings turn its value "machine" into "volume".
+# By the value of volumes_rotate.
 _ROTATED = {
-    "volume": frozenset({Purpose.VOLUME}),
+    "machine": frozenset({Purpose.VOLUME}),
     "recovery": frozenset({Purpose.RECOVERY}),
     "all": frozenset(Purpose),
 }

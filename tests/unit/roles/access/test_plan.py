@@ -128,7 +128,7 @@ def test_applying_the_plan_reaches_the_declared_state_and_is_idempotent(
     # And nothing else does, for the kinds that are declared complete.
     rest = {item for item in after.acls - wanted.acls if not item.principal.endswith(SUPER)}
     quotas = {of: values for of, values in after.quotas.items() if of != (("user", SUPER),)}
-    if "rights" in wanted.complete:
+    if "acls" in wanted.complete:
         assert rest <= find_revocation_acls(after.acls)
     if "quotas" in wanted.complete:
         assert quotas == wanted.quotas
@@ -147,7 +147,7 @@ def test_plan_deletes_only_topics_marked_for_deletion_and_keeps_super_user_and_r
     lost = found.acls - after.acls
     assert not [item for item in lost if item.principal.endswith(SUPER)]
     assert not lost & find_revocation_acls(found.acls)
-    assert not lost or "rights" in wanted.complete
+    assert not lost or "acls" in wanted.complete
     of_super = (("user", SUPER),)
     assert after.quotas.get(of_super) == found.quotas.get(of_super)
     if "quotas" not in wanted.complete:
@@ -165,7 +165,7 @@ def test_complete_acl_mode_keeps_only_whole_sets_of_revocation_deny_acls() -> No
     denied = revocation_acls("User:billing")
     other = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "ALL", False)
     found = ObservedAccess(acls=frozenset({*denied, other}))
-    complete = DesiredAccess(complete=frozenset({"rights"}))
+    complete = DesiredAccess(complete=frozenset({"acls"}))
     assert plan_access_changes(found, complete).old_acls == [other]
     # A subset is an ordinary deny ACL, which can be removed.
     for item in denied:
@@ -433,7 +433,7 @@ def test_nothing_is_deleted_after_acl_creation_fails(
     """This holds for both retriable and permanent errors."""
     found = ObservedAccess({"old": ExistingTopic([[1]])}, frozenset({right("old")}), controller="c")
     wanted = DesiredAccess(
-        acls=frozenset({right("new")}), complete=frozenset({"rights"}), delete=frozenset({"old"})
+        acls=frozenset({right("new")}), complete=frozenset({"acls"}), delete=frozenset({"old"})
     )
     kafka = Kafka(found, monkeypatch)
     kafka.answers[CREATE_ACLS] = lambda: of_acls(code)
@@ -445,7 +445,7 @@ def test_deny_acls_are_created_before_and_deleted_after_allow_acls() -> None:
     acls = [right("*"), right("secret", allows=False)]
     declared = plan_access_changes(ObservedAccess(), DesiredAccess(acls=frozenset(acls)))
     gone = plan_access_changes(
-        ObservedAccess(acls=frozenset(acls)), DesiredAccess(complete=frozenset({"rights"}))
+        ObservedAccess(acls=frozenset(acls)), DesiredAccess(complete=frozenset({"acls"}))
     )
 
     def sent(changes: AccessChanges) -> list[Sequence[Acl]]:

@@ -26,21 +26,21 @@ from tests.unit.roles.access.settings_support import cluster
         ("topics", {"a.b": {}, "a_b": {}}, "a.b and a_b collide"),
         ("topics", {"__consumer_offsets": {}}, "is an internal topic of Kafka"),
         ("topics", ["orders"], "must be a dictionary"),
-        ("rights", {"*": {"consumes": "orders"}}, "ALLOW ACLs for every principal"),
-        ("rights", {"billing": {"consume": "orders"}}, "did you mean 'consumes'?"),
-        ("rights", {"User:billing": {}}, "is not a valid principal"),
-        ("rights", {"Anonymous": {}}, "is not a valid principal"),
-        ("rights", {"Anna@example.com": {}}, "an e-mail address in lower case"),
-        ("rights", {"billing": {"groups": "*-etl"}}, "'*' is allowed only at the end"),
-        ("rights", {"billing": {"produces": "o*s"}}, "not a valid topic name, or a prefix"),
-        ("rights", {"billing": {"may": "Read orders"}}, "write OPERATION topic NAME"),
-        ("rights", {"billing": {"may": "Write group a"}}, "Write is not an ACL operation for a gr"),
-        ("rights", {"billing": {"groups": [""]}}, "needs a name without commas"),
-        ("rights", {"billing": {"groups": "x,y"}}, "write several as a list"),
-        ("rights", {"billing": {"may_not": "All group x, y"}}, "write several as a list"),
-        ("rights", {"billing": {"may_not": "Write topic orders, bills"}}, "'orders, bills' is no"),
-        ("rights", {"billing": {"may_not": "All topic a from 10.0.0.0/8"}}, "write a single one"),
-        ("rights", {"billing": {"may_not": "All topic a from host.example"}}, "write a single one"),
+        ("acls", {"*": {"consumes": "orders"}}, "ALLOW ACLs for every principal"),
+        ("acls", {"billing": {"consume": "orders"}}, "did you mean 'consumes'?"),
+        ("acls", {"User:billing": {}}, "is not a valid principal"),
+        ("acls", {"Anonymous": {}}, "is not a valid principal"),
+        ("acls", {"Anna@example.com": {}}, "an e-mail address in lower case"),
+        ("acls", {"billing": {"groups": "*-etl"}}, "'*' is allowed only at the end"),
+        ("acls", {"billing": {"produces": "o*s"}}, "not a valid topic name, or a prefix"),
+        ("acls", {"billing": {"may": "Read orders"}}, "write OPERATION topic NAME"),
+        ("acls", {"billing": {"may": "Write group a"}}, "Write is not an ACL operation for a gr"),
+        ("acls", {"billing": {"groups": [""]}}, "needs a name without commas"),
+        ("acls", {"billing": {"groups": "x,y"}}, "write several as a list"),
+        ("acls", {"billing": {"may_not": "All group x, y"}}, "write several as a list"),
+        ("acls", {"billing": {"may_not": "Write topic orders, bills"}}, "'orders, bills' is no"),
+        ("acls", {"billing": {"may_not": "All topic a from 10.0.0.0/8"}}, "write a single one"),
+        ("acls", {"billing": {"may_not": "All topic a from host.example"}}, "write a single one"),
         ("quotas", {"billing": {"consumer": 1}}, "use producer_byte_rate, consumer_byte_rate"),
         ("quotas", {"billing": {"consumer_byte_rate": 0}}, "must be more than 0"),
         ("quotas", {"billing": {"consumer_byte_rate": "10MB"}}, "must be a number"),
@@ -71,10 +71,10 @@ def test_whitespace_around_names_is_stripped() -> None:
     """Java clients strip it too."""
     rights = {"consumes": " orders", "groups": ["nightly "], "transactions": " t-* "}
     declared = AccessSettings.load(
-        {"access_rights": {"billing": rights}, "access_delete_topics": "bills, old"}
+        {"access_acls": {"billing": rights}, "access_delete_topics": "bills, old"}
     )
     names = {
-        (item.name, item.pattern) for item in declared.rights["billing"].to_kafka_acls("billing")
+        (item.name, item.pattern) for item in declared.acls["billing"].to_kafka_acls("billing")
     }
     assert names == {("orders", "LITERAL"), ("nightly", "LITERAL"), ("t-", "PREFIXED")}
     assert declared.delete_topics == ("bills", "old")
@@ -102,8 +102,8 @@ def test_topic_cannot_be_both_declared_and_marked_for_deletion() -> None:
         ({"access_topics": {"a": {"replicas": 4}}}, "a has 4 replicas for 3 brokers"),
         ({"access_topics": {"a": {"replicas": 2}}}, "a has 2 replicas, of which 2 must be in sync"),
         ({"access_topics": {"a": {"min.insync.replicas": 3}}}, "of which 3 must be in sync"),
-        ({"access_rights": {"admin@operators": {"may_not": "All cluster"}}}, "is a super user"),
-        ({"access_rights": {"anna@example.com": {}}}, "`people` have the domain example.com"),
+        ({"access_acls": {"admin@operators": {"may_not": "All cluster"}}}, "is a super user"),
+        ({"access_acls": {"anna@example.com": {}}}, "`people` have the domain example.com"),
     ],
 )
 def test_declarations_that_the_brokers_cannot_satisfy_are_refused_at_load_time(
@@ -156,7 +156,7 @@ def test_writers_and_readers_of_encrypted_topics_get_acls_automatically() -> Non
     assert rights_of("billing", **messages) == {*read, "READ GROUP billing LITERAL"}
     # Explicitly declared groups apply to both topics.
     more = {"billing": {"consumes": "bills", "groups": "b-*"}}
-    assert rights_of("billing", **messages, access_rights=more) == {
+    assert rights_of("billing", **messages, access_acls=more) == {
         *read, "READ TOPIC bills LITERAL", "DESCRIBE TOPIC bills LITERAL", "READ GROUP b- PREFIXED",
     }  # fmt: skip
 
@@ -174,9 +174,9 @@ def test_readers_of_an_encrypted_topic_get_read_acls_on_its_mirrors() -> None:
 
 def test_may_and_may_not_entries_become_allow_and_deny_acls() -> None:
     rights = {"may": ["Describe topic *"], "may_not": "All group x from 10.0.0.1"}
-    declared = AccessSettings.load({"access_rights": {"monitor@operators": rights}})
+    declared = AccessSettings.load({"access_acls": {"monitor@operators": rights}})
     principal = "User:monitor@operators"
-    assert declared.rights["monitor@operators"].to_kafka_acls("monitor@operators") == {
+    assert declared.acls["monitor@operators"].to_kafka_acls("monitor@operators") == {
         Acl("TOPIC", "*", "LITERAL", principal, "*", "DESCRIBE", True),
         Acl("GROUP", "x", "LITERAL", principal, "10.0.0.1", "ALL", False),
     }

@@ -88,8 +88,8 @@ def test_unused_tls_paths_cover_former_settings_and_exclude_files_in_use(tmp_pat
 @pytest.mark.parametrize(
     ("setting", "content", "mode", "message"),
     [
-        ("siem_authority", None, 0, "No such file or directory: the file must contain the CA"),
-        ("siem_authority", b"no certificate", 0o644, "the file must contain the CA"),
+        ("siem_ca_file", None, 0, "No such file or directory: the file must contain the CA"),
+        ("siem_ca_file", b"no certificate", 0o644, "the file must contain the CA"),
         ("identity", b"no key", 0o600, "must contain a client certificate and its unencrypted"),
         ("identity", b"no key", 0o644, "can be read by others"),
     ],

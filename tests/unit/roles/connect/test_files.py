@@ -143,7 +143,7 @@ def declared(**of):
 
 
 def test_workers_get_acls_for_their_internal_topics_and_group():
-    rights = build_cluster(declared()).access_settings.rights["connect"].to_kafka_acls("connect")
+    rights = build_cluster(declared()).access_settings.acls["connect"].to_kafka_acls("connect")
     assert ("TOPIC", "workers-payments-", "PREFIXED", "User:connect", "*", "WRITE", True) in {
         tuple(acl) for acl in rights
     }

@@ -185,7 +185,7 @@ def test_source_connector_gets_acls_for_its_topics_and_offsets():
     source = {"class": "a.Source", "produces": ["shop.*"]}
     found = (
         cluster(connectors={"shop-db": source})
-        .access_settings.rights["shop-db"]
+        .access_settings.acls["shop-db"]
         .to_kafka_acls("shop-db")
     )
     assert {(item.kind, item.name, item.pattern) for item in found} == {

@@ -299,7 +299,7 @@ def test_policy_prints_kms_policies_for_key_operator_and_hosts(site):
     assert set(printed["hosts"]) == set(f"{name}.test" for name in site.hosts)
     for option, part in (
         (["--key"], printed["key"]),
-        (["--controller"], printed["controller"]),
+        (["--operator"], printed["controller"]),
         (["--host", "zk1"], printed["hosts"]["zk1.test"]),
     ):
         assert json.loads(site.run("policy", "-i", "cluster.py", *option).output) == part
@@ -314,7 +314,7 @@ def test_policy_prints_kms_policies_for_key_operator_and_hosts(site):
         (("--host-role", "arn:aws:iam::123456789012:role/all"), "two hosts have the same role"),
         (("--admin-role", "root"), "root is not the ARN of a role"),
         (("--host-role", f"arn:aws:iam::ACCOUNT:role/{'x' * 60}{{host}}"), "longer than 64"),
-        (("--controller-role", "arn:aws:iam::ACCOUNT:role/strongbox-admin"), "different IAM roles"),
+        (("--operator-role", "arn:aws:iam::ACCOUNT:role/strongbox-admin"), "different IAM roles"),
         (("--host", "zk9"), "zk9 needs no IAM role"),
     ],
 )

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from strongbox.cli import main
 from strongbox.cli.evidence_git_history import GitHistoryError, find_setting_commits
-from strongbox.inventory.cluster import FORMER_KEYS
+from strongbox.engine.removed_settings import RENAMED_SETTINGS
 from strongbox.roles.evidence.model import CheckOutcome
 from strongbox.roles.evidence.report_history import ReportHistory, format_failure_duration
 from strongbox.roles.evidence.settings import EvidenceSettings
@@ -306,7 +306,7 @@ def test_git_authors_of_a_weaker_setting_are_listed_without_its_value(folder):
 
 
 def test_weaker_setting_period_continues_when_the_setting_is_renamed(folder):
-    old, new = "kafka_allow_acks_from_one_copy", "kafka_allow_acks_from_one_replica"
+    old, new = "kafka_allow_acks_from_one_replica", "kafka_allow_acks_from_one_replica"
     settings = folder / "group_data/all.py"
     before, reports = settings.read_text(), []
     git("init", "-q")
@@ -316,7 +316,7 @@ def test_weaker_setting_period_continues_when_the_setting_is_renamed(folder):
         git("commit", "-qm", name)
         reports.append(kept(day, {"a": "+"}, weaker=[f"{name} = True: in the words of {day}"]))
     (choice,) = ReportHistory(
-        reports, {}, FIRST, reports[1].time.date(), renamed=FORMER_KEYS
+        reports, {}, FIRST, reports[1].time.date(), renamed=RENAMED_SETTINGS
     ).weaker_setting_periods
     assert (choice.setting, choice.since, choice.ended) == (new, reports[0].time, None)
     commits = find_setting_commits(folder / "inventories/onprem.py", [new])[new]

@@ -191,7 +191,7 @@ def test_oidc_listener_accepts_tokens_of_one_issuer():
     own = build_store_paths(f"{BrokerLayout(COMMON.base_dir).tls}/staff", StoreType.PEM)
 
     def declared(**changes):
-        provider = {**PROVIDER, "authorities": "company-web.pem"}
+        provider = {**PROVIDER, "ca_file": "company-web.pem"}
         listener = {"port": 9095, "auth": "oidc", "provider": provider, **changes}
         return host(replace(PEM, added={"STAFF": own}), kafka_listeners={"STAFF": listener})
 

@@ -277,14 +277,14 @@ def test_min_isr_1_and_a_single_broker_are_allowed_with_explicit_settings():
         load(
             kafka_default_replication_factor=2,
             kafka_min_insync_replicas=1,
-            kafka_allow_acks_from_one_copy=True,
+            kafka_allow_acks_from_one_replica=True,
         ).min_insync_replicas
         == 1
     )
     single = load(
         kafka_default_replication_factor=1,
         kafka_min_insync_replicas=1,
-        kafka_allow_acks_from_one_copy=True,
+        kafka_allow_acks_from_one_replica=True,
         kafka_allow_unsafe_restart=True,
     )
     assert problems({"kafka1": single}) == []

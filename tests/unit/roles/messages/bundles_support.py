@@ -29,10 +29,16 @@ class Applications(Site):
         environment = {"STRONGBOX_CA_PASSPHRASE": "correct horse battery staple"}
         return CliRunner().invoke(main, arguments, env=environment)
 
-    def client(self, *arguments):
-        result = self.run("client", *INVENTORY, *arguments)
+    def client(self, *arguments, verb="issue"):
+        result = self.run("clients", verb, *INVENTORY, *arguments)
         assert result.exit_code == 0, result.output
         return result.output
+
+    def renew(self, *arguments):
+        return self.client(*arguments, verb="renew")
+
+    def forget(self, *arguments):
+        return self.client(*arguments, verb="forget")
 
     def replace_settings(self, name):
         """Write the printed settings into the bundle, and return any further instructions."""

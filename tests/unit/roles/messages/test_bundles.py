@@ -93,9 +93,9 @@ def test_bundles_that_write_only_encrypted_topics_set_no_compression(site):
 
     site.client("payments")
     assert compressed() == set()
-    site.run("client", *INVENTORY, "payments", "--forget")
+    site.run("clients", "forget", *INVENTORY, "payments")
     shutil.rmtree("clients")
-    site.settings["access_rights"] = {"payments": {"produces": ["others"]}}
+    site.settings["access_acls"] = {"payments": {"produces": ["others"]}}
     site.declare(orders=ORDERS)
     site.client("payments")
     assert compressed() == {"client", "client-pkcs12", "client-spring", "librdkafka"}
@@ -129,7 +129,7 @@ def test_renewed_writer_keeps_its_signing_key(site):
     reader = site.reader("billing")
     key = site.bundle("payments", "writer.pem")
     key.write_text(key.read_text(), "utf-8-sig")  # as an editor may save it
-    assert "signing key" not in site.client("--renew", "payments")
+    assert "signing key" not in site.renew("payments")
     value = site.writer("payments").encrypt(b"12 EUR", "orders")
     assert reader.decrypt(value, "orders") == b"12 EUR"
 
@@ -140,7 +140,7 @@ def test_readers_accept_an_old_signing_key_and_the_new_one(site):
     site.client("billing")
     old = site.writer("payments").encrypt(b"old", "orders")
     shutil.rmtree(site.folder / "clients" / "payments")
-    output = site.client("--renew", "payments")
+    output = site.renew("payments")
     assert "the signing key is new: before payments uses it" in output
     new = site.writer("payments").encrypt(b"new", "orders")
     with pytest.raises(Refused, match="that verifies the record's signature"):
@@ -157,7 +157,7 @@ def test_renewal_from_an_old_bundle_does_not_restore_a_replaced_signing_key(site
     key.unlink()
     (record,) = site.folder.rglob("writer-payments.pem")
     record.unlink()
-    site.client("--renew", "payments")
+    site.renew("payments")
     accepted = record.read_bytes()
     key.write_bytes(leaked)
     result = site.run("clients", "renew", "payments", *INVENTORY)
@@ -176,7 +176,7 @@ def test_renewal_does_not_restore_a_writers_only_signing_key_after_its_removal(s
     assert result.exit_code == 1 and "readers do not accept this signing key" in result.output
     assert not record.exists()
     site.bundle("payments", "writer.pem").unlink()
-    site.client("--renew", "payments")
+    site.renew("payments")
     assert record.exists()
 
 
@@ -230,7 +230,7 @@ def test_client_without_encrypted_topics_gets_no_encryption_files(site):
     for folder in ("clients/other", "operators/payments"):
         assert not list((site.folder / folder).glob("*messages*"))
     site.declare()
-    site.client("--renew", "payments")
+    site.renew("payments")
     assert not site.bundle("payments", "writer.pem").exists()
     refused = site.run("messages", "settings", *INVENTORY, "payments")
     assert refused.exit_code == 1
@@ -241,7 +241,7 @@ def test_invalid_signing_key_is_refused_and_not_replaced(site):
     site.client("payments")
     key = site.bundle("payments", "writer.pem")
     key.write_text("mine")
-    refused = site.run("client", *INVENTORY, "--renew", "payments")
+    refused = site.run("clients", "renew", *INVENTORY, "payments")
     assert refused.exit_code == 1
     assert "the signing key of payments is not an unencrypted P-256 private key" in refused.output
     assert key.read_text() == "mine"
@@ -259,14 +259,14 @@ def test_messages_settings_command_fails_for_a_writer_without_a_bundle(site):
 def test_hosts_that_declare_different_topics_are_refused(site):
     data = {**site.hosts["kafka1"].data, "messages_topics": {}}
     site.hosts["kafka1"] = RawInventoryHost({"brokers"}, data)
-    refused = site.run("client", *INVENTORY, "payments")
+    refused = site.run("clients", "issue", *INVENTORY, "payments")
     assert refused.exit_code == 1
     assert "messages_… settings differ between hosts" in refused.output
 
 
 @pytest.mark.parametrize("location", ["/a\\b", "/a\u2028b"])
 def test_location_with_a_backslash_or_line_break_is_refused(site, location):
-    refused = site.run("client", *INVENTORY, "payments", "--location", location)
+    refused = site.run("clients", "issue", *INVENTORY, "payments", "--location", location)
     assert refused.exit_code == 1
     assert "backslash or line break, which messages.properties does not" in refused.output
     assert not (site.folder / "clients" / "payments").exists()
@@ -277,6 +277,6 @@ def test_damaged_signing_key_list_is_refused(site):
     site.client("payments")
     (record,) = (site.folder / "ca" / "payments" / "issued").glob("writer-*")
     record.write_text(record.read_text() + "x")
-    refused = site.run("client", *INVENTORY, "billing")
+    refused = site.run("clients", "issue", *INVENTORY, "billing")
     assert refused.exit_code == 1
     assert "writer-payments.pem is damaged: restore it from a backup" in refused.output

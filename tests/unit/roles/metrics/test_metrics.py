@@ -86,7 +86,7 @@ def test_metrics_command_writes_prometheus_config_targets_and_client_certificate
     ]
     # An operator of that name is a different client.
     site.client("prometheus", "--operator")
-    assert site.run("client", *INVENTORY, "prometheus", "--operator", "--forget").exit_code == 0
+    assert site.run("clients", "forget", *INVENTORY, "prometheus", "--operator").exit_code == 0
     assert len(issued_client_certs.load_issued_cert_records(site.folder / "ca/payments")) == 1
     # A certificate that is no longer in the issued list is not reused.
     before = key.read_bytes()

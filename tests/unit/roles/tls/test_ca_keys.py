@@ -336,7 +336,7 @@ def test_ca_certificate_made_for_an_unused_or_retired_hsm_key_is_not_trusted(
     anchor_of(ca.folder).rename("reviewed")
     ca.as_format_5().authenticate()  # which that format accepts
     Path("reviewed").rename(anchor_of(ca.folder))
-    for command in ("client ann --operator", "ca sign --yes"):
+    for command in ("clients issue ann --operator", "ca sign --yes"):
         result = site.run(*command.split(), *INVENTORY)
         assert result.exit_code == 1 and "does not list cluster-g" in result.output, result.output
 
@@ -485,8 +485,8 @@ def test_cli_commands_need_no_passphrase_with_a_key_service(site, tmp_path, hsm,
         "ca init": "clients-g1: key strongbox_payments_clients-g1_",
         "ca show": "cluster-g1: key strongbox_payments_cluster-g1_",
         "ca policy": "C_Sign",
-        "client payments": "",  # a writer, whose key goes into the trust anchor
-        "client ann --operator": "",
+        "clients issue payments": "",  # a writer, whose key goes into the trust anchor
+        "clients issue ann --operator": "",
         "messages settings billing": "",
         "metrics": "",
         "ca sign": "nothing to do",

@@ -1,7 +1,5 @@
 import pytest
-from click.testing import CliRunner
 
-from strongbox.cli import main
 from strongbox.cli.client import _find_client_to_renew, _remove_from_issued_list
 from strongbox.cli.common import CliError
 from strongbox.roles.tls.pki import issued_client_certs
@@ -72,12 +70,6 @@ def test_renewing_an_unlisted_client_is_refused(tmp_path):
     _find_client_to_renew(tmp_path, "admin", operator=True)
     with pytest.raises(CliError, match=r"did you mean admin@operators.* `strongbox clients issue`"):
         _find_client_to_renew(tmp_path, "admin", operator=False)
-
-
-def test_forget_and_renew_exclude_each_other():
-    result = CliRunner().invoke(main, ["client", "-i", "x", "a", "--forget", "--renew"])
-    assert result.exit_code == 1
-    assert "exclude each other" in result.output
 
 
 def test_replaced_and_forgotten_certificates_are_kept_until_they_expire(tmp_path):

@@ -422,7 +422,7 @@ def test_rotation_model_detects_a_skipped_step(left_out, monkeypatch):
 
 def test_rotation_can_be_limited_to_one_ca():
     for what in ("ca", "leaf"):
-        settings = RotateSettings.load({"rotate": what, "rotate_authority": "clients"})
-        assert settings.authority == (CaName.CLIENTS,)
+        settings = RotateSettings.load({"rotate": what, "rotate_ca": "clients"})
+        assert settings.ca == (CaName.CLIENTS,)
         assert "left alone" in settings.recent_certs_skipped_note
     assert RotateSettings.load({}).recent_certs_skipped_note == ""

@@ -34,7 +34,7 @@ def test_key_and_store_type_are_parsed_from_strings():
 def test_ca_directory_and_passphrase_source_must_be_equal_on_all_hosts():
     hosts = {
         "kafka1": TlsSettings.load({}),
-        "kafka2": TlsSettings.load({"tls_authority_dir": "other", "tls_passphrase_file": "f"}),
+        "kafka2": TlsSettings.load({"tls_ca_dir": "other", "tls_passphrase_file": "f"}),
     }
     found = problems(hosts, {"kafka1": "kafka1", "kafka2": "kafka2"})
     assert len(found) == 2

@@ -135,7 +135,7 @@ def test_ca_keys_are_opened_given_either_a_host_or_its_settings(monkeypatch, giv
     monkeypatch.setattr(
         deploy, "get_shared_ca_keyring", lambda settings: settings == HOST.settings and keys
     )
-    of_folder = {(HOST.settings.authority_dir, "payments"): authorities}
+    of_folder = {(HOST.settings.ca_dir, "payments"): authorities}
     monkeypatch.setattr(cluster_cas, "load_cluster_cas", lambda *of: of_folder[of])
     deploy.preload_ca_private_keys(*given, [CaName.CLIENTS])
     assert opened == [CaName.CLIENTS]
