@@ -10,11 +10,13 @@ import subprocess
 import sys
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 import pytest
+
+from tests.support.execution.approval import run_approving
 
 PROJECT = Path(__file__).resolve().parents[2]
 
@@ -131,7 +133,13 @@ def _link_cluster_folder(parent):
 
 @pytest.fixture
 def pyinfra(tmp_path, tmp_path_factory, ready):
-    def run(
+    """Runs pyinfra. With ``approve=True``, a run that stops for a token is repeated with it."""
+
+    def run(inventory, *arguments, approve=False, **options):
+        once = partial(run_once, inventory, **options)
+        return run_approving(once, *arguments) if approve else once(*arguments)
+
+    def run_once(
         inventory,
         *arguments,
         cwd=None,

@@ -83,6 +83,11 @@ class Scenario(Cluster):
             self.completed.add(name)
         return result
 
+    def _python_once(self, *arguments: str, **environment: str) -> Result:
+        if path := environment.get(listed_changes.VARIABLE):
+            Path(path).write_text("")  # a run that stopped for its approval has listed some too
+        return super()._python_once(*arguments, **environment)
+
     def resize(self, *options: str, **environment: str) -> None:
         super().resize(*options, **environment)
         if not self.folder.exists():
@@ -114,7 +119,6 @@ class Scenario(Cluster):
         settings = {key: value for key, value in data.items() if key != "common_approve"}
         key = repr((name, settings, [it for it in options if it not in ("--dry", "--diff")]))
         plan, path = self.plans.get(key), self.lab.folder / "listed-changes"
-        path.write_text("")
         variables = {listed_changes.VARIABLE: str(path)}
         result = _succeeded(self._run_deploy(name, options, data, **variables))
         output = result.stdout + result.stderr
@@ -128,11 +132,18 @@ class Scenario(Cluster):
         """Run a deploy after its dry run, and allow only that plan's destructive changes."""
         plan = self.deploy(name, *options, "--dry", **data)
         token = re.search(r"(?m)^to allow .*[ =](\w+)$", plan)
-        return self.deploy(name, *options, **data, common_approve=token[1] if token else "none")
+        approval = {"common_approve": token[1]} if token else {}
+        with self.approving_nothing():
+            return self.deploy(name, *options, **data, **approval)
 
     def refused(self, name: str, /, *options: str, **data: Any) -> str:
         """Like `deploy`, but the run must stop with exit code 1."""
         return failure_output(self._run_deploy(name, options, data))
+
+    def unapproved(self, name: str, /, *options: str, **data: Any) -> str:
+        """Like `refused`, for a run with ``-y`` alone: `deploy` and `refused` give the token."""
+        with self.approving_nothing():
+            return self.refused(name, *options, **data)
 
     def _run_deploy(
         self, name: str, options: tuple[str, ...], data: dict[str, Any], **variables: str

@@ -9,10 +9,11 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from threading import Lock
 from typing import IO, Any
@@ -24,6 +25,7 @@ from lab.state import PROJECT, Lab
 from strongbox.roles.custody import age_identity
 from tests.fake.conftest import forked_run
 from tests.support.cluster.lab_command import traces
+from tests.support.execution.approval import run_approving
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import THOROUGH
 
@@ -85,6 +87,7 @@ class Cluster:
     ready: subprocess.Popen[str] | None = field(default=None, repr=False)
     busy: Lock = field(default_factory=Lock, repr=False)
     folder: Path = field(default=PROJECT, repr=False)
+    approves: bool = field(default=True, init=False, repr=False)
 
     @property
     def hosts(self) -> list[str]:
@@ -116,7 +119,25 @@ class Cluster:
             kept["PYTHONPATH"] = str(PROJECT)  # the lab's inventory imports `lab`
         return kept | {"STRONGBOX_LAB": self.lab.name, "PYINFRA_PROGRESS": "off"} | more
 
+    @contextmanager
+    def approving_nothing(self) -> Iterator[None]:
+        """Let a run in the block stop for its destructive changes.
+
+        Elsewhere, `run` and `python` repeat such a run with the token that it has printed.
+        """
+        before, self.approves = self.approves, False
+        try:
+            yield
+        finally:
+            self.approves = before
+
+    def _run_approving(self, run: Callable[..., Result], *words: str) -> Result:
+        return run_approving(run, *words) if self.approves else run(*words)
+
     def run(self, *command: str, **environment: str) -> Result:
+        return self._run_approving(partial(self._run_once, **environment), *command)
+
+    def _run_once(self, *command: str, **environment: str) -> Result:
         return subprocess.run(
             command,
             cwd=self.folder if {"pyinfra", "strongbox"} & {*command} else PROJECT,
@@ -130,9 +151,12 @@ class Cluster:
 
     def python(self, *arguments: str, **environment: str) -> Result:
         """Run Python. pyinfra and strongbox are forked from `ready`, unless that is busy."""
+        return self._run_approving(partial(self._python_once, **environment), *arguments)
+
+    def _python_once(self, *arguments: str, **environment: str) -> Result:
         ours = arguments[0] == "-m" and arguments[1] in ("pyinfra", "strongbox")
         if not (ours and self.ready and self.busy.acquire(blocking=False)):
-            return self.run(sys.executable, *arguments, **environment)
+            return self._run_once(sys.executable, *arguments, **environment)
         try:
             with tempfile.TemporaryDirectory() as folder:
                 words, variables = [*arguments[1:]], self.environment(**environment)
