@@ -5,8 +5,8 @@ import shlex
 import pytest
 from click.testing import CliRunner
 
-from strongbox.cli import drift, main
-from strongbox.cli.drift_check import Drift, detect_drift
+from strongbox.cli import main
+from strongbox.cli.drift_check import Drift
 from strongbox.services.dynamic_settings import describe_undeclared
 from tests.fake.conftest import ended
 
@@ -72,14 +72,6 @@ def test_drift_is_listed_even_if_pyinfras_output_cannot_be_customised(monkeypatc
     assert "\nsay hello [kafka1 kafka2]\n" in result.output
 
 
-@pytest.mark.parametrize("quiet", [False, True])
-def test_detect_drift_returns_the_drift_and_prints_only_unless_quiet(quiet, monkeypatch, capsys):
-    found = [Drift("say hello", ("kafka1",))]
-    monkeypatch.setattr("strongbox.cli.drift_check.dry_run_deploy", lambda *_: (found, "said\n"))
-    assert detect_drift("a", "b", quiet=quiet) == found
-    assert capsys.readouterr().err == ("" if quiet else "said\n")
-
-
 def test_quiet_still_reports_why_drift_could_not_be_checked(inventory, pyinfra, tmp_path):
     result = pyinfra(inventory, deploy(tmp_path, "1 / 0\n"), "-q", before=DRIFT)
     assert (result.returncode, result.stdout) == (1, "")
@@ -111,7 +103,7 @@ def test_cron_example_in_the_help_parses(monkeypatch):
     assert shown.exit_code == 0
     (line,) = [item for item in shown.output.splitlines() if "&& .venv/bin/strongbox drift" in item]
     words = shlex.split(line.partition("strongbox drift ")[2])
-    parsed = drift.make_context("drift", words).params
+    parsed = main.commands["drift"].make_context("drift", words).params
     assert (parsed["inventory"], parsed["deploy"], parsed["quiet"]) == (
         "inventories/prod.py", None, True,
     )  # fmt: skip

@@ -53,6 +53,7 @@ from tests.machine.brokers.probes_support import (
 )
 from tests.support.execution.speed import HANGS_S, until
 from tests.support.execution.thorough import takes_long
+from tests.support.verification.audit_chains import verify_folder_hash_chains
 from tests.unit.roles.kafka.files_support import file as written
 from tests.unit.tls_support import canary
 
@@ -71,7 +72,7 @@ def test_audit_sequence_and_hash_chain_continue_across_a_crash(
         newest.write_bytes(whole + whole[:100] + bytes(zeros))  # as after a power cut
     newest.write_bytes(whole)
     assert [item["metadata"]["sequence"] for item in _records(folder)] == [*range(1, 7)]
-    (server,) = search.verify_folder_hash_chains([str(folder)]).servers
+    (server,) = verify_folder_hash_chains([str(folder)]).servers
     assert (server.count, server.broken) == (6, [])
     assert {path.stat().st_mode & 0o777 for path in folder.iterdir()} == {0o640}
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -14,7 +13,6 @@ from confluent_kafka.admin import AdminClient
 from lab.load import read_properties
 from strongbox.engine.host_calls import HostCallError, host_call
 from strongbox.operator_io.secret_source import Secret
-from strongbox.roles.kafka import shell_commands
 from strongbox.roles.kafka.host import scram_users
 from strongbox.roles.kafka.shell_commands import build_scram_target, derive_scram_credentials
 from strongbox.services.host.own_broker import BrokerReport, BrokerState
@@ -77,19 +75,13 @@ def test_scram_credential_with_a_random_salt_is_set_again_and_login_keeps_workin
 ) -> None:
     """Earlier releases chose a random salt. Clients can log in before and after."""
     slot, password = ("salted", "SCRAM-SHA-512"), canary()
-    question = json.loads(shell_commands.users_question(broker.node))
-    scram_users.change(question | {"cluster": "other"}, {slot: password})
-    assert scram_users.look(question, {slot: password}) == ([], [])
+    target = build_scram_target(broker.node)
+    with_other_salt = derive_scram_credentials("other", {slot[0]: {slot[1]: Secret(password)}})
+    call_locally(host_call(scram_users.set_credentials, target, with_other_salt))
+    until(lambda: scram_users.is_login_accepted(target.listener, slot, password), "the login")
     assert broker.users("look", salted={slot[1]: password})["due"] == [[*slot]]
     assert broker.users("set", salted={slot[1]: password}) == {"due": [], "gone": []}
-    assert scram_users.logs_in(question, slot, password)
-
-
-def test_released_users_command_sets_the_same_scram_credential(broker: Running) -> None:
-    slots = {"SCRAM-SHA-256": canary()}
-    command = shell_commands.users_command(broker.node, "set")
-    subprocess.run(["sh", "-c", command], input=json.dumps({"old": slots}), text=True, check=True)
-    assert broker.users("look", old=slots) == {"due": [], "gone": []}
+    assert scram_users.is_login_accepted(target.listener, slot, password)
 
 
 def test_adoption_keeps_declared_scram_users_and_removes_the_others(broker: Running) -> None:

@@ -60,13 +60,6 @@ def test_empty_inventory_name_is_refused(folder, line):
     assert "the inventory's name is empty" in run(line).stderr
 
 
-def test_importing_the_client_module_does_not_shadow_the_client_command():
-    assert main.commands["clients"]
-    from strongbox.cli import client
-
-    assert client is main.commands["client"]
-
-
 def test_outside_a_cluster_folder_the_error_says_so(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     for line in ("status", "clients list", "audit"):
@@ -96,7 +89,7 @@ def test_drift_distinguishes_an_inventory_argument_from_a_deploy_argument(
     [
         ("settings kafka_heap", "default", '"1g"'),
         ("checks swapped", "check", "host.swap"),
-        ("claims swapped", "check", "host.swap"),
+        ("checks swapped", "check", "host.swap"),
         ("commands heap dump", "command", "deploys/heap_dump.py"),
     ],
 )

@@ -6,6 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.wiring import get_host_context
+from tests.unit.engine.settings_support import cluster
+
 PROJECT = Path(__file__).resolve().parents[3]
 API_PAGE = PROJECT / "docs/python-api.md"
 # The folders that a path in a page can be relative to. "roles/*" is any role.
@@ -70,7 +73,7 @@ def find_unlisted_imports(source):
         if isinstance(node, ast.Import | ast.ImportFrom):
             prefix = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
             imported |= {alias.asname or alias.name: prefix + alias.name for alias in node.names}
-    used = {path for path in imported.values() if path.split(".")[0] in ("strongbox", "roles")}
+    used = {path for path in imported.values() if path.split(".")[0] == "strongbox"}
     for node in ast.walk(tree):
         if isinstance(node, ast.Attribute) and imported.get(ast.unparse(node.value)) in api:
             used.add(f"{imported[ast.unparse(node.value)]}.{node.attr}")
@@ -111,3 +114,11 @@ def test_stale_references_are_noticed():
         "strongbox.runtime.run_reporter",
         "strongbox.runtime.preflight.other",
     }
+
+
+def test_listed_attributes_exist():
+    declared = cluster()
+    objects = {"Cluster": declared, "HostContext": get_host_context(declared, "kafka1")}
+    listed = re.findall(r"`(Cluster|HostContext)\.(\w+)`", API_PAGE.read_text())
+    assert len(listed) == 10
+    assert [item for item in listed if item[1] not in dir(objects[item[0]])] == []

@@ -103,7 +103,7 @@ def test_documented_password_command_works_in_a_new_folder_and_git_ignores_the_f
                 "tls_external_signer.token_file",
             ],
         ),
-        ("claims swapped", ["host.swap"]),
+        ("checks swapped", ["host.swap"]),
         ("settings xyzzy", []),
         ("settings --markdown swap", []),
     ],

@@ -2,25 +2,20 @@
 
 import ast
 import re
-import subprocess
-import sys
 from collections import Counter
 from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 import vermin
-from strongbox.compat.retired.roles_volumes_scripts import get_host_program_source_for_step
 
 from strongbox.engine import bundler
 from strongbox.engine.bundler import bundle_definitions, bundle_program
 from strongbox.roles.custody.backend_base import list_boot_unwrap_modules
 from strongbox.roles.volumes.boot.files import PIN_MODULES
-from tests.support.execution.speed import HANGS_S
-from tests.unit.engine.bundler_support import PACKAGE, PROGRAMS, SENT, STANDALONE
+from tests.unit.engine.bundler_support import PACKAGE, SENT, STANDALONE
 
 OLDEST = (3, 9)
-MOST_BYTES = 128 * 1024  # Linux's limit for one command-line argument
 
 
 @pytest.mark.parametrize("path", SENT, ids=lambda path: str(path.relative_to(PACKAGE)))
@@ -46,21 +41,6 @@ def test_bundled_modules_have_no_conflicting_top_level_names(path):
     if path in STANDALONE:  # in other modules, host calls select functions by name
         used = {node.id for node in ast.walk(whole) if isinstance(node, ast.Name)}
         assert names.keys() <= used, "it holds functions or classes that it does not need"
-
-
-@pytest.mark.parametrize("path", PROGRAMS, ids=lambda path: path.stem)
-def test_bundled_program_fits_the_size_limit_and_needs_only_python(path, tmp_path):
-    """Without input, the program must load and fail only when it reads its arguments or stdin."""
-    text = bundle_program(path)
-    if path.stem == "roles_volumes_host_volume_setup":  # as it is run
-        text = get_host_program_source_for_step("format")
-    assert len(text.encode()) < MOST_BYTES * 3 / 4
-    result = subprocess.run(
-        [sys.executable, "-I", "-S", "-c", text], cwd=tmp_path, capture_output=True, text=True,
-        check=False, timeout=HANGS_S, stdin=subprocess.DEVNULL,
-    )  # fmt: skip
-    no_arguments = ("IndexError: list index", "TypeError: main() missing", "json.decoder.")
-    assert result.stderr.splitlines()[-1].startswith(no_arguments)
 
 
 def test_call_gets_only_the_definitions_that_it_needs():

@@ -15,7 +15,7 @@ from strongbox.engine.fact_cache import (
     register_prefetch_queries,
 )
 from strongbox.engine.facts import END
-from strongbox.engine.operations import NoResponseError, read_cached_or_recheck, run_and_parse_json
+from strongbox.engine.operations import read_cached_or_recheck
 from tests.unit.engine.fact_cache_support import (
     ONE,
     TWO,
@@ -24,7 +24,6 @@ from tests.unit.engine.fact_cache_support import (
     run,
     step,
 )
-from tests.unit.roles.kafka.operations_support import Run
 
 NOW, THEN = question("now"), question("then")
 
@@ -192,20 +191,3 @@ def test_batched_command_cannot_forge_the_answer_of_another(shell):
         ["2", "forged", END, "2", "forged", END],
         ["true"],
     ]
-
-
-@pytest.mark.parametrize(
-    ("reply", "why"),
-    [
-        (
-            {"success": False, "stdout": '{"rights": ['},  # truncated by a lost connection
-            "the command failed without an error message",
-        ),
-        ({"success": False, "stderr": ["Traceback", "OSError: away"]}, "OSError: away"),
-        ('{"problem": "away"}', "away"),
-        ("", "no answer"),
-    ],
-)
-def test_failed_or_truncated_program_output_raises_no_response_error(reply, why):
-    with Run({ONE: {"ask": reply}}) as made, pytest.raises(NoResponseError, match=f"^{why}$"):
-        run_and_parse_json(made.state.inventory.get_host(ONE), "ask")

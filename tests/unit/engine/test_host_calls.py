@@ -1,8 +1,7 @@
 """Typed host calls, run in a local subprocess."""
 
 import pytest
-from pyinfra.api import Config, Inventory, State
-from strongbox.compat.retired.inline_calls import InlineCallFact
+from pyinfra.api import State
 
 from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from tests.support.hosts.call_replies import call_locally
@@ -36,12 +35,3 @@ def test_the_host_ends_a_call_at_its_time_limit():
 def test_argument_that_cannot_be_serialized_is_refused_before_sending():
     with pytest.raises(TypeError, match="a State cannot be sent to a host"):
         call_locally(host_call(echo, State()))
-
-
-def test_released_fact_class_still_works_through_a_host_call():
-    class Echo(InlineCallFact):
-        def make_call(self, order):
-            return host_call(echo, order)
-
-    host = State(Inventory((["@local"], {})), Config()).inventory.get_host("@local")
-    assert host.get_fact(Echo, order=ORDER) == host.get_fact(Echo, ORDER) == ORDER

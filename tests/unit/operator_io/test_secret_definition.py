@@ -5,7 +5,7 @@ import pytest
 from strongbox.engine.settings import SettingsError
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.roles.connect.settings import ConnectSettings
-from strongbox.roles.connectors.plan import format_config_diff
+from strongbox.roles.connectors.plan import _list_config_changes
 from strongbox.roles.redaction.rules import load_redaction_rules, redact_log_text
 from tests.unit.roles.connectors.settings_support import declared
 
@@ -40,7 +40,7 @@ def test_secret_property_is_refused_in_connect_settings_and_masked_in_logs_and_d
         assert CANARY not in str(refused.value)
     for line in (f"\t{name} = {CANARY}", f"{{a=1, {name}={CANARY}}}", f'"{name}": "{CANARY}"'):
         assert CANARY not in redact_log_text(line, RULES) + mask_text_secrets(line)
-    assert CANARY not in str(format_config_diff("a", {name: CANARY}, {}))
+    assert CANARY not in str(_list_config_changes("a", {name: CANARY}, {}))
     rejected = redact_log_text(f"Invalid value {CANARY} for configuration {name}", RULES)
     assert rejected == f"Invalid value ******** for configuration {name}"
 

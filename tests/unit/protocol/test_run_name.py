@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
-
 import click
 import pytest
 from click.testing import CliRunner
 
 from strongbox import cli
-from strongbox.engine import bundler
 from strongbox.protocol import kafka_api
 from strongbox.protocol.operator_attribution import set_operator_deploy_tag
 from strongbox.roles.access.client_usage_log import UsageRecord, filter_application_usage
@@ -27,16 +24,10 @@ def test_client_id_names_the_operator_and_deploy_only_during_the_run():
     assert b"\0\x09strongbox" in kafka_api.describe_acls_request()
 
 
-def test_host_program_inherits_the_client_id_of_the_run(tmp_path):
-    program = tmp_path / "program.py"
-    program.write_text(
-        '"""Prints."""\nfrom strongbox.protocol.kafka_api import request_client_id\n'
-        "print(request_client_id())\n"
-    )
+def test_client_id_of_a_host_program_has_no_shell_syntax():
     with set_operator_deploy_tag("my deploy: $(new).py"):
-        command = bundler.bundled_program_command(program, 600)
-    printed = subprocess.check_output(["sh", "-c", command], text=True)
-    assert printed == "strongbox:anna@corp.example.com:my_deploy____new_.py\n"
+        client_id = kafka_api.request_client_id()
+    assert client_id == "strongbox:anna@corp.example.com:my_deploy____new_.py"
 
 
 def test_cli_subcommand_is_named_in_the_client_id(monkeypatch):

@@ -46,10 +46,10 @@ class Run:
         usual = {
             "render_files": None,
             "ready": None,
-            "started_with": lambda _: {"config": "new"},
+            "expected_start_digests": lambda _: {"config": "new"},
             "make_probe": lambda _: None,
             "leader": lambda _: None,
-            "refuses": lambda *_: self.events.append("health check"),
+            "explain_unsafe_stop": lambda *_: self.events.append("health check"),
             "prepare": lambda *_: [StringCommand("format")],
         }
         return Service("Kafka", **usual | hooks)
@@ -125,14 +125,20 @@ def test_only_an_outdated_service_is_restarted_in_its_turn(run, observed, events
 
 def test_failed_health_check_prevents_the_restart(run):
     with pytest.raises(OperationError, match="out of sync"):
-        run(lifecycle.restart_if_outdated, OUTDATED, {"refuses": lambda *_: "out of sync"})
+        run(
+            lifecycle.restart_if_outdated,
+            OUTDATED,
+            {"explain_unsafe_stop": lambda *_: "out of sync"},
+        )
     assert not run.events
 
 
 def test_plan_omits_the_restart_of_a_service_that_its_start_restarts(run):
     run.state.is_executing = False
     events = run(
-        lifecycle.restart_if_outdated, OUTDATED, {"to_start": lambda *_: StartAction.RESTART}
+        lifecycle.restart_if_outdated,
+        OUTDATED,
+        {"choose_start_action": lambda *_: StartAction.RESTART},
     )
     assert events == ["Kafka was already restarted, because it was not ready"]
 
@@ -143,7 +149,7 @@ def test_only_a_service_that_cannot_report_its_keystores_is_restarted_for_them(r
     events = run(
         lifecycle.ensure_keystores_loaded,
         replace(CURRENT, stores="new"),
-        {"renews": renews},
+        {"reloads_keystores": renews},
         stores_change=True,
         differs=lambda *_: differences.pop(0),
     )

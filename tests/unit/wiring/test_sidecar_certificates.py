@@ -130,7 +130,7 @@ def decided(current, **settings):
 
 
 def test_new_exporter_certificate_is_not_valid_for_the_host_name(handshake):
-    spec = decided(None).wanted.spec
+    spec = decided(None).desired.spec
     assert "mismatch" in handshake(spec, "kafka1")
     assert decided(spec).is_up_to_date
 
@@ -138,12 +138,12 @@ def test_new_exporter_certificate_is_not_valid_for_the_host_name(handshake):
 def test_upgraded_exporter_certificate_is_valid_for_the_old_and_the_new_name(handshake):
     old = replace(OLD_EXPORTER, common_name="kafka1", dns_names=("kafka1",), addresses=())
     upgrade = decided(old)
-    both = upgrade.wanted.spec
+    both = upgrade.desired.spec
     assert upgrade.issue and decided(both).is_up_to_date
     assert handshake(both, "kafka1", PROMETHEUS) == handshake(both, server_name(), PROMETHEUS) == ""
     dropped = decided(both, metrics_drop_host_sans=True)
-    assert dropped.issue and "mismatch" in handshake(dropped.wanted.spec, "kafka1")
-    assert decided(dropped.wanted.spec).is_up_to_date, "without the setting too"
+    assert dropped.issue and "mismatch" in handshake(dropped.desired.spec, "kafka1")
+    assert decided(dropped.desired.spec).is_up_to_date, "without the setting too"
 
 
 @pytest.mark.parametrize(
@@ -198,4 +198,4 @@ def test_exporter_certificate_is_valid_only_for_its_own_host_with_metrics_name_p
 
 
 def test_enabling_metrics_name_per_host_reissues_the_exporter_certificate():
-    assert not decided(decided(None).wanted.spec, metrics_name_per_host=True).is_up_to_date
+    assert not decided(decided(None).desired.spec, metrics_name_per_host=True).is_up_to_date

@@ -16,6 +16,7 @@ from strongbox.roles.audit import event_format
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from strongbox.roles.audit.host.journal_to_events import entry_to_event
+from tests.support.verification.audit_chains import verify_folder_hash_chains
 from tests.unit.roles.audit.events_support import FILE, LINES, SSH, entry
 
 TEXTS = FILE.read_text().splitlines()
@@ -171,7 +172,7 @@ def test_restarted_forked_or_renumbered_hash_chain_fails_the_check(run, tmp_path
     code, output = run("check", lines)
     assert code == 2 and message in output
     (tmp_path / "export").rename(tmp_path / FILE.name)
-    (server,) = search.verify_folder_hash_chains([str(tmp_path)]).servers
+    (server,) = verify_folder_hash_chains([str(tmp_path)]).servers
     assert message in "".join(event_format.describe_chain_breaks(server))
 
 
@@ -248,7 +249,7 @@ def test_search_reports_lost_events_that_are_counted_but_not_yet_in_the_log(tmp_
         search.search_audit_logs([str(tmp_path)], vars(search.EventFilter(since=10)), 9).losses
         == []
     )
-    assert search.verify_folder_hash_chains([str(tmp_path)]).servers[0].lost == 47
+    assert verify_folder_hash_chains([str(tmp_path)]).servers[0].lost == 47
 
 
 def test_changes_filter_matches_flagged_events_and_known_change_operations(run):

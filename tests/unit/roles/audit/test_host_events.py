@@ -29,11 +29,11 @@ from strongbox.roles.audit.host.log_files import (
 from strongbox.roles.audit.host.search import (
     EventFilter,
     search_audit_logs,
-    verify_folder_hash_chains,
 )
 from strongbox.roles.redaction.rules import load_redaction_rules
 from tests.support.execution.speed import HANGS_S
 from tests.support.hosts.ssh_host import SshHost
+from tests.support.verification.audit_chains import verify_folder_hash_chains
 from tests.unit.roles.audit.events_support import SSH, entry, ran
 
 RULES = [compile_redaction_rule(rule.pattern) for rule in load_redaction_rules()]

@@ -13,6 +13,7 @@ from strongbox.cli.audit_commands import audit
 from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import parse_event
 from strongbox.roles.audit.host.hash_chain import ChainReport, verify_export_chains
+from tests.support.verification.audit_chains import verify_folder_hash_chains
 from tests.unit.roles.audit.events_support import FILE, LINES
 
 
@@ -144,7 +145,7 @@ def test_host_search_and_check_read_both_plain_and_compressed_files(tmp_path):
     found = search.search_audit_logs([str(tmp_path)], vars(search.EventFilter()), 3)
     assert found.lines == [line.decode().strip() for line in LINES[-3:]]
     assert found.left_out == 5
-    (server,) = search.verify_folder_hash_chains([str(tmp_path)]).servers
+    (server,) = verify_folder_hash_chains([str(tmp_path)]).servers
     assert (server.count, server.broken) == (8, [])
 
 
@@ -153,10 +154,10 @@ def test_chain_stays_intact_while_an_event_is_being_written_or_a_file_compressed
     with gzip.open(tmp_path / "audit-20261222T091500Z.jsonl.gz", "wb") as file:
         file.writelines(LINES[:4])
     (tmp_path / FILE.name).write_bytes(b"".join(LINES[4:]) + LINES[0][:50])
-    found = search.verify_folder_hash_chains([str(tmp_path)])
+    found = verify_folder_hash_chains([str(tmp_path)])
     assert (found.strange, found.servers[0].count, found.servers[0].broken) == (0, 8, [])
     (tmp_path / FILE.name).write_bytes(b"".join(LINES[5:]))
-    assert len(search.verify_folder_hash_chains([str(tmp_path)]).servers[0].broken) == 1
+    assert len(verify_folder_hash_chains([str(tmp_path)]).servers[0].broken) == 1
 
 
 def test_file_compressed_after_listing_is_still_read(tmp_path):

@@ -15,6 +15,7 @@ from strongbox.roles.audit.host import search
 from strongbox.roles.audit.host.event_fields import EventLoss
 from strongbox.roles.audit.host.hash_chain_writer import HashChainWriter
 from tests.support.hosts.call_replies import call_locally
+from tests.support.verification.audit_chains import verify_folder_hash_chains
 from tests.unit.roles.audit.events_support import LINES
 
 TIMES = [json.loads(line)["time"] for line in LINES]
@@ -41,7 +42,7 @@ def run(tmp_path, monkeypatch, files):
                 "a": search.search_audit_logs(folders, asdict(wanted), most)
             },
             check_host_chains=lambda _, checkpoints: {
-                "a": search.verify_folder_hash_chains(folders, checkpoints)
+                "a": verify_folder_hash_chains(folders, checkpoints)
             },
         )
         monkeypatch.setitem(sys.modules, "strongbox.cli.audit_query", asked)

@@ -3,7 +3,7 @@
 import pytest
 
 from strongbox.engine.settings import SettingsError
-from strongbox.roles.connectors.plan import format_config_diff, summarize_stack_trace
+from strongbox.roles.connectors.plan import _list_config_changes, summarize_stack_trace
 from tests.unit.roles.connectors.settings_support import declared
 
 SECRET = "Example-1234"
@@ -43,7 +43,7 @@ def test_secret_in_connector_settings_is_refused_without_showing_its_value(key, 
     with pytest.raises(SettingsError, match=rf"{key} .* in 'secrets'") as refused:
         declared(settings={key: value})
     assert SECRET not in str(refused.value)
-    assert SECRET not in str(format_config_diff("a", {key: value}, {}))
+    assert SECRET not in str(_list_config_changes("a", {key: value}, {}))
     assert declared(secrets={key: {"file": "a"}})
 
 
@@ -56,7 +56,7 @@ def test_secret_quoted_in_a_stack_trace_is_masked(value):
 
 def test_diff_hides_the_old_plaintext_of_a_property_that_moved_to_secrets():
     assert SECRET not in str(
-        format_config_diff("a", {"pin": SECRET}, {"pin": "${dir:/secrets/a/1:pin}"})
+        _list_config_changes("a", {"pin": SECRET}, {"pin": "${dir:/secrets/a/1:pin}"})
     )
 
 

@@ -306,7 +306,7 @@ def test_git_authors_of_a_weaker_setting_are_listed_without_its_value(folder):
 
 
 def test_weaker_setting_period_continues_when_the_setting_is_renamed(folder):
-    old, new = "kafka_allow_acks_from_one_replica", "kafka_allow_acks_from_one_replica"
+    old, new = "kafka_allow_acks_from_one_copy", "kafka_allow_acks_from_one_replica"
     settings = folder / "group_data/all.py"
     before, reports = settings.read_text(), []
     git("init", "-q")

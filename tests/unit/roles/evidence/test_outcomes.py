@@ -4,9 +4,11 @@ import datetime
 import json
 import sys
 from itertools import product
+from typing import get_type_hints
 from unittest.mock import Mock
 
 import pytest
+from pydantic import TypeAdapter, ValidationError
 
 from strongbox.compliance.check_types import CheckResult, PassEvidence, RoleCheck
 from strongbox.engine import fact_cache
@@ -18,6 +20,8 @@ from strongbox.roles.evidence import (
 )
 from strongbox.roles.evidence.host.canary_search import Capture
 from strongbox.roles.evidence.host.crash_steps import can_attach_to_broker
+from strongbox.roles.evidence.host.host_state import HostState, Unreadable
+from strongbox.roles.evidence.host.port_scan_types import Handshake, PortScan
 from strongbox.roles.evidence.model import Check, CheckAnswer, CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
 from strongbox.roles.tls.pki import certificate_profiles
@@ -75,15 +79,26 @@ def test_pass_without_evidence_becomes_unknown(nothing):
     assert answer.outcome is CheckOutcome.UNKNOWN
 
 
+def state_with_parts(value):
+    """Return a host's state with *value* in each part that can have it; the rest is unreadable."""
+    parts = {}
+    for name, kind in get_type_hints(HostState).items():
+        try:
+            parts[name] = TypeAdapter(kind).validate_python(value)
+        except ValidationError:
+            parts[name] = Unreadable("invalid")
+    return HostState(**parts)
+
+
 def test_probe_based_checks_do_not_pass_on_missing_or_empty_host_data(tmp_path):
-    parts, ran = [*seen(), "kafka", "zookeeper"], set()
+    ran, no_handshake = set(), PortScan(Handshake(None, "invalid"))
     nothing = (None, {}, [], "", {"error": "unreadable"})
     for declared, value in product(hosts_with_every_check(tmp_path), nothing):
         wires = {
-            name: {"answers": [{"met": value} for _ in evaluate.list_ports_to_scan(declared, name)]}
+            name: [no_handshake for _ in evaluate.list_ports_to_scan(declared, name)]
             for name in declared
         }
-        for host in (None, {}, dict.fromkeys(parts, value)):
+        for host in (None, state_with_parts(value)):
             answers = evaluate.evaluate_all_checks(
                 declared, {it: HostInspection(host, wires[it]) for it in declared}, NOW
             )

@@ -178,7 +178,7 @@ def reported(now, monkeypatch, back=False):
     for module in (deploy, lifecycle):
         monkeypatch.setattr(module, "logger", SimpleNamespace(info=messages.append), raising=False)
     monkeypatch.setattr(lifecycle, "once_per_run", lambda _, compute: compute())
-    deploy.choose_migration_phase(lambda: now, SimpleNamespace(back=back, finalise=""))
+    deploy.choose_migration_phase(lambda: now, SimpleNamespace(rollback=back, finalise=""))
     return messages[0]
 
 

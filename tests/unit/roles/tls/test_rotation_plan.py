@@ -196,9 +196,9 @@ def test_store_that_trusts_only_external_cas_skips_the_trust_steps():
         RotationStep.DROP: {other},
     }
     # But it is updated for a new external CA.
-    assert simulate_ca_rotation(now, (), False, teach={outside}).steps[RotationStep.TRUST] == {
-        outside
-    }
+    assert simulate_ca_rotation(now, (), False, forced_truststores={outside}).steps[
+        RotationStep.TRUST
+    ] == {outside}
 
 
 def test_rotation_waits_until_all_clients_are_renewed():

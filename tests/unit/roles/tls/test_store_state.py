@@ -126,8 +126,7 @@ def test_renewal_time_has_a_stable_per_host_jitter_of_up_to_a_tenth():
     assert jitter_renew_fraction(0.5, "kafka1") == 0.4736329865641892
 
 
-@pytest.mark.parametrize("given", [(HOST,), (HOST.settings, "payments")])
-def test_ca_keys_are_opened_given_either_a_host_or_its_settings(monkeypatch, given):
+def test_ca_keys_are_opened_for_a_host(monkeypatch):
     authorities, opened = make_cluster()[0], []
     keys = SimpleNamespace(get_private_key=lambda issuer: opened.append(issuer.name))
     monkeypatch.setattr(deploy, "get_run_options", RunOptions)
@@ -137,15 +136,14 @@ def test_ca_keys_are_opened_given_either_a_host_or_its_settings(monkeypatch, giv
     )
     of_folder = {(HOST.settings.ca_dir, "payments"): authorities}
     monkeypatch.setattr(cluster_cas, "load_cluster_cas", lambda *of: of_folder[of])
-    deploy.preload_ca_private_keys(*given, [CaName.CLIENTS])
+    deploy.preload_ca_private_keys(HOST, [CaName.CLIENTS])
     assert opened == [CaName.CLIENTS]
 
 
-@pytest.mark.parametrize("of", [HOST, "kafka1"])
-def test_unusable_external_certificate_error_names_the_host(of):
+def test_unusable_external_certificate_error_names_the_host():
     due = {"/tls/client": SimpleNamespace(refused=True, waits="it is of another key")}
     with pytest.raises(CertificateError, match=r"^kafka1: /tls/client: it is of another key"):
-        deploy.reject_unusable_external_certs(of, due)
+        deploy.reject_unusable_external_certs(HOST, due)
 
 
 def test_wrong_format_files_and_unused_stores_are_removed():

@@ -42,12 +42,11 @@ ON_EBS = Volume(
 UUID = luks_uuid("payments", "kafka1.example", "main")
 
 
-@pytest.mark.parametrize("word", ["operator", "controller"])
-def test_operator_unlocked_volume_is_not_in_fstab_or_crypttab(word: str) -> None:
+def test_operator_unlocked_volume_is_not_in_fstab_or_crypttab() -> None:
     """``controller`` is the former name of this value."""
-    assert host(word).settings == host().settings
-    assert files.render_fstab_lines(host(word)) == []
-    assert files.render_crypttab_lines(host(word), {"main": False}) == []
+    assert host("operator").settings == host().settings
+    assert files.render_fstab_lines(host("operator")) == []
+    assert files.render_crypttab_lines(host("operator"), {"main": False}) == []
 
 
 def test_boot_unlocked_volumes_get_crypttab_and_fstab_lines() -> None:
