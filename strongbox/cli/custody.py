@@ -28,7 +28,8 @@ from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io import git
 from strongbox.operator_io.suggested_commands import CommandForm
 from strongbox.roles.custody import age, age_identity, kms_policy, recovery_key_format
-from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
+from strongbox.roles.custody.key_backup_file import KeyBackupError
+from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.kms_policy import KmsKeyPrincipals
 from strongbox.roles.custody.new_holders import describe_new_holders
 from strongbox.roles.custody.protocol import Custody, CustodyAway, CustodyError, KeyContext

@@ -64,17 +64,6 @@ def parse_dry_run_changes(text: str) -> list[Drift]:
         ) from None
 
 
-def detect_drift(inventory: str, deploy: str, quiet: bool = False) -> list[Drift]:
-    """Return the operations that `deploy` would change.
-
-    The dry run's messages go to standard error, unless `quiet` is set.
-    """
-    drifts, messages = dry_run_deploy(inventory, deploy)
-    if not quiet:
-        sys.stderr.write(messages)
-    return drifts
-
-
 def dry_run_deploy(inventory: str, deploy: str, skip_hosts: str = "") -> tuple[list[Drift], str]:
     """Run `deploy` as a dry run against the inventory, in the current directory.
 

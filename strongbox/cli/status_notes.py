@@ -61,13 +61,6 @@ class _FileComparison:
         return notes
 
 
-def find_outdated_files(
-    hosts: HostConnections, contexts: Mapping[str, HostContext], states: Sequence[HostStatus]
-) -> list[str]:
-    """Return a note on hosts whose files differ from the folder, although no restart is due."""
-    return _compare_files(hosts, contexts, states).format_notes()
-
-
 def _compare_files(
     hosts: HostConnections, contexts: Mapping[str, HostContext], states: Sequence[HostStatus]
 ) -> _FileComparison:

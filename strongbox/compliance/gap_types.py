@@ -83,10 +83,6 @@ class KnownGap:
         """The names in ``evidence_accepted`` of which each accepts it."""
         return tuple(filter(None, (self.id, *self.settings, self.asked_with)))
 
-    @property
-    def help_command(self) -> str:
-        return f"strongbox help {self.page.partition('.md')[0]}"
-
 
 @dataclass(frozen=True)
 class Risk:

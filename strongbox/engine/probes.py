@@ -16,14 +16,12 @@ from strongbox.engine.call_codec import INCOMPLETE
 from strongbox.engine.host_calls import (
     NEW_HOST,
     CallCommand,
-    CallPayload,
     HostCall,
     HostCallError,
     parse_reply,
 )
 
 T = TypeVar("T")
-ProbeError, ProbePayload, parse_probe_results = HostCallError, CallPayload, parse_reply
 
 
 @dataclass(frozen=True)

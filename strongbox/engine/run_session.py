@@ -86,7 +86,6 @@ _HOLD_LOCK = (
     f'echo "$line" >{VERSION_FILE}) && echo recorded || echo unrecorded; fi; '
     "done'"
 )
-HOLD_LOCK_COMMAND = f"sudo -n {_HOLD_LOCK}"
 
 
 class LockHeldError(SessionError):

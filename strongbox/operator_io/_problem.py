@@ -6,7 +6,7 @@ from __future__ import annotations
 class Problem(str):
     """A line for the operator that has typed fields, so that no reader examines its wording.
 
-    It is a string, because released functions return lists of lines, and ``--json`` prints them.
+    It is a string, because it is listed among plain lines, and ``--json`` prints it.
     Formatting it gives a plain string, without the fields.
 
     :param summary: the line without its advice, for a reader that gives advice of its own.

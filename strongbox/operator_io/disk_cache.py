@@ -34,10 +34,6 @@ def load_or_compute(name: str, inputs: object, compute: Callable[[], T]) -> T:
     return result
 
 
-def cache_dataclass_methods() -> None:
-    """Do nothing. This name was released, and only affected the time that imports take."""
-
-
 def _locate(name: str) -> Path:
     return _FOLDER / f"{hashlib.sha256(ascii(name).encode()).hexdigest()[:32]}.cache"
 

@@ -27,8 +27,7 @@ _MAX_LISTED = 3
 _TAIL_LINES = 40
 _INDENT = "    "
 _MAX_CAUSE_LENGTH = 300
-# Prefixes of barrier names; deploys of earlier releases use the second.
-_BARRIERS = ("wait for all hosts: ", "barrier: ")
+_BARRIER_PREFIX = "wait for all hosts: "
 # The last line of systemctl, when a unit does not start.
 _SYSTEMCTL_HINT = 'See "systemctl status '
 CONNECTION_LOST = "its SSH connection was lost"
@@ -50,7 +49,7 @@ def is_non_barrier_step(name: str) -> bool:
     """Return whether the operation `name` is a real step, not a barrier at which hosts
     only wait.
     """
-    return not name.startswith(_BARRIERS)
+    return not name.startswith(_BARRIER_PREFIX)
 
 
 def format_host_list(names: Collection[str], everyone: Collection[str]) -> str:

@@ -535,11 +535,6 @@ class _ClusterContext:
             for service in SERVICES
         }
 
-    @cached_property
-    def service_hosts(self) -> dict[str, Any]:
-        """The input of the role of each host's main service, by host name."""
-        return self.map_nodes(lambda _, node: self.role_inputs[node.unit][node.name])
-
     def hosts_of_service(self, service: ServiceWiring) -> dict[str, Any]:
         """Return the role inputs of a service's hosts by name, without the skipped hosts."""
         skipped, hosts = self.cluster.excluded_down_hosts, self.role_inputs[service.unit]

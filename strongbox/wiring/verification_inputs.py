@@ -16,8 +16,8 @@ from pyinfra.api.exceptions import OperationError
 from strongbox.compliance.check_types import CheckResult, bind_checks, define_check
 from strongbox.compliance.cryptoperiods import today_utc
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
+from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import is_host_in_limit
-from strongbox.engine.probes import ProbeError
 from strongbox.engine.run_options import get_run_options, is_on_command_line
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
@@ -547,7 +547,7 @@ def _fetch_takeover_join_date(name: str, folder: str) -> str | None:
     A host that does not answer must not end the verification.
     """
     target = inventory.get_host(name)
-    with suppress(ProbeError):
+    with suppress(HostCallError):
         return (
             make_join_date_probe(folder).run_on(target, _ignore_errors=True)
             if target.connected

@@ -30,6 +30,7 @@ from strongbox.roles.tls.pki import (
 from tests.fake.conftest import forked_run
 from tests.support.execution.thorough import takes_long
 from tests.support.pki import signing_ca
+from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.support.pki.signing_ca import DAY, pem
 from tests.unit.ca_directory import PASSPHRASE, WORDS, directory_of
 from tests.unit.tls_support import FastAge
@@ -282,7 +283,7 @@ def test_externally_signed_certificate_is_installed_in_a_pkcs12_keystore(host):
     signed = host.run()
     assert signed.startswith("0 "), signed
     password = (host.tls / "client.password").read_text()
-    chain = keystores.parse_pkcs12_certificates((host.tls / "client.p12").read_bytes(), password)
+    chain = parse_pkcs12_certificates((host.tls / "client.p12").read_bytes(), password)
     assert (private_keys.spki_sha256(chain[0]), chain[1:]) == (public, (ISSUING.certificate,))
     assert not (host.tls / "client-new.key").exists()
     assert "nothing changed" in host.run()

@@ -36,11 +36,11 @@ def configure(broken):
 
 connect_and_lock_hosts()
 server.shell(name="Idle", commands=[])
-barrier(name="barrier: all idle", label="all idle")
+barrier(name="wait for all hosts: all idle", label="all idle")
 if "kafka" in host.name:
     configure(name="Configure", broken=host.data.get("x_refuse"))
 server.shell(name="Start", commands=["start it"])
-barrier(name="barrier: all started", label="all started")
+barrier(name="wait for all hosts: all started", label="all started")
 server.shell(name="After", commands=["true"])
 """
 CHANGES = """\
@@ -498,7 +498,12 @@ def test_error_in_a_users_deploy_is_shown_with_its_cause(inventory, pyinfra, tmp
 
 def test_verbose_option_restores_pyinfras_full_output(inventory, pyinfra, deploy):
     output = pyinfra(inventory, deploy, "-y", "-v").stderr
-    for line in ("--> Starting operation: Idle", "No changes", "barrier: all idle", "Grand total"):
+    for line in (
+        "--> Starting operation: Idle",
+        "No changes",
+        "wait for all hosts: all idle",
+        "Grand total",
+    ):
         assert line in output
 
 

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.tls.pki import ca_passphrase, certificate_profiles, cluster_cas
-from strongbox.roles.tls.pki.ca_passphrase import PassphraseSource
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.tls.pki.private_keys import private_key_to_pem
 from tests.support.clients.refused_connections import PROTOCOLS, attempt, probe
@@ -27,7 +27,7 @@ def identities(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> di
     """A PEM file with a key and certificate from the lab's CAs, for each kind of peer."""
     folder = tmp_path_factory.mktemp("identities")
     authorities = cluster_cas.load_cluster_cas(cluster.lab.authority_dir, "lab")
-    source = PassphraseSource(file=str(cluster.lab.passphrase))
+    source = SecretSource(file=str(cluster.lab.passphrase))
     keyring = CaKeyring(lambda: ca_passphrase.read_ca_passphrase(source))
     now = datetime.datetime.now(datetime.UTC)
     peer = ("peer.lab.test", ["10.77.0.101"])

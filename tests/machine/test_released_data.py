@@ -11,12 +11,12 @@ import json
 import subprocess
 from pathlib import Path
 
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.clients import client_bundle
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
 from strongbox.roles.custody.settings import CustodySettings
 from strongbox.roles.tls.pki import ca_passphrase, cluster_cas, issued_client_certs, keystores
-from strongbox.roles.tls.pki.ca_passphrase import PassphraseSource
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.volumes import token
 from tests.machine.released_data_support import released as released
@@ -27,9 +27,7 @@ VOLUME = KeyContext("lab", "zk1.lab.test", "main", "volume")
 def test_cas_and_client_certificates_of_format_1_load_and_renew(released: Path) -> None:
     authorities = cluster_cas.load_cluster_cas(released / "ca", "lab")
     keyring = CaKeyring(
-        lambda: ca_passphrase.read_ca_passphrase(
-            PassphraseSource(file=str(released / "ca-passphrase"))
-        )
+        lambda: ca_passphrase.read_ca_passphrase(SecretSource(file=str(released / "ca-passphrase")))
     )
     (before,) = keystores.parse_pem_certificates(
         (released / "clients/demo/keystore.pem").read_bytes()

@@ -12,8 +12,9 @@ import pytest
 from strongbox import project
 from strongbox.cli.deploy_catalog import list_packaged_deploys
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
+from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.tls.pki.ca_lifecycle import create_initial_cas
@@ -109,7 +110,7 @@ class Clone:
 
 
 def custody_of(home, *recipients):
-    return AgeCustody(recipients, IdentitySource(str(home / "age"), ()))
+    return AgeCustody(recipients, SecretSource(str(home / "age"), ()))
 
 
 def write_larger_inventories(folder, zookeeper, own):

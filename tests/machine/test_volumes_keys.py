@@ -15,8 +15,9 @@ import pytest
 
 from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
 from strongbox.operator_io.errors import OperatorError
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
+from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.host import luks_keyslots
 from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan
@@ -37,7 +38,7 @@ SIZE_MIB = 20
 @pytest.fixture(scope="module")
 def custody(tmp_path_factory: pytest.TempPathFactory) -> AgeCustody:
     identity = tmp_path_factory.mktemp("identity") / "age"
-    return AgeCustody([create_age_identity(identity)], IdentitySource(str(identity), ()))
+    return AgeCustody([create_age_identity(identity)], SecretSource(str(identity), ()))
 
 
 @dataclass(frozen=True)

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource, create_age_identity
+from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.roles.volumes.keys.step_executor import fetch_luks_header
 from tests.fake.conftest import forked_run
 from tests.machine.disks import CHEAP_ARGON2, MakeDisk, etc_of
@@ -70,7 +71,7 @@ def controller(
 ) -> Controller:
     """An operator's machine with one host, zk1. An indirect parameter renames the host."""
     identity = tmp_path / "age"
-    custody = AgeCustody([create_age_identity(identity)], IdentitySource(str(identity), ()))
+    custody = AgeCustody([create_age_identity(identity)], SecretSource(str(identity), ()))
     volume = formatted(disk(20), custody, tmp_path / "records", getattr(request, "param", "zk1"))
     (tmp_path / "archive.tgz").write_bytes(b"")
     data = {

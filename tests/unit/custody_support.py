@@ -2,9 +2,9 @@
 
 import pytest
 
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.protocol import KeyContext
 from tests.support.key_services.vault import running
 
@@ -16,7 +16,7 @@ def local(folder, name="operator"):
     """Return age custody with one new recipient, whose age identity is in a file."""
     path = folder / f"{name}.age"
     recipient = age_identity.create_age_identity(path)
-    return AgeCustody((recipient,), IdentitySource(file=str(path)))
+    return AgeCustody((recipient,), SecretSource(file=str(path)))
 
 
 def made_kms_key(kms):

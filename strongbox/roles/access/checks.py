@@ -14,7 +14,7 @@ from strongbox.compliance.check_types import (
 )
 from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
 from strongbox.engine.host.probe_helpers import read_file_lines
-from strongbox.engine.probes import ProbeError
+from strongbox.engine.host_calls import HostCallError
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import revocation_sync
@@ -119,7 +119,7 @@ def check_oidc_applications(it: CheckInput) -> CheckResult:
     try:
         probe = make_probe_query(read_file_lines, path, blank=list[str]())
         listed = get_cached_or_query(probe, it.name)
-    except ProbeError as error:
+    except HostCallError as error:
         raise InspectionError(str(error)) from None
     if listed is None:
         raise InspectionError(

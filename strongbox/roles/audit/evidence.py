@@ -270,13 +270,6 @@ def _parse_open_losses(baseline: Sequence[str], host: AuditHost) -> dict[str, in
     }
 
 
-def check_hash_chains(
-    chains: Chains, checkpoints: Sequence[Checkpoint], host: AuditHost
-) -> CheckResult:
-    """Check that the hash chains are unbroken and contain the checkpoints."""
-    return _compare(chains, ChainBaseline(checkpoints), host).as_result()
-
-
 def _compare(chains: Chains, baseline: ChainBaseline, host: AuditHost) -> ChainComparison:
     return compare_chains(chains, baseline, (time.time() - host.settings.keep_days * _DAY_S) * 1000)
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pyinfra import inventory
 
 from strongbox.compliance.check_types import CheckResult, InspectionError, PassEvidence
-from strongbox.engine.probes import ProbeError
+from strongbox.engine.host_calls import HostCallError
 from strongbox.roles.connect.facts import make_rest_access_list_probe, make_rest_rejection_probe
 from strongbox.roles.connect.files import ConnectHost
 
@@ -22,7 +22,7 @@ def check_rest_rejects_non_worker(server: str, asks: str, identity: Sequence[str
     """
     try:
         refused = make_rest_rejection_probe(server, identity).run_on(inventory.get_host(asks))
-    except ProbeError as error:
+    except HostCallError as error:
         raise InspectionError(str(error)) from None
     if refused is None:
         raise InspectionError(
@@ -42,7 +42,7 @@ def evaluate_rest_api_access(node: ConnectHost, asks: str, identity: Sequence[st
     findings = check_rest_rejects_non_worker(node.server, asks, identity)
     try:
         entries = make_rest_access_list_probe().run_on(inventory.get_host(node.worker.name))
-    except ProbeError as error:
+    except HostCallError as error:
         return CheckResult(findings, PassEvidence(0, ""), unclear=[str(error)])
     if entries is None:
         findings.append(f"{node.server} enforces no list of operators: run deploys/site.py")

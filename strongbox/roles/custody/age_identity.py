@@ -37,9 +37,6 @@ class AgeIdentities:
         return f"Identities({', '.join(self.recipients)})"
 
 
-IdentitySource = SecretSource  # former name, kept for compatibility
-
-
 def load_age_identities(source: SecretSource) -> AgeIdentities:
     """Load the age identities from the configured file or command.
 

@@ -33,13 +33,9 @@ from strongbox.roles.custody.protocol import (
     WrappedKey,
 )
 
-__all__ = ["Header", "KeyBackupError", "KeyBackupStore", "Recovery"]
-
 _SAFE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 
 
-#: Aliases of `KeyBackupMetadata` that inventories and deploys of an earlier release use.
-Recovery = Header = KeyBackupMetadata
 #: A callback that receives a new backup and its `KeyBackupStore.backup_sha256` before the file is
 #: written.
 Announce = Callable[[KeyBackupMetadata, str], None]

@@ -94,4 +94,3 @@ CUSTODIANS: dict[str, type[CustodyBackendSettings]] = {
     for kind in reversed(CustodySettings.__bases__)
     if issubclass(kind, CustodyBackendSettings)
 }
-custody = CustodySettings.create_key_wrapper  # re-exported for deploys

@@ -647,19 +647,6 @@ class EbsAwsClient:
         labels = _snapshot_labels(place, volume, more_tags, SnapshotPurpose.FINAL)
         self.require_permission("create_snapshot", VolumeId=volume, **labels)
 
-    def copy_snapshot(self, place: VolumeRef, snapshot: str, of_volume: str, key: str) -> str:
-        """Request a copy of a snapshot under a KMS key. Kept for callers of earlier releases."""
-        response = self.send_request(
-            "ec2",
-            "copy_snapshot",
-            SourceRegion=self.region,
-            SourceSnapshotId=snapshot,
-            Encrypted=True,
-            KmsKeyId=key,
-            **_snapshot_labels(place, of_volume, {}, SnapshotPurpose.ENCRYPTED_COPY),
-        )
-        return str(response["SnapshotId"])
-
     def set_reencryption_stage_tag(self, volume: str, stage: ReencryptionStage) -> None:
         self.send_request(
             "ec2", "create_tags", Resources=[volume], Tags=[{"Key": STATE, "Value": stage.value}]

@@ -12,8 +12,7 @@ from pyinfra.api.command import FunctionCommand, StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.host.shell_command import run_shell
-from strongbox.engine.host_calls import HostCall, HostCallError, host_call
+from strongbox.engine.host_calls import HostCall, HostCallError
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import (
     Commands,
@@ -86,10 +85,6 @@ def get_shared_aws_client(hosts: Hosts) -> EbsAwsClient:
     return once_per_run(
         "AWS client", lambda: EbsAwsClient(region, dry=get_run_options().dry, wait_s=wait_s)
     )
-
-
-def describe_host_instances(aws: EbsAwsClient, hosts: Hosts) -> dict[str, Ec2Instance]:
-    return aws.describe_instances([node.settings.instance for node in hosts.values()])
 
 
 def observe_host_disks(name: str, node: EbsHost) -> ObservedHostDisks:
@@ -329,19 +324,16 @@ class BrokerControl:
 
     :param gate: the health check, which raises if the host's services cannot be stopped safely.
     :param come_up: returns commands that start the host's services and wait until they are ready.
-    :param in_sync: the call that returns whether the broker is in sync. Deploys of earlier releases
-        give a shell command that succeeds if it is.
+    :param in_sync: the call that returns whether the broker is in sync.
     """
 
     unit: str
     gate: Callable[[], None]
     come_up: Callable[[], Commands]
-    in_sync: HostCall[bool] | str
+    in_sync: HostCall[bool]
 
     def is_in_sync(self) -> bool:
         """Ask the current host whether its broker is in sync."""
-        if isinstance(self.in_sync, str):
-            return host_call(run_shell, self.in_sync, "").run_on(host).status == 0
         return self.in_sync.run_on(host)
 
 

@@ -504,11 +504,6 @@ class VerificationReport:
     def select_risks(self, *severities: str) -> list[Risk]:
         return [risk for risk in self.risks if risk.gap.severity in severities]
 
-    @property
-    def risk_totals_text(self) -> str:
-        """The number of risks of each severity, as text such as "1 high, 20 medium, 0 low"."""
-        return ", ".join(f"{len(self.select_risks(severity))} {severity}" for severity in Severity)
-
     def _select_group(self, group: str) -> list[Risk]:
         return [risk for risk in self.risks if risk.group == group]
 
@@ -590,11 +585,6 @@ class VerificationReport:
 
     def count_checks_with_outcome(self, outcome: CheckOutcome) -> int:
         return sum(claim.outcome is outcome for claim in self.check_summaries)
-
-    @property
-    def passed_check_count(self) -> int:
-        """The number of checks that passed on all their hosts."""
-        return self.count_checks_with_outcome(CheckOutcome.HOLDS)
 
     @property
     def folder_name(self) -> str:

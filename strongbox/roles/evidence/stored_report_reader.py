@@ -453,20 +453,6 @@ def _check_link_to_unsigned(successor: StoredReport, folder: Path) -> bool:
     return False
 
 
-def find_latest_check_evidence(
-    place: Path, host: str, claim: str, signing: ReportSigning | None = None
-) -> Sequence[str]:
-    """Return a check's evidence for a host from the newest report in which it passed or failed.
-
-    The result is empty if there is no such report. A verification uses `load_inheritance` instead.
-    """
-    for report in reversed(load_stored_reports(place, signing).reports):
-        for answer in (it for check in report.claims if check.id == claim for it in check.answers):
-            if answer.host == host and answer.outcome in (CheckOutcome.HOLDS, CheckOutcome.FINDING):
-                return answer.evidence
-    return ()
-
-
 def load_key_first_seen_dates(
     place: Path, signing: ReportSigning | None = None, invalid: dict[str, str] | None = None
 ) -> dict[str, datetime.date]:

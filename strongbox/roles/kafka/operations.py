@@ -634,4 +634,3 @@ start_and_wait, require_safe_to_stop, observe, outdated = (
     KAFKA.observe_host_state,
     KAFKA.needs_restart,
 )
-state_question = KAFKA.make_probe

@@ -45,15 +45,6 @@ def sample_recent_records(
     return samples
 
 
-def check_sampled_record_encryption(
-    name: str, settings: MessagesSettings, folder: str
-) -> list[str]:
-    """Sample records on the named broker, and return a line for each deviation from the
-    declaration.
-    """
-    return find_wrongly_encrypted_records(settings, sample_recent_records(name, settings, folder))
-
-
 def evaluate_message_encryption(
     settings: MessagesSettings, messages: Samples, others: Iterable[str]
 ) -> CheckResult:

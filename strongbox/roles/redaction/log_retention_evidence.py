@@ -33,13 +33,6 @@ def _get_oldest_line_date(log: LogHistory) -> datetime.date:
     return datetime.datetime.fromtimestamp(log.since, datetime.UTC).date()
 
 
-def find_short_log_retention(name: str, folder: str, settings: RedactionSettings) -> list[str]:
-    """Return one line for each log from which rotation has removed lines within
-    ``redaction_log_days``.
-    """
-    return [*check_retention_against_baseline(name, folder, settings, ()).wrong]
-
-
 def check_retention_against_baseline(
     name: str, folder: str, settings: RedactionSettings, before: Sequence[str]
 ) -> CheckResult:

@@ -123,13 +123,6 @@ def is_cross_certificate(certificate: x509.Certificate, own: x509.Certificate) -
     return has_same_key(certificate, own) and not is_issued_by(certificate, own)
 
 
-def build_path_to_root(
-    certificate: x509.Certificate, others: Sequence[x509.Certificate], now: datetime.datetime
-) -> Chain:
-    """Return the certificate and its issuers, up to a root: the first of `list_paths_to_roots`."""
-    return list_paths_to_roots(certificate, others, now)[0]
-
-
 def list_paths_to_roots(
     certificate: x509.Certificate, others: Sequence[x509.Certificate], now: datetime.datetime
 ) -> list[Chain]:

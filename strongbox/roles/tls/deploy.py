@@ -33,7 +33,6 @@ from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import ClusterCas
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 from strongbox.roles.tls.plan import StoreDecision
-from strongbox.roles.tls.settings import TlsSettings
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import (
     get_cas_trusted_by_hosts,
@@ -163,20 +162,18 @@ def prepare_anchor_update(certificates: HostCertificates) -> None:
 
 
 def reject_unusable_external_certs(
-    certificates: HostCertificates | str, due: Mapping[str, StoreDecision]
+    certificates: HostCertificates, due: Mapping[str, StoreDecision]
 ) -> None:
     """Raise CertificateError for an external CA's unusable certificate, or a forbidden name."""
-    name = certificates if isinstance(certificates, str) else certificates.name
     for base, decision in due.items():
         if decision.refused:
-            raise _HostRefusalError(f"{name}: {base}: {decision.waits}")
+            raise _HostRefusalError(f"{certificates.name}: {base}: {decision.waits}")
 
 
 def preload_ca_private_keys(
-    certificates: HostCertificates | TlsSettings,
+    certificates: HostCertificates,
     names: Collection[CaName],
     *,
-    cluster: str = "",
     lost: Collection[str] = (),
 ) -> None:
     """Open the private keys of the named CAs, so that a failure comes before any host is changed.
@@ -187,10 +184,7 @@ def preload_ca_private_keys(
     """
     if get_run_options().dry:
         return
-    if isinstance(certificates, TlsSettings):
-        settings = certificates
-    else:
-        settings, cluster = certificates.settings, certificates.cluster
+    settings, cluster = certificates.settings, certificates.cluster
     try:
         authorities = cluster_cas.load_cluster_cas(settings.ca_dir, cluster)
         for name in names:

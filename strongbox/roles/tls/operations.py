@@ -410,18 +410,6 @@ def _report_stores_awaiting_action(waits: Mapping[str, StoreDecision]) -> str:
     return "\n".join(text for text, usable in messages.items() if not usable)
 
 
-@operation()
-def remove_wrong_format_stores(
-    bases: Sequence[str], store_type: StoreType, unused: Sequence[str] = ()
-) -> Commands:
-    """Remove keystore and truststore files that are not in the format *store_type* (PEM or
-    PKCS#12).
-
-    + unused: paths, without suffix, of keystores to remove in every format, with their truststores
-    """
-    yield from remove_obsolete_store_files(dict.fromkeys(bases, store_type), unused)
-
-
 def remove_obsolete_store_files(old: Mapping[str, StoreType], unused: Sequence[str]) -> Commands:
     """Yield the commands that remove unused keystores and truststores, and those in the wrong
     format.

@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongbox.roles.tls.pki import keystores
 from tests.support.pki.company_ca import CompanyCa
+from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 
 _KEPT = (x509.BasicConstraints, x509.KeyUsage, x509.ExtendedKeyUsage, x509.SubjectAlternativeName)
 _FOLDERS = "$(ls -d */tls */exporter)"
@@ -71,5 +72,5 @@ def _read_password(store):
 
 def _read(store):
     if password := _read_password(store):
-        return keystores.parse_pkcs12_certificates(store.read_bytes(), password)
+        return parse_pkcs12_certificates(store.read_bytes(), password)
     return keystores.parse_pem_certificates(store.read_bytes())

@@ -345,4 +345,4 @@ def test_stored_chains_of_format_7_stay_readable(tmp_path):
         "clients-g1": (1, 4),
     }
     for ca in chained.values():
-        assert ca_chain.build_path_to_root(ca.chain[0], ca.chain, then) == ca.chain
+        assert ca_chain.list_paths_to_roots(ca.chain[0], ca.chain, then)[0] == ca.chain

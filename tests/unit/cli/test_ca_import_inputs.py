@@ -134,7 +134,7 @@ _DETOURS = {
 @pytest.mark.parametrize("detour", _DETOURS)
 def test_path_is_found_among_other_certificates(detour):
     others = [*_DETOURS[detour](), *ISSUING.chain]
-    assert ca_chain.build_path_to_root(FIRST, others, NOW) == LEAF.chain
+    assert ca_chain.list_paths_to_roots(FIRST, others, NOW)[0] == LEAF.chain
 
 
 @pytest.mark.parametrize(
@@ -151,7 +151,7 @@ def test_path_is_found_among_other_certificates(detour):
 )
 def test_missing_issuer_is_described(others, message):
     with pytest.raises(ExternalCaError, match=message):
-        ca_chain.build_path_to_root(FIRST, others(), NOW)
+        ca_chain.list_paths_to_roots(FIRST, others(), NOW)
 
 
 def test_search_ends_among_cas_that_all_certify_each_other():
@@ -159,7 +159,7 @@ def test_search_ends_among_cas_that_all_certify_each_other():
     cas = [ISSUING, *(CompanyCa(f"CN={number}", key=key) for number in range(7))]
     others = [one.sign(other)[0] for one in cas for other in cas if one is not other]
     with pytest.raises(ExternalCaError, match="in too many ways"):
-        ca_chain.build_path_to_root(FIRST, others, NOW)
+        ca_chain.list_paths_to_roots(FIRST, others, NOW)
 
 
 def _constraints(*names):

@@ -29,8 +29,8 @@ from strongbox.engine.fact_cache import (
 from strongbox.engine.host.probe_helpers import is_port_listening
 from strongbox.engine.host.shell_command import run_shell
 from strongbox.engine.host.text_file_probes import probe_properties_file
-from strongbox.engine.host_calls import host_call
-from strongbox.engine.probes import ProbeError, ProbeFact
+from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.engine.probes import ProbeFact
 from strongbox.roles.hardening.host.kernel_probe import (
     KernelState,
     probe_kernel_state,
@@ -172,7 +172,7 @@ def test_default_result_for_a_host_without_python_is_used_only_while_planning(
     assert ("install it, then run again" in done.stderr) == there
     assert (done.returncode == 0) == (message is not None)
     found = fact.process(done.stdout.splitlines()) if done.returncode == 0 else None
-    assert (str(found) if isinstance(found, ProbeError) else found) == message
+    assert (str(found) if isinstance(found, HostCallError) else found) == message
 
 
 @pytest.mark.parametrize(

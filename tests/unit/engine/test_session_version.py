@@ -23,9 +23,7 @@ def _ours(monkeypatch):
 
 
 def test_lock_process_stores_the_version_and_returns_it_to_the_next_run(tmp_path):
-    command = run_session.HOLD_LOCK_COMMAND.replace("sudo -n ", "").replace(
-        run_session.LOCK, str(tmp_path / "lock")
-    )
+    command = run_session._HOLD_LOCK.replace(run_session.LOCK, str(tmp_path / "lock"))
     command = command.replace("/etc/strongbox", str(tmp_path / "etc"))
 
     def run(*lines):

@@ -76,9 +76,7 @@ DATACLASSES_UNCHANGED = """
 import dataclasses, pyinfra_cli.main
 before = dict(vars(dataclasses))
 from strongbox.cli import main
-from strongbox.operator_io import disk_cache
 main.commands["ports"]
-disk_cache.cache_dataclass_methods()
 print(vars(dataclasses) == before)
 """
 

@@ -60,7 +60,8 @@ def test_step_failure_shows_the_commands_output_shortened():
         "kafka3 failed: Kafka: start", "    line 0", "    (58 more lines: -v shows them)",
     ]  # fmt: skip
     assert found[5:] == [f"    {line}" for line in many[-40:]]
-    assert [*run_output_lines.format_step_failures("barrier: x", {"kafka1": ["lost"]})] == [
+    barrier = "wait for all hosts: x"
+    assert [*run_output_lines.format_step_failures(barrier, {"kafka1": ["lost"]})] == [
         "kafka1 did not continue:", "    lost",
     ]  # fmt: skip
 

@@ -164,11 +164,6 @@ def list_log_files(folder: str) -> list[Path]:
     ]
 
 
-def read_log_events(folder: str, since: int = 0) -> Iterator[AuditEvent | None]:
-    """Read a log's events from the time *since* on. None stands for a line that is not an event."""
-    return _read_events(list_log_files_since(folder, since))
-
-
 def list_log_files_since(folder: str, since: int) -> list[Path]:
     """List the files with a log's events from the time *since* on.
 

@@ -148,11 +148,6 @@ def has_partitions(folder: Path) -> bool:
     return any(path.is_dir() for path in found)
 
 
-def is_broker_responding(name: str, port: int, keystore: str, password: str) -> bool:
-    """Return whether the INTERNAL listener accepts a TLS connection; True without a keystore."""
-    return query_running_broker(name, port, keystore, password, "")[0]
-
-
 def query_running_broker(
     name: str, port: int, keystore: str, password: str, broker: str
 ) -> tuple[bool, tuple[DynamicSetting, ...], str]:

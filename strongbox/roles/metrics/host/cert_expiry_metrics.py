@@ -18,11 +18,6 @@ KEYS = {
 _CHAIN_RENEWAL_S = 90 * 86400
 
 
-def read_validity_period(store: Path) -> tuple[float, float]:
-    """Return notBefore and notAfter of a keystore's certificate, in seconds since 1970."""
-    return _read_validity_periods(store)[0]
-
-
 def _read_validity_periods(store: Path) -> list[tuple[float, float]]:
     """Return the validity of the keystore's certificate, and then that of each in its chain."""
     script = KEYS[store.suffix].format('"$1"', '"${1%.*}"')

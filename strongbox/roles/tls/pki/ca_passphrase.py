@@ -32,9 +32,6 @@ class Passphrase(Secret):
         self.readings = tuple(dict.fromkeys((value, former or value)))
 
 
-PassphraseSource, PassphraseError = SecretSource, SecretError  # their former names
-
-
 def read_ca_passphrase(
     source: SecretSource, environment: MutableMapping[str, str] = os.environ
 ) -> Passphrase:

@@ -42,7 +42,6 @@ from strongbox.roles.tls.key_services.key_service_base import KeyServiceError
 from strongbox.roles.tls.pki import keystores, private_keys
 from strongbox.roles.tls.pki.ca_passphrase import (
     Passphrase,
-    is_passphrase_available,
     read_ca_passphrase,
 )
 from strongbox.roles.tls.pki.certificate_profiles import (
@@ -102,10 +101,6 @@ class KeyFileRefusedError(CaError):
 
 class CaExistsError(CaError):
     """The CAs to be created already exist. They are never overwritten."""
-
-
-#: Former subclasses, kept as aliases for deploys that import them.
-AuthorityDamaged = AuthorityExpired = AuthorityNotYetValid = KeyDoesNotMatch = CaError
 
 
 @dataclass(frozen=True)
@@ -576,11 +571,6 @@ def _require_issuer(
             "this is a bug in strongbox, please report it"
         )
     return authority.require_within_validity(now).certificate
-
-
-def has_passphrase_or_key_service(settings: TlsSettings) -> bool:
-    """Return whether a key service is declared or the passphrase is available. Contacts nothing."""
-    return bool(settings.ca_key_services) or is_passphrase_available(settings.passphrase_source)
 
 
 def format_ca_key_binding_label(cluster: str, name: CaName, generation: int) -> str:

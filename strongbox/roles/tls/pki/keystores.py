@@ -196,18 +196,6 @@ def parse_certificates_any_format(data: bytes) -> tuple[x509.Certificate, ...]:
         raise StoreError(str(error)) from None
 
 
-def parse_pkcs12_certificates(data: bytes, password: str) -> tuple[x509.Certificate, ...]:
-    """Return the certificates in a PKCS#12 store, the private key's certificate first."""
-    if "\0" in password:  # cryptography panics on it
-        raise StoreError("cannot have a password with a NUL character")
-    try:
-        store = pkcs12.load_pkcs12(data, password.encode())
-    except ValueError:
-        raise StoreError("is damaged, or its password is wrong") from None
-    own = [store.cert.certificate] if store.cert else []
-    return tuple(own + [entry.certificate for entry in store.additional_certs])
-
-
 @dataclass(frozen=True)
 class StorePaths:
     """The paths of a store's files. ``password`` is set only for PKCS#12."""

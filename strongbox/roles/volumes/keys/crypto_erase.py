@@ -128,14 +128,6 @@ def _is_header_gone(found: LuksHeader) -> bool:
     return found.signature == "" and found.newest_intact_copy is None and not found.claimed
 
 
-def is_former_disk(volume: LuksVolume, found: LuksHeader, log: ErasureLog | None) -> bool:
-    """Return whether the disk's header, or else the record of its erasure, says that another disk
-    has replaced it. False is no proof of the opposite: see `do_keys_belong_to_disk`.
-    """
-    record = _find_earlier_record(volume, found, log)
-    return record.was_replaced if record else _is_disk_replaced(volume, found)
-
-
 def do_keys_belong_to_disk(
     volume: LuksVolume, found: LuksHeader, records: KeyBackupStore
 ) -> bool | None:

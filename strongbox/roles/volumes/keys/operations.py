@@ -94,17 +94,6 @@ def _require_readable_header(volume: LuksVolume, observed: ObservedVolumes) -> L
     return disk.header
 
 
-def find_luks_key_deviations_on_host(name: str, keys: VolumesHost) -> list[str]:
-    """Return one line for each missing or unexpected key or key backup of the named host's LUKS
-    volumes.
-    """
-    return [
-        f"volume {volume.volume!r}: {item}"
-        for volume, header in observe_luks_headers(name, keys).items()
-        for item in find_header_deviations(volume, header, keys)
-    ]
-
-
 def find_header_deviations(volume: LuksVolume, header: LuksHeader, keys: VolumesHost) -> list[str]:
     """Return one line for each problem with a volume's LUKS header, keys or key backups. Unwraps no
     key.

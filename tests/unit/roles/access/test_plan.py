@@ -462,9 +462,7 @@ def test_reconciliation_stops_when_the_run_lock_is_released(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """The lock is held by a real process, as on a host."""
-    words_ = run_session.HOLD_LOCK_COMMAND.replace(
-        run_session.LOCK, str(tmp_path / "lock")
-    ).replace("sudo -n ", "")
+    words_ = run_session._HOLD_LOCK.replace(run_session.LOCK, str(tmp_path / "lock"))
     kafka = Kafka(ObservedAccess(controller="c"), monkeypatch)
     with subprocess.Popen(
         ["sh", "-c", words_], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True

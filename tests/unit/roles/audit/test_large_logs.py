@@ -23,9 +23,10 @@ from strongbox.roles.audit.host.last_activity import find_last_activity, search_
 from strongbox.roles.audit.host.log_pages import LogPage
 from strongbox.roles.audit.host.search import (
     EventFilter,
+    _read_events,
     filter_events,
     list_log_files,
-    read_log_events,
+    list_log_files_since,
     search_audit_logs,
 )
 from strongbox.roles.audit.remote_chain import verify_remote_chain
@@ -97,7 +98,7 @@ def test_chain_has_the_breaks_that_parsing_every_event_finds(samples, changes, d
         Path(folder, FILE.name).write_bytes(b"".join(lines))
         reports = (
             verify_remote_chain(local_host(), folder, checkpoints),
-            verify_log_chain(read_log_events(folder), checkpoints),
+            verify_log_chain(_read_events(list_log_files_since(folder, 0)), checkpoints),
         )
     # The samples' times are in no order, and the printed period is that of the parsed events.
     found, expected = (
@@ -146,7 +147,7 @@ FILTERS = st.fixed_dictionaries({}, optional={
 def test_search_finds_what_parsing_every_event_finds(samples, wanted):
     with TemporaryDirectory() as folder:
         Path(folder, FILE.name).write_bytes(b"".join(chain(samples)).replace(b'"old"', b'"old*"'))
-        events = [*read_log_events(folder)]
+        events = [*_read_events(list_log_files_since(folder, 0))]
         assert search_audit_logs([folder], wanted, 9) == filter_events(events, wanted, 9)
         lines, _ = search_last_activity([folder], EventFilter(**wanted))
     assert {*lines.decode().splitlines()} == {

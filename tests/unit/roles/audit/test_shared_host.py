@@ -68,7 +68,7 @@ def test_log_of_a_controller_that_has_left_is_compared_with_its_checkpoint(
 
     def check(declared, checkpoints):
         chains = evidence.verify_recent_chains("kafka1", declared, checkpoints)
-        return evidence.check_hash_chains(chains, checkpoints, declared)
+        return evidence._compare(chains, evidence.ChainBaseline(checkpoints), declared).as_result()
 
     checkpoints = parse_checkpoints(str(check(shared, []).seen))
     assert len(checkpoints) == 2

@@ -33,6 +33,7 @@ from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, k
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaError
 from strongbox.roles.tls.pki.keystores import StoreType
+from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.unit.roles.tls.keystores_support import Files, handshake
 from tests.unit.tls_support import CLUSTER, YEAR, build, make_cluster
 
@@ -100,10 +101,8 @@ def test_bundle_has_the_expected_subject_principal_and_trusted_cas(
     password = files["password"].decode()
     assert keystores.parse_pem_certificates(files["keystore.pem"]) == (bundle.certificate,)
     assert keystores.parse_pem_certificates(files["truststore.pem"]) == trusted
-    assert keystores.parse_pkcs12_certificates(files["keystore.p12"], password) == (
-        bundle.certificate,
-    )
-    assert keystores.parse_pkcs12_certificates(files["truststore.p12"], password) == trusted
+    assert parse_pkcs12_certificates(files["keystore.p12"], password) == (bundle.certificate,)
+    assert parse_pkcs12_certificates(files["truststore.p12"], password) == trusted
     assert not password.endswith("\n") and len(password) >= 24
 
 

@@ -8,8 +8,8 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.key_backups import KeyBackupStore
 
 
@@ -42,7 +42,7 @@ class Site:
         return CliRunner().invoke(main, ["custody", *arguments])
 
     def custody(self, *recipients):
-        return AgeCustody(recipients, IdentitySource(file=str(self.folder / "anna.age")))
+        return AgeCustody(recipients, SecretSource(file=str(self.folder / "anna.age")))
 
     @property
     def records(self):

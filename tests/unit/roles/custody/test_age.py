@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyrage import x25519
 
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody import age_identity
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.protocol import CustodyError, WrappedKey
 from tests.support.execution.thorough import examples
 from tests.unit.custody_support import CONTEXT, local
@@ -25,10 +25,10 @@ def custody(tmp_path_factory):
 
 def test_each_operator_can_unwrap_alone(tmp_path):
     names = [age_identity.create_age_identity(tmp_path / name) for name in ("anna", "ben")]
-    both = AgeCustody(names, IdentitySource())
+    both = AgeCustody(names, SecretSource())
     key, wrapped = both.new_key(CONTEXT)
     for name in ("anna", "ben"):
-        alone = AgeCustody(names[::-1], IdentitySource(file=str(tmp_path / name)))
+        alone = AgeCustody(names[::-1], SecretSource(file=str(tmp_path / name)))
         assert alone.unwrap(wrapped, CONTEXT) == key
         assert alone.is_current(wrapped)
 
@@ -37,13 +37,13 @@ def test_rotation_rewraps_for_the_current_recipients(tmp_path):
     old, new = local(tmp_path, "old"), local(tmp_path, "new")
     both = AgeCustody(
         (age_identity.create_age_identity(tmp_path / "third"),),
-        IdentitySource(file=str(tmp_path / "old.age")),
+        SecretSource(file=str(tmp_path / "old.age")),
     )
     key, wrapped = old.new_key(CONTEXT)
     assert not both.is_current(wrapped)
     rotated = both.rotate(wrapped, CONTEXT)
     assert both.is_current(rotated)
-    third = AgeCustody((), IdentitySource(file=str(tmp_path / "third")))
+    third = AgeCustody((), SecretSource(file=str(tmp_path / "third")))
     assert third.unwrap(rotated, CONTEXT) == key
     for no_longer in (old, new):
         with pytest.raises(CustodyError):
@@ -52,7 +52,7 @@ def test_rotation_rewraps_for_the_current_recipients(tmp_path):
 
 def test_unwrap_error_names_the_identity_that_is_not_a_recipient(tmp_path):
     ours, theirs = local(tmp_path, "ours"), local(tmp_path, "theirs")
-    stranger = AgeCustody(ours._recipients, IdentitySource(file=str(tmp_path / "theirs.age")))
+    stranger = AgeCustody(ours._recipients, SecretSource(file=str(tmp_path / "theirs.age")))
     _, wrapped = ours.new_key(CONTEXT)
     with pytest.raises(CustodyError, match="is not in custody_recipients") as error:
         stranger.unwrap(wrapped, CONTEXT)
@@ -63,7 +63,7 @@ def test_unwrapping_an_older_key_as_a_new_recipient_fails_and_suggests_rewrap(tm
     old, new = local(tmp_path, "old"), local(tmp_path, "new")
     _, wrapped = old.new_key(CONTEXT)
     both = AgeCustody(
-        old._recipients + new._recipients, IdentitySource(file=str(tmp_path / "new.age"))
+        old._recipients + new._recipients, SecretSource(file=str(tmp_path / "new.age"))
     )
     with pytest.raises(CustodyError, match=r"wrapped before .*`strongbox custody rewrap -i INV"):
         both.unwrap(wrapped, CONTEXT)
@@ -104,21 +104,21 @@ def test_unwrapped_key_of_invalid_length_is_refused(custody, size):
 
 def test_wrapping_without_recipients_is_refused():
     with pytest.raises(CustodyError, match="custody_recipients is empty"):
-        AgeCustody((), IdentitySource()).new_key(CONTEXT)
+        AgeCustody((), SecretSource()).new_key(CONTEXT)
 
 
 def test_recipient_with_a_bad_checksum_is_refused():
     recipient = str(x25519.Identity.generate().to_public())
     wrong = recipient[:-1] + ("q" if recipient[-1] != "q" else "p")
     with pytest.raises(CustodyError, match="wrong checksum"):
-        AgeCustody((wrong,), IdentitySource()).new_key(CONTEXT)
+        AgeCustody((wrong,), SecretSource()).new_key(CONTEXT)
 
 
 def test_identity_is_read_once_and_only_to_unwrap(tmp_path):
     path, count = tmp_path / "id", tmp_path / "count"
     recipient = age_identity.create_age_identity(path)
     command = ("sh", "-c", f"echo x >>{count}; cat {path}")
-    custody = AgeCustody((recipient,), IdentitySource(command=command))
+    custody = AgeCustody((recipient,), SecretSource(command=command))
     key, wrapped = custody.new_key(CONTEXT)
     custody.is_current(wrapped)
     custody.describe()
@@ -129,7 +129,7 @@ def test_identity_is_read_once_and_only_to_unwrap(tmp_path):
 
 def test_failed_identity_command_is_not_run_again(tmp_path):
     count = tmp_path / "count"
-    source = IdentitySource(command=("sh", "-c", f"echo x >>{count}; exit 3"))
+    source = SecretSource(command=("sh", "-c", f"echo x >>{count}; exit 3"))
     custody = AgeCustody((age_identity.create_age_identity(tmp_path / "id"),), source)
     _, wrapped = custody.new_key(CONTEXT)
     for _ in range(2):
@@ -139,7 +139,7 @@ def test_failed_identity_command_is_not_run_again(tmp_path):
 
 
 def test_unwrap_without_a_configured_identity_names_the_settings(tmp_path):
-    custody = AgeCustody((age_identity.create_age_identity(tmp_path / "id"),), IdentitySource())
+    custody = AgeCustody((age_identity.create_age_identity(tmp_path / "id"),), SecretSource())
     _, wrapped = custody.new_key(CONTEXT)
     with pytest.raises(CustodyError, match="set custody_identity_file or custody_identity_command"):
         custody.unwrap(wrapped, CONTEXT)
@@ -151,7 +151,7 @@ def test_identity_file_readable_by_others_is_refused(tmp_path, mode):
     age_identity.create_age_identity(path)
     path.chmod(mode)
     with pytest.raises(CustodyError, match=f"can be read by others.*chmod 600 '{path}'"):
-        age_identity.load_age_identities(IdentitySource(file=str(path)))
+        age_identity.load_age_identities(SecretSource(file=str(path)))
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file away")
@@ -160,16 +160,16 @@ def test_identity_file_owned_by_another_user_is_refused(tmp_path):
     age_identity.create_age_identity(path)
     os.chown(path, 12345, -1)
     with pytest.raises(CustodyError, match=f"user with id 12345.*chown 0 {path}"):
-        age_identity.load_age_identities(IdentitySource(file=str(path)))
+        age_identity.load_age_identities(SecretSource(file=str(path)))
 
 
 def test_missing_or_non_regular_identity_file_is_refused(tmp_path):
     os.mkfifo(tmp_path / "pipe", 0o600)
     for path in (tmp_path / "pipe", tmp_path):
         with pytest.raises(CustodyError, match="is not a regular file"):
-            age_identity.load_age_identities(IdentitySource(file=str(path)))
+            age_identity.load_age_identities(SecretSource(file=str(path)))
     with pytest.raises(CustodyError, match="No such file"):
-        age_identity.load_age_identities(IdentitySource(file=str(tmp_path / "absent")))
+        age_identity.load_age_identities(SecretSource(file=str(tmp_path / "absent")))
 
 
 @pytest.mark.parametrize(
@@ -188,7 +188,7 @@ def test_invalid_identity_file_is_refused_without_showing_its_content(tmp_path, 
     path.write_text(content.replace("{canary}", secret))
     path.chmod(0o600)
     with pytest.raises(CustodyError, match=reason) as error:
-        age_identity.load_age_identities(IdentitySource(file=str(path)))
+        age_identity.load_age_identities(SecretSource(file=str(path)))
     assert secret not in str(error.value)
     assert error.value.__cause__ is None
 
@@ -198,7 +198,7 @@ def test_identity_file_with_bom_crlf_or_utf_16_is_read(tmp_path, encoding):
     path = tmp_path / "identity"
     recipient = age_identity.create_age_identity(path)
     path.write_bytes(path.read_text().replace("\n", " \r\n").encode(encoding))
-    assert age_identity.load_age_identities(IdentitySource(str(path))).recipients == (recipient,)
+    assert age_identity.load_age_identities(SecretSource(str(path))).recipients == (recipient,)
 
 
 def test_several_identities_are_all_tried(tmp_path):
@@ -207,7 +207,7 @@ def test_several_identities_are_all_tried(tmp_path):
     other = tmp_path / "other"
     age_identity.create_age_identity(other)
     other.write_text(other.read_text() + "\n" + (tmp_path / "operator.age").read_text())
-    both = AgeCustody(custody._recipients, IdentitySource(file=str(other)))
+    both = AgeCustody(custody._recipients, SecretSource(file=str(other)))
     assert both.unwrap(wrapped, CONTEXT) == key
 
 
@@ -217,7 +217,7 @@ def test_repr_never_shows_the_private_identity(tmp_path):
     custody.unwrap(wrapped, CONTEXT)
     secret = (tmp_path / "operator.age").read_text().splitlines()[-1]
     assert secret.startswith("AGE-SECRET-KEY-1")
-    source = IdentitySource(command=("pass", secret))
+    source = SecretSource(command=("pass", secret))
     shown = f"{custody!r} {custody._identities!r} {source!r} {source}"
     assert secret not in shown
     assert custody._recipients[0] in shown

@@ -12,8 +12,8 @@ from moto.server import ThreadedMotoServer
 
 from strongbox.cli import common
 from strongbox.compliance.cryptoperiods import today_utc
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody import age_identity, recovery_key_format
-from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.aws_kms import AwsKmsCustody
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.custody.protocol import KeyContext
@@ -47,7 +47,7 @@ def test_init_needs_no_inventory(site):
     assert result.exit_code == 0, result.output
     path = site.folder / "ben.age"
     assert path.stat().st_mode & 0o777 == 0o600
-    (recipient,) = age_identity.load_age_identities(IdentitySource(file=str(path))).recipients
+    (recipient,) = age_identity.load_age_identities(SecretSource(file=str(path))).recipients
     assert f'custody_recipients = ["{recipient}"]' in result.output
     assert 'custody_identity_file = "ben.age"' in result.output
     assert "AGE-SECRET-KEY" not in result.output

@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from strongbox.operator_io import atomic_write
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.custody import age_identity, key_backup_file, recovery_key_format
 from strongbox.roles.custody.age import AgeCustody
-from strongbox.roles.custody.age_identity import IdentitySource
 from strongbox.roles.custody.key_backups import KeyBackupError, KeyBackupStore
 from strongbox.roles.custody.protocol import CustodyError
 from tests.support.execution.speed import HANGS_S
@@ -330,7 +330,7 @@ def test_rewrap_targets_the_current_recipients_and_resumes_after_a_kill(
     assert KeyBackupStore(folder, both).rewrap(CONTEXT) == 2
     assert KeyBackupStore(folder, both).rewrap(CONTEXT) == 0
     assert KeyBackupStore(folder, both).is_current(CONTEXT)
-    alone = AgeCustody(both._recipients, IdentitySource(file=str(tmp_path / "new.age")))
+    alone = AgeCustody(both._recipients, SecretSource(file=str(tmp_path / "new.age")))
     opened = KeyBackupStore(folder, alone)
     for header in opened.list_header_backups(CONTEXT):
         assert opened.decrypt_header(CONTEXT, header.path) == HEADER
@@ -367,7 +367,7 @@ def test_rewrap_removes_a_former_recipient_even_if_the_recipients_digest_was_edi
     assert (records.rewrap(CONTEXT), records.rewrap(CONTEXT)) == (1, 0)
     (after,) = records.list_recovery_keys(CONTEXT)
     assert custody.unwrap(after.wrapped, RECOVERY_CONTEXT) == b"k" * 32
-    removed = AgeCustody((leaver,), IdentitySource(file=str(tmp_path / "leaver.age")))
+    removed = AgeCustody((leaver,), SecretSource(file=str(tmp_path / "leaver.age")))
     with pytest.raises(CustodyError):
         removed.unwrap(after.wrapped, RECOVERY_CONTEXT)
 
@@ -379,7 +379,7 @@ def test_rewrap_works_for_recipients_that_exclude_the_current_operator(
     others = (age_identity.create_age_identity(tmp_path / "new.age"),)
     assert KeyBackupStore(folder, AgeCustody(others, custody._source)).rewrap(CONTEXT) == 1
     (after,) = records.list_recovery_keys(CONTEXT)
-    heir = AgeCustody(others, IdentitySource(file=str(tmp_path / "new.age")))
+    heir = AgeCustody(others, SecretSource(file=str(tmp_path / "new.age")))
     assert heir.unwrap(after.wrapped, RECOVERY_CONTEXT) == b"k" * 32
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from strongbox.roles.ebs.aws_client import EbsAwsClient
+from strongbox.roles.ebs.aws_client import EbsAwsClient, SnapshotPurpose, _snapshot_labels
 from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import COPY_OF, STATE
 from strongbox.roles.ebs.plan import EbsRefusedError
@@ -243,7 +243,10 @@ def test_reencryption_reuses_the_volume_copy_that_an_earlier_release_created(clo
         if "trial" not in item["Description"]
     ]
     aws = EbsAwsClient(REGION, dry=False, clients={"ec2": broker.ec2})
-    copy = aws.copy_snapshot(broker.place, final, old, key)
+    copy = broker.ec2.copy_snapshot(
+        SourceRegion=REGION, SourceSnapshotId=final, Encrypted=True, KmsKeyId=key,
+        **_snapshot_labels(broker.place, old, {}, SnapshotPurpose.ENCRYPTED_COPY),
+    )["SnapshotId"]  # fmt: skip
     new = aws.create_volume(broker.place, broker.node.settings, key, f"{REGION}a", old, copy)
     broker.reencrypt()
     assert broker.runs_on(new)

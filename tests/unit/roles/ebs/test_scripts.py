@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.engine.host_calls import HostCall, host_call
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.ebs import facts
-from strongbox.roles.ebs.operations import BrokerControl
 from strongbox.roles.ebs.scripts.host.disk_probe import NvmeDisk, probe_host_disks
 from strongbox.roles.ebs.volume_request import VolumeRequest
 from tests.support.hosts.call_replies import call_locally
@@ -115,12 +114,6 @@ def test_probe_reads_pending_volume_requests_and_expected_volumes(host):
     seen = look(host)
     assert seen.expected == {TARGET: "vol-0a"}
     assert seen.requests == {"a": VolumeRequest("t", 1), "b": VolumeRequest("t", 2, "vol-0b")}
-
-
-@pytest.mark.parametrize(("command", "result"), [("true", True), ("false", False)])
-def test_a_shell_command_can_tell_whether_a_broker_is_in_sync(command, result, monkeypatch):
-    monkeypatch.setattr(HostCall, "run_on", lambda call, _: call.function(*call.arguments))
-    assert BrokerControl("kafka", None, None, command).is_in_sync() is result
 
 
 def test_wait_script_fails_if_the_nvme_disk_does_not_appear(host):

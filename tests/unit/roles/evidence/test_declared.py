@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from strongbox.engine.probes import ProbeError
+from strongbox.engine.host_calls import HostCallError
 from strongbox.inventory.cluster import (
     ROLES,
     RawInventoryHost,
@@ -81,7 +81,7 @@ def test_every_security_weakening_setting_is_marked_as_such():
     ("reply", "since"),
     [
         ("2026-03-01", "2026-03-01"),
-        (ProbeError("python3 is gone"), "an unknown day"),
+        (HostCallError("python3 is gone"), "an unknown day"),
         (None, "an unk"),
     ],
 )

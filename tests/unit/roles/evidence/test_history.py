@@ -24,7 +24,6 @@ from strongbox.roles.evidence.stored_report_reader import (
     StoredAnswer,
     StoredCheck,
     StoredReport,
-    find_latest_check_evidence,
     load_stored_reports,
 )
 from tests.fake.conftest import PROJECT
@@ -380,12 +379,6 @@ def test_empty_period_or_invalid_option_fails_with_a_message(folder, options, re
     result = evidence(*options)
     assert result.exit_code == 1
     assert refusal in result.output
-
-
-def test_latest_evidence_comes_from_the_last_conclusive_report():
-    assert find_latest_check_evidence(RELEASED, "kafka2", "service.runs") == ("process 7",)
-    assert find_latest_check_evidence(RELEASED, "kafka2", "wire.open") == ()
-    assert find_latest_check_evidence(RELEASED, "kafka2", "host.updates") == ()
 
 
 def test_a_day_with_an_accepted_cve_is_not_shown_as_passed():

@@ -68,7 +68,7 @@ def test_an_accepted_cve_is_shown_and_never_passes():
         evaluate.ALL[0], "kafka1", lambda: evaluate.CheckResult([], "x")
     )
     result = report(answer, *other)
-    assert (result.exit_code, result.passed_check_count) == (0, 1)
+    assert (result.exit_code, result.count_checks_with_outcome(CheckOutcome.HOLDS)) == (0, 1)
     assert result.headline == "all enabled checks passed, with 1 accepted CVE"
     assert result.headline_colour == "yellow"
     for text in (" ".join(shown(result).split()), result.as_html(""), result.as_json()):

@@ -124,9 +124,9 @@ def test_metadata_mode_is_detected_from_server_properties(machine, lines, has_qu
 def test_responsiveness_probe_accepts_any_broker_certificate(stores):
     asked = stores.internal.keystore, stores.internal.password
     with partition_state_support.broker(stores, {}) as port:
-        assert broker_probe.is_broker_responding("127.0.0.1", port, *asked)
-    assert not broker_probe.is_broker_responding("127.0.0.1", port, *asked)
-    assert broker_probe.is_broker_responding("127.0.0.1", port, "/none", ""), (
+        assert broker_probe.query_running_broker("127.0.0.1", port, *asked, "")[0]
+    assert not broker_probe.query_running_broker("127.0.0.1", port, *asked, "")[0]
+    assert broker_probe.query_running_broker("127.0.0.1", port, "/none", "", "")[0], (
         "there is nothing to ask with"
     )
 

@@ -27,7 +27,8 @@ def line(days_ago):
 
 def found(folder, **settings):
     declared = RedactionSettings(log_days=90, log_files=2, **settings)
-    return log_retention_evidence.find_short_log_retention("kafka1", str(folder), declared)
+    check = log_retention_evidence.check_retention_against_baseline
+    return [*check("kafka1", str(folder), declared, ()).wrong]
 
 
 def test_retention_is_too_short_only_for_a_log_that_lost_rotated_files(folder):

@@ -17,8 +17,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from strongbox.operator_io.secret_source import SecretError
 from strongbox.roles.tls.pki import ca_lifecycle, cluster_cas, private_keys
-from strongbox.roles.tls.pki.ca_passphrase import Passphrase, PassphraseError
+from strongbox.roles.tls.pki.ca_passphrase import Passphrase
 from strongbox.roles.tls.pki.certificate_profiles import (
     CaName,
     CertificateIssueError,
@@ -282,7 +283,7 @@ def test_init_race_overwrites_nothing(tmp_path, fast, monkeypatch):
 
 
 def test_short_passphrase_is_refused_and_creates_no_files(tmp_path, fast):
-    with pytest.raises(PassphraseError):
+    with pytest.raises(SecretError):
         ca_lifecycle.create_initial_cas(tmp_path, CLUSTER, Passphrase("short"), NOW)
     assert list(tmp_path.iterdir()) == []
 
@@ -493,7 +494,7 @@ def test_no_error_or_trace_shows_passphrase_or_key(made, passphrase, tmp_path):
     texts = [repr(made), repr(current), repr(CaKeyring(lambda: passphrase)), repr(passphrase)]
 
     def fail(attempt):
-        with pytest.raises((CaError, CertificateIssueError, PassphraseError)):
+        with pytest.raises((CaError, CertificateIssueError, SecretError)):
             try:
                 attempt()
             except Exception:

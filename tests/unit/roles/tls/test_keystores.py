@@ -22,6 +22,7 @@ from strongbox.roles.tls.pki.keystores import StoreError, StoreType
 from strongbox.roles.tls.pki.private_keys import KeyType
 from tests.support.execution.java_programs import java_command
 from tests.support.execution.thorough import takes_long
+from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.unit.roles.tls.keystores_support import (
     ISSUERS,
     NOW,
@@ -74,16 +75,14 @@ def test_pem_and_pkcs12_keystores_round_trip(key_type):
     assert data.startswith(b"-----BEGIN PRIVATE KEY-----"), "the key comes first"
     assert keystores.parse_pem_certificates(data) == (made.certificate,)
     built = build(StoreType.PKCS12, made, [SECOND_CLUSTER.certificate])
-    assert keystores.parse_pkcs12_certificates(built.keystore, built.password) == (
-        made.certificate,
-    )
+    assert parse_pkcs12_certificates(built.keystore, built.password) == (made.certificate,)
 
 
 def test_pem_and_pkcs12_truststores_round_trip():
     trusted = (SECOND_CLUSTER.certificate, ISSUERS[CaName.CLUSTER][0].certificate)
     password = canary()
     assert keystores.parse_pem_certificates(keystores.encode_pem_certificates(trusted)) == trusted
-    read = keystores.parse_pkcs12_certificates(
+    read = parse_pkcs12_certificates(
         keystores.encode_pkcs12_truststore(trusted, password), password
     )
     assert keystores.certificate_fingerprints(read) == keystores.certificate_fingerprints(trusted)
@@ -116,16 +115,6 @@ def test_cas_with_the_same_subject_get_distinct_pkcs12_aliases():
     assert all(alias == alias.lower() for alias in aliases)
 
 
-def test_unreadable_pkcs12_shows_no_password():
-    password, wrong = canary(), canary()
-    data = keystores.encode_pkcs12_truststore([SECOND_CLUSTER.certificate], password)
-    for broken, word in ((data, wrong), (data[:-40], password), (b"", password), (data, "\0")):
-        with pytest.raises(StoreError) as error:
-            keystores.parse_pkcs12_certificates(broken, word)
-        assert password not in str(error.value) and wrong not in str(error.value)
-        assert error.value.__cause__ is None
-
-
 @needs_keytool
 @needs_openssl
 def test_host_builds_pkcs12_stores_with_its_local_password(tmp_path, real_rounds, monkeypatch):
@@ -154,7 +143,7 @@ def test_host_builds_pkcs12_stores_with_its_local_password(tmp_path, real_rounds
     listed = keytool(str(tmp_path / "key.p12"), str(password))
     assert "PrivateKeyEntry" in listed and keystores.ALIAS in listed
     read = {
-        name: keystores.parse_pkcs12_certificates(
+        name: parse_pkcs12_certificates(
             (tmp_path / f"{name}.p12").read_bytes(), password.read_text()
         )
         for name in came

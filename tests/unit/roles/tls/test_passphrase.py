@@ -5,11 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.operator_io.secret_source import SecretError, SecretSource
 from strongbox.roles.tls.pki import ca_passphrase
 from strongbox.roles.tls.pki.ca_passphrase import (
     Passphrase,
-    PassphraseError,
-    PassphraseSource,
     pop_passphrase_from_environ,
     read_ca_passphrase,
 )
@@ -20,7 +19,7 @@ from tests.unit.tls_support import FastAge, canary
 def write(path, data, mode=0o600):
     path.write_bytes(data)
     path.chmod(mode)
-    return PassphraseSource(file=str(path))
+    return SecretSource(file=str(path))
 
 
 @pytest.mark.parametrize("ending", [b"", b"\n", b"\r\n"])
@@ -56,7 +55,7 @@ def test_key_encrypted_with_an_unstripped_passphrase_still_decrypts(tmp_path):
 def test_file_accessible_to_others_is_refused_with_the_chmod_command(tmp_path, mode):
     path = tmp_path / "the file"
     secret = canary()
-    with pytest.raises(PassphraseError) as error:
+    with pytest.raises(SecretError) as error:
         read_ca_passphrase(write(path, secret.encode(), mode))
     assert f"chmod 600 '{path}'" in str(error.value)
     assert secret not in str(error.value)
@@ -76,19 +75,19 @@ def test_file_accessible_to_others_is_refused_with_the_chmod_command(tmp_path, m
 )
 def test_empty_multiline_or_binary_passphrase_is_refused_without_showing_it(tmp_path, data, reason):
     secret = canary()
-    with pytest.raises(PassphraseError, match=reason) as error:
+    with pytest.raises(SecretError, match=reason) as error:
         read_ca_passphrase(write(tmp_path / "p", data.replace(b"{canary}", secret.encode())))
     assert secret not in str(error.value)
     assert error.value.__cause__ is None
 
 
 def test_missing_passphrase_file_is_reported(tmp_path):
-    with pytest.raises(PassphraseError, match="No such file"):
-        read_ca_passphrase(PassphraseSource(file=str(tmp_path / "absent")))
+    with pytest.raises(SecretError, match="No such file"):
+        read_ca_passphrase(SecretSource(file=str(tmp_path / "absent")))
 
 
 def test_command_runs_without_a_shell():
-    source = PassphraseSource(command=("printf", "%s\n", "a b;$HOME"))
+    source = SecretSource(command=("printf", "%s\n", "a b;$HOME"))
     assert read_ca_passphrase(source).reveal() == "a b;$HOME"
 
 
@@ -104,8 +103,8 @@ def test_command_runs_without_a_shell():
 )
 def test_failing_passphrase_command_shows_neither_arguments_nor_output(command, reason):
     secret = canary()
-    source = PassphraseSource(command=tuple(word.replace("{canary}", secret) for word in command))
-    with pytest.raises(PassphraseError, match=reason) as error:
+    source = SecretSource(command=tuple(word.replace("{canary}", secret) for word in command))
+    with pytest.raises(SecretError, match=reason) as error:
         read_ca_passphrase(source)
     assert secret not in str(error.value)
     assert secret not in repr(source)
@@ -116,7 +115,7 @@ def test_variable_is_removed_from_the_environment_but_can_be_read_again():
     secret = canary()
     name = f"TEST_{secret[-8:].upper()}"
     environment = {name: secret}
-    source = PassphraseSource(variable=name)
+    source = SecretSource(variable=name)
     assert read_ca_passphrase(source, environment).reveal() == secret
     assert environment == {}
     assert read_ca_passphrase(source, environment).reveal() == secret
@@ -129,12 +128,12 @@ def test_variable_popped_early_is_still_readable_later():
     pop_passphrase_from_environ(name, environment)
     assert environment == {}
     pop_passphrase_from_environ(name, environment)
-    assert read_ca_passphrase(PassphraseSource(variable=name), environment).reveal() == secret
+    assert read_ca_passphrase(SecretSource(variable=name), environment).reveal() == secret
 
 
 def test_missing_variable_names_the_choices():
-    with pytest.raises(PassphraseError, match="set NOT_SET, or tls_passphrase_file or"):
-        read_ca_passphrase(PassphraseSource(variable="NOT_SET"), {})
+    with pytest.raises(SecretError, match="set NOT_SET, or tls_passphrase_file or"):
+        read_ca_passphrase(SecretSource(variable="NOT_SET"), {})
 
 
 def test_passphrase_variable_is_removed_from_child_processes_and_proc_environ():
@@ -142,10 +141,10 @@ def test_passphrase_variable_is_removed_from_child_processes_and_proc_environ():
     program = (
         "import os, subprocess, sys\n"
         "from pathlib import Path\n"
-        "from strongbox.roles.tls.pki.ca_passphrase import read_ca_passphrase, PassphraseSource\n"
+        "from strongbox.roles.tls.pki.ca_passphrase import read_ca_passphrase, SecretSource\n"
         "before = Path('/proc/self/environ').read_bytes()\n"
         "os.environ['CA_WORD'] = os.environ['CA_WORD']\n"  # as an inventory may
-        "value = read_ca_passphrase(PassphraseSource(variable='CA_WORD')).reveal()\n"
+        "value = read_ca_passphrase(SecretSource(variable='CA_WORD')).reveal()\n"
         "after = Path('/proc/self/environ').read_bytes()\n"
         "child = subprocess.run(['env'], stdout=subprocess.PIPE).stdout\n"
         "print(value.encode() in before, value.encode() in after, value.encode() in child,\n"
@@ -164,7 +163,7 @@ def test_passphrase_variable_is_removed_from_child_processes_and_proc_environ():
 @pytest.mark.parametrize("value", ["", "eleven char"])
 def test_passphrase_under_12_characters_is_refused_for_new_keys(value):
     ca_passphrase.require_strong_passphrase(Passphrase("twelve chars"))
-    with pytest.raises(PassphraseError, match="shorter than 12") as error:
+    with pytest.raises(SecretError, match="shorter than 12") as error:
         ca_passphrase.require_strong_passphrase(Passphrase(value))
     assert not value or value not in str(error.value)
 

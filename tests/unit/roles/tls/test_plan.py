@@ -23,6 +23,7 @@ from strongbox.roles.tls.pki.keystores import StoreError, StoreType
 from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.plan import decide_keystore_action, describe_ca_directory_mismatch
 from tests.support.execution.thorough import examples
+from tests.support.pki.pkcs12_stores import parse_pkcs12_certificates
 from tests.unit.tls_support import CLUSTER, NOW, YEAR, build, make_authority, make_key
 
 DAY = datetime.timedelta(days=1)
@@ -355,8 +356,8 @@ class HostStore:
         try:
             if path.endswith(".pem"):
                 return keystores.parse_pem_certificates(data)
-            return keystores.parse_pkcs12_certificates(data, self.files["s.password"].decode())
-        except (StoreError, KeyError, UnicodeDecodeError):
+            return parse_pkcs12_certificates(data, self.files["s.password"].decode())
+        except (StoreError, KeyError, ValueError):
             return ()
 
     def key(self, path):

@@ -1,6 +1,6 @@
 import pytest
 
-from strongbox.roles.tls.pki.ca_passphrase import PassphraseSource
+from strongbox.operator_io.secret_source import SecretSource
 from strongbox.roles.tls.pki.keystores import StoreType
 from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings, problems
@@ -9,16 +9,16 @@ from strongbox.roles.tls.settings import TlsSettings, problems
 @pytest.mark.parametrize(
     ("data", "source"),
     [
-        ({"tls_passphrase_file": "ca.pass"}, PassphraseSource(file="ca.pass")),
+        ({"tls_passphrase_file": "ca.pass"}, SecretSource(file="ca.pass")),
         (
             {"tls_passphrase_command": "pass show 'kafka ca'"},
-            PassphraseSource(command=("pass", "show", "kafka ca")),
+            SecretSource(command=("pass", "show", "kafka ca")),
         ),
         (
             {"tls_passphrase_command": ["pass", "show", "kafka ca"]},
-            PassphraseSource(command=("pass", "show", "kafka ca")),
+            SecretSource(command=("pass", "show", "kafka ca")),
         ),
-        ({"tls_passphrase_env": "CA_WORD"}, PassphraseSource(variable="CA_WORD")),
+        ({"tls_passphrase_env": "CA_WORD"}, SecretSource(variable="CA_WORD")),
     ],
 )
 def test_passphrase_source_follows_the_file_or_command_setting(data, source):

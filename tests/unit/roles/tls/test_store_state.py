@@ -156,12 +156,10 @@ def test_wrong_format_files_and_unused_stores_are_removed():
     left = SimpleNamespace(has_wrong_format_files=True)
     before = HostStorePlan(ObservedHostStores({}, {}, ["/tls/old"]), {"/tls/client": left})
     kind = host.get_store_type("/tls/client")
-    named = {"bases": ["/tls/client"], "store_type": kind, "unused": ["/tls/old"]}
     with Run({}) as run:
         commands = run.commands(
             NAMES[0], deploy.remove_obsolete_keystores, certificates=host, before=before
         )
-        assert commands == run.commands(NAMES[0], operations.remove_wrong_format_stores, **named)
     wanted = keystores.build_store_paths("/tls/client", kind)
     assert len(commands) == 2 and "/tls/old" in commands[1]
     assert wanted.keystore not in commands[0] and wanted.truststore not in commands[0]

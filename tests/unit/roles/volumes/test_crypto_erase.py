@@ -214,9 +214,6 @@ def test_disk_without_serial_number_is_overwritten_again_only_if_something_is_le
 def test_record_describes_a_disk_only_while_it_has_no_header(disk):
     disk.log.begin(record := disk.make_record(was_replaced=True))
     gone = replace(disk.header, **GONE)
-    assert crypto_erase.is_former_disk(disk.keys, gone, disk.log)
-    assert not crypto_erase.is_former_disk(disk.keys, gone, None)
-    assert not crypto_erase.is_former_disk(disk.keys, disk.header, disk.log)
     assert crypto_erase.find_interrupted_erasure(disk.keys, gone, disk.log) == record
     finished = Mock(find_newest=lambda *_: replace(record, finished=record.started))
     assert crypto_erase.find_interrupted_erasure(disk.keys, gone, finished) is None
