@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from strongbox_messages import Reader, Writer, load
+from strongbox_messages import Decryptor, Encryptor, load_properties
 
 from lab.load import READY_S, prepare, read_properties
 from lab.state import READER, WRITER, LabError, current
@@ -61,11 +61,12 @@ def main() -> None:
     admin = read_properties(lab.clients / "admin/librdkafka.properties")
     for name in (WRITER, READER):
         prepare(admin, TOPIC, f"User:{name}", 1, lab.replicas)
-    encrypted = Writer(load(writer / "messages.properties")).encrypt(PLAINTEXT, TOPIC)
+    encrypted = Encryptor(load_properties(writer / "messages.properties")).encrypt(PLAINTEXT, TOPIC)
     stored = consume(reader, produce(writer, encrypted))
     if PLAINTEXT in stored:
         raise LabError(f"the broker has stored the plaintext in {TOPIC}")
-    if Reader(load(reader / "messages.properties")).decrypt(stored, TOPIC) != PLAINTEXT:
+    decryptor = Decryptor(load_properties(reader / "messages.properties"))
+    if decryptor.decrypt(stored, TOPIC) != PLAINTEXT:
         raise LabError(f"{READER} decrypted another message than {WRITER} sent")
     print(len(stored))
 

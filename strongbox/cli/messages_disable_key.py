@@ -17,7 +17,7 @@ from confluent_kafka.admin import (
     ResourcePatternType,
     ResourceType,
 )
-from strongbox_messages import load, topic_scan
+from strongbox_messages import load_properties, topic_scan
 from strongbox_messages.scan import Needed
 
 from strongbox.cli.common import CliError
@@ -86,7 +86,7 @@ def _find_records_needing_key(
     """
     failed = []
     try:
-        settings = load(client)
+        settings = load_properties(client)
         admin = AdminClient({"log_level": 0, **settings})
         if not _can_describe_all_topics(admin):
             raise CliError(

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource
-from strongbox_messages import SettingsError, load, topic_scan
+from strongbox_messages import SettingsError, load_properties, topic_scan
 from strongbox_messages.by_topic import ALL
 from strongbox_messages.scan import Needed, Scan
 
@@ -36,7 +36,7 @@ def report_key_usage(
     :raises CliError: after the scan, if any topic could not be read.
     """
     try:
-        settings = load(client)
+        settings = load_properties(client)
         admin = AdminClient({"log_level": 0, **settings})
         topics = _expand_topic_patterns(admin, names)
     except ERRORS as error:

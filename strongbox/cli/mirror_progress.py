@@ -29,7 +29,7 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient, ConfigResource
-from strongbox_messages import load
+from strongbox_messages import load_properties
 
 from strongbox.cli.common import CliError
 from strongbox.cli.messages_key_usage import ERRORS, TIMEOUT, format_client_error, main
@@ -616,7 +616,7 @@ def _load_client_settings(file: Path) -> dict[str, str]:
 
     The paths in the file are those of the machine that runs MirrorMaker.
     """
-    loaded = load(file)
+    loaded = load_properties(file)
     base = loaded.get("ssl.ca.location", "").rpartition("/")[0]
     return {
         name: value.replace(f"{base}/", f"{file.parent.absolute()}/", 1) if base else value

@@ -35,35 +35,36 @@ _ENCRYPTED = """
 import sys
 from pathlib import Path
 from confluent_kafka import Consumer, Producer
-from strongbox_messages import Reader, Refused, Writer, load
+from strongbox_messages import Decryptor, DecryptionError, Encryptor, load_properties
 east, west = map(Path, sys.argv[1:])
 
 def send(folder, topic, value, partition=0):
     producer = Producer({
-        **load(folder / "payments/librdkafka.properties"), "acks": "all",
+        **load_properties(folder / "payments/librdkafka.properties"), "acks": "all",
         "compression.type": "gzip", "message.max.bytes": 4_000_000,
     })
     producer.produce(topic, value, partition=partition)
     assert producer.flush(120) == 0
 
 def read(topic):
-    consumer = Consumer({**load(west / "billing/librdkafka.properties"), "group.id": "billing",
-                         "auto.offset.reset": "earliest"})
+    consumer = Consumer({**load_properties(west / "billing/librdkafka.properties"),
+                         "group.id": "billing", "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])
     while (message := consumer.poll(120)) is not None and message.error():
         pass
     consumer.close()
     return message.value()
 
-value = Writer(load(east / "payments/messages.properties")).encrypt(b"12 EUR", "encrypted-orders")
+writer = Encryptor(load_properties(east / "payments/messages.properties"))
+value = writer.encrypt(b"12 EUR", "encrypted-orders")
 send(east, "encrypted-orders", value)
-reader = Reader(load(east / "billing/messages.properties"))
+reader = Decryptor(load_properties(east / "billing/messages.properties"))
 there = read("encrypted-orders")
 assert there == value and reader.decrypt(there, "encrypted-orders") == b"12 EUR"
 send(west, "encrypted-others", there)
 try:
     reader.decrypt(read("encrypted-others"), "encrypted-others")
-except Refused as refused:
+except DecryptionError as refused:
     print(refused)
 # A record that fits only when compressed, in a new partition.
 send(east, "encrypted-orders", bytes(3_000_000), 1)

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import boto3
 import pytest
 from moto.server import ThreadedMotoServer
-from strongbox_messages import Reader, Writer, load
+from strongbox_messages import Decryptor, Encryptor, load_properties
 
 from lab.state import PROJECT
 from strongbox.roles.kafka.scram_user_settings import FIPS_PASSWORD_LENGTH
@@ -111,7 +111,7 @@ def write_settings(folder, keys, topics, public_key=""):
 
 
 def assert_exchange_with_python(java, settings):
-    writer, reader = Writer(load(settings)), Reader(load(settings))
+    writer, reader = Encryptor(load_properties(settings)), Decryptor(load_properties(settings))
     sent = [(topic, os.urandom(size)) for topic in ("vault", "kms") for size in (0, 1, 16, 100_000)]
 
     def ask(verb, records):

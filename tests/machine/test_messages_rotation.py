@@ -29,8 +29,14 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 from moto.server import ThreadedMotoServer
-from strongbox_messages import Reader, Refused, SettingsError, load, topic_scan
-from strongbox_messages.custody.protocol import Disabled
+from strongbox_messages import (
+    DecryptionError,
+    Decryptor,
+    SettingsError,
+    load_properties,
+    topic_scan,
+)
+from strongbox_messages.custody.protocol import DisabledError
 from strongbox_messages.scan import Scan
 
 from strongbox.cli import messages_disable_key, messages_key_usage
@@ -231,7 +237,7 @@ def test_key_is_not_disabled_while_topics_are_hidden_or_unreadable(
         f"bootstrap.servers={broker.guarded}\nsecurity.protocol=sasl_plaintext\n"
         "sasl.mechanism=PLAIN\nsasl.username=guest\nsasl.password=guest\n"
     )
-    guest = AdminClient({**load(str(site.folder / "guest")), "log_level": 0})
+    guest = AdminClient({**load_properties(str(site.folder / "guest")), "log_level": 0})
     hidden = "guest is not authorized to describe every topic"
     assert hidden in disable(name, client="guest")
     for seen, rights in (
@@ -283,7 +289,7 @@ class Load:
         self._client = {"bootstrap.servers": broker.address, "log_level": 0}
         self._threads = ThreadPoolExecutor()
         self._running: dict[tuple[str, int], tuple[Event, Future[None]]] = {}
-        self._readers: list[Reader] = []
+        self._readers: list[Decryptor] = []
         self.progress = Condition()
         self.sent, self.acknowledged = [0, 0], 0
         self.read: list[Counter[bytes]] = [Counter(), Counter()]
@@ -390,7 +396,7 @@ class Load:
             try:
                 reader.decrypt(value, self._topic)
                 readable += 1
-            except Refused as refusal:
+            except DecryptionError as refusal:
                 refused.append(str(refusal))
         return readable, refused
 
@@ -440,7 +446,7 @@ def test_message_key_is_replaced_under_load_and_each_record_is_read_once(
         assert f"is disabled: {lost} records can" in disable(old, erase=True)
         load.restart("write")
         # By default, a reader refuses a record only after its key has been disabled for minutes.
-        monkeypatch.setattr(Disabled, "reader_waits", 0)
+        monkeypatch.setattr(DisabledError, "reader_grace", 0)
         readable, refused = load.replay()
         assert readable > 2000 and len(refused) == lost
         assert all(

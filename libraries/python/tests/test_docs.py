@@ -27,7 +27,7 @@ from strongbox_messages import (
     Encryptor,
     __main__,
     _topic_decryptor,
-    load,
+    load_properties,
     settings,
     signing_key,
 )
@@ -135,7 +135,7 @@ def test_confluent_kafka_example_runs_and_dead_letters_a_refused_record(
     monkeypatch.setattr(DeserializingConsumer, "poll", poll_after_a_wait)
     broker = _broker(producer)
     _run('key="o1", value=\'{', print, broker)
-    known = load("messages.properties")
+    known = load_properties("messages.properties")
     public = signing_key.create(Path("new.pem"))
     new = {**known, "strongbox.writer": "new", "strongbox.writer.key.file": "new.pem"}
     stranger, damaged = Encryptor(new).encrypt(b"stranger", "orders"), b"damaged"
@@ -175,7 +175,7 @@ def test_aiokafka_example_commits_only_decrypted_records(
     def seen(message: Any) -> None:
         printed.append(message)
         producer.produce(
-            "orders", Encryptor(load("messages.properties")).encrypt(b"last", "orders")
+            "orders", Encryptor(load_properties("messages.properties")).encrypt(b"last", "orders")
         )
         assert producer.flush(30) == 0
         loop, task = asyncio.get_running_loop(), asyncio.current_task()

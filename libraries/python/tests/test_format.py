@@ -61,7 +61,7 @@ def test_arbitrary_bytes_parse_or_are_refused(data: bytes) -> None:
             parsed = parse(split(value))
         except DecryptionError:
             continue
-        assert parsed.head.pack() == parsed.bound
+        assert parsed.header.pack() == parsed.bound
 
 
 _name = st.text("abcXYZ019._-", min_size=1, max_size=64)
@@ -82,7 +82,7 @@ _name = st.text("abcXYZ019._-", min_size=1, max_size=64)
     )
 )
 def test_record_header_survives_a_pack_and_parse_round_trip(head: SessionHeader) -> None:
-    assert parse(head.pack() + bytes(32 + 64)).head == head
+    assert parse(head.pack() + bytes(32 + 64)).header == head
 
 
 def _reason(call: Callable[[], object]) -> str:

@@ -11,7 +11,14 @@ import pytest
 from conftest import Properties, Service
 from servers import Transit, certificate, serving
 
-from strongbox_messages import Decryptor, Encryptor, SettingsError, custody, load, secret_file
+from strongbox_messages import (
+    Decryptor,
+    Encryptor,
+    SettingsError,
+    custody,
+    load_properties,
+    secret_file,
+)
 from strongbox_messages._session_header import parse, split
 
 
@@ -142,7 +149,7 @@ def test_longest_matching_topic_prefix_setting_applies(
     writer, reader = Encryptor(properties), Decryptor(properties)
     for topic, key in (("shop-ab", "own"), ("shop-abc", "long"), ("shop-b", "short")):
         value = writer.encrypt(b"hello", topic)
-        assert parse(split(value)).head.key_id == f"transit/{key}"
+        assert parse(split(value)).header.key_id == f"transit/{key}"
         assert reader.decrypt(value, topic) == b"hello"
     with pytest.raises(SettingsError, match=r"strongbox.keys.shop is missing"):
         writer.encrypt(b"hello", "shop")
@@ -167,7 +174,10 @@ def test_tilde_in_a_path_is_not_expanded(properties: Properties) -> None:
 def test_properties_file_is_loaded_and_a_malformed_one_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "messages.properties"
     file.write_text("# ours\n\nstrongbox.domain = production\nstrongbox.keys.a=age:b = c\n")
-    assert load(file) == {"strongbox.domain": "production", "strongbox.keys.a": "age:b = c"}
+    assert load_properties(file) == {
+        "strongbox.domain": "production",
+        "strongbox.keys.a": "age:b = c",
+    }
     for text, says in (
         ("a\n", "line 1: expected name = value"),
         ("strongbox.a = b\\\n", "line 1: expected name = value, without backslashes"),
@@ -175,15 +185,18 @@ def test_properties_file_is_loaded_and_a_malformed_one_is_refused(tmp_path: Path
     ):
         file.write_text(text)
         with pytest.raises(SettingsError, match=says):
-            load(file)
+            load_properties(file)
     with pytest.raises(SettingsError, match="No such file"):
-        load(tmp_path / "missing")
+        load_properties(tmp_path / "missing")
 
 
 def test_backslashes_in_a_librdkafka_properties_file_are_kept(tmp_path: Path) -> None:
     file = tmp_path / "librdkafka.properties"
     file.write_text("sasl.username=billing\nsasl.password=correct\\horse=7\\\n")
-    assert load(file) == {"sasl.username": "billing", "sasl.password": "correct\\horse=7\\"}
+    assert load_properties(file) == {
+        "sasl.username": "billing",
+        "sasl.password": "correct\\horse=7\\",
+    }
 
 
 @pytest.mark.parametrize(
@@ -218,8 +231,8 @@ def test_files_with_a_byte_order_mark_or_in_utf_16_are_read(
         file.write_text("".join(f"{name} = {value}\n" for name, value in properties.items()))
         for each in (file, token, ca, tmp_path / "reader.age", tmp_path / "payments.pem"):
             each.write_bytes(saved(each.read_text()))
-        assert load(file) == properties
-        writer, reader = Encryptor(load(file)), Decryptor(load(file))
+        assert load_properties(file) == properties
+        writer, reader = Encryptor(load_properties(file)), Decryptor(load_properties(file))
         for topic in ("orders", "bills"):
             assert reader.decrypt(writer.encrypt(b"hello", topic), topic) == b"hello"
 
@@ -241,7 +254,7 @@ def test_file_in_an_unknown_encoding_is_refused(
     file.write_bytes(content)
     file.chmod(0o600)
     with pytest.raises(SettingsError, match=f"{file} {says}"):
-        load(file)
+        load_properties(file)
     if b"\0" in content:
         for kind, name in (
             (Encryptor, "strongbox.writer.key.file"),

@@ -104,7 +104,7 @@ def test_messages_from_before_and_after_a_key_rotation_are_decrypted(
     old = Encryptor(properties).encrypt(b"old", "orders")
     _rotate(place)
     new = Encryptor(properties).encrypt(b"new", "orders")
-    assert [parse(split(value)).head.key_version for value in (old, new)] == ["1", "2"]
+    assert [parse(split(value)).header.key_version for value in (old, new)] == ["1", "2"]
     reader = Decryptor(properties)
     assert [reader.decrypt(value, "orders") for value in (old, new)] == [b"old", b"new"]
 

@@ -73,7 +73,7 @@ def test_writes_the_same_bytes_as_the_vectors_but_for_the_signature() -> None:
             continue
         value = bytes.fromhex(vector["value"])
         parsed = parse(split(value))
-        assert parsed.head.pack() == parsed.bound
+        assert parsed.header.pack() == parsed.bound
         cipher = session.cipher(parsed, bytes.fromhex(vector["data_key"]))
         assert cipher is not None
         sealed = cipher.encrypt(
@@ -88,7 +88,7 @@ def test_signature_is_deterministic() -> None:
     head = split(bytes.fromhex(vector["value"]))
     signer = load_pem_private_key(VECTORS["writers_key"].encode(), None)
     assert isinstance(signer, ec.EllipticCurvePrivateKey)
-    assert session.begin(parse(head).head, bytes.fromhex(vector["data_key"]), signer)[0] == head
+    assert session.begin(parse(head).header, bytes.fromhex(vector["data_key"]), signer)[0] == head
 
 
 @pytest.mark.parametrize("vector", VECTORS["age_files"], ids=lambda vector: vector["name"])
@@ -130,7 +130,7 @@ def test_settings_vectors_select_the_expected_key_and_headers(
             writer.encrypt(b"hello", topic)
         writer = Encryptor(payments | {f"strongbox.keys.{topic}": "vault:transit/shop"})
     value = writer.encrypt(b"hello", topic)
-    assert vector["key"] in (None, f"vault:{parse(split(value)).head.key_id}")
+    assert vector["key"] in (None, f"vault:{parse(split(value)).header.key_id}")
 
     def outcome(value: bytes) -> str:
         try:

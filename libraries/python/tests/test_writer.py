@@ -26,7 +26,7 @@ HOUR = 3600.0
 
 
 def _salt(writer: Encryptor) -> bytes:
-    return parse(split(writer.encrypt(b"", "orders"))).head.salt
+    return parse(split(writer.encrypt(b"", "orders"))).header.salt
 
 
 def _writes_for(writer: Encryptor, clock: Clock, seconds: float) -> float:
@@ -104,7 +104,7 @@ def test_writer_switches_to_a_rotated_key_within_minutes(
     salt = _salt(writer)
     service.version = "2"
     _writes_for(writer, clock, _topic_encryptor.REQUEST_INTERVAL + 60)
-    head = parse(split(writer.encrypt(b"", "orders"))).head
+    head = parse(split(writer.encrypt(b"", "orders"))).header
     assert head.key_version == "2" and head.salt != salt
     _writes_for(writer, clock, HOUR)
     assert _salt(writer) == head.salt
@@ -118,7 +118,7 @@ def test_idle_writer_uses_the_rotated_key_for_its_next_record(
     for version in ("2", "3"):
         service.version = version
         clock.now += HOUR
-        assert parse(split(writer.encrypt(b"", "orders"))).head.key_version == version
+        assert parse(split(writer.encrypt(b"", "orders"))).header.key_version == version
         writer.reset()
 
 

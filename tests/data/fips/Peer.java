@@ -2,15 +2,15 @@ import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.util.Base64;
 import java.util.Map;
-import strongbox.messages.Reader;
-import strongbox.messages.Writer;
+import strongbox.messages.Decryptor;
+import strongbox.messages.Encryptor;
 
 /** Answers lines "encrypt TOPIC BASE64" or "decrypt TOPIC BASE64", with the settings in a file. */
 public class Peer {
     public static void main(String[] arguments) throws Exception {
         Map<String, String> settings = Map.of("strongbox.settings.file", arguments[0]);
-        Writer writer = Writer.of(settings);
-        Reader reader = Reader.of(settings);
+        Encryptor writer = Encryptor.of(settings);
+        Decryptor reader = Decryptor.of(settings);
         for (String line : new BufferedReader(new InputStreamReader(System.in)).lines().toList()) {
             String[] words = line.split(" ", -1);
             byte[] data = Base64.getDecoder().decode(words[2]);

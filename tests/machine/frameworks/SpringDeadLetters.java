@@ -19,8 +19,8 @@ import org.springframework.kafka.support.serializer.JsonDeserializer;
 import org.springframework.kafka.support.serializer.JsonSerializer;
 import org.springframework.util.backoff.FixedBackOff;
 import strongbox.messages.DecryptingDeserializer;
+import strongbox.messages.Decryptor;
 import strongbox.messages.EncryptingSerializer;
-import strongbox.messages.Reader;
 
 /** A listener container with dead letters, set up as docs/messages-java.md says. */
 public class SpringDeadLetters {
@@ -69,7 +69,7 @@ public class SpringDeadLetters {
         var letters = Common.<byte[]>read(asBytes, topic + "-dlt", 2);
         container.stop();
         producers.destroy();
-        byte[] unparsable = Reader.of(properties).decrypt(letters.get(0).value(), topic);
+        byte[] unparsable = Decryptor.of(properties).decrypt(letters.get(0).value(), topic);
         Common.report(new String(unparsable, UTF_8));
         Common.report(new String(letters.get(1).value(), UTF_8));
 

@@ -20,14 +20,14 @@ from confluent_kafka import (
 )
 from confluent_kafka.error import ConsumeError
 from confluent_kafka.serialization import StringDeserializer, StringSerializer
-from strongbox_messages import Reader, Writer, load, signing_key
+from strongbox_messages import Decryptor, Encryptor, load_properties, signing_key
 from strongbox_messages._session_header import SIGNATURE, split
 
 from lab.load import read_properties
 
 
 def produce(bundle: Path, topic: str, message: str) -> None:
-    writer = Writer(load(bundle / "messages.properties"))
+    writer = Encryptor(load_properties(bundle / "messages.properties"))
     client = read_properties(bundle / "librdkafka.properties")
     producer = SerializingProducer(
         client | {"value.serializer": writer.serializer(StringSerializer())}
@@ -37,7 +37,7 @@ def produce(bundle: Path, topic: str, message: str) -> None:
 
 
 def consume(bundle: Path, *topics: str) -> None:
-    reader = Reader(load(bundle / "messages.properties"))
+    reader = Decryptor(load_properties(bundle / "messages.properties"))
     client = read_properties(bundle / "librdkafka.properties")
     consumer = DeserializingConsumer(
         client
@@ -72,8 +72,10 @@ def forge(bundle: Path, topic: str) -> None:
     with TemporaryDirectory() as folder:
         key = Path(folder, "writer.pem")
         signing_key.create(key)
-        settings = load(bundle / "messages.properties")
-        own = Writer(settings | {"strongbox.writer.key.file": str(key)}).encrypt(b"FORGED", topic)
+        settings = load_properties(bundle / "messages.properties")
+        own = Encryptor(settings | {"strongbox.writer.key.file": str(key)}).encrypt(
+            b"FORGED", topic
+        )
     head, content = split(own), own[len(split(own)) :]
     producer = Producer(client)
     for value in (own, head[:-SIGNATURE] + recorded[-SIGNATURE:] + content, recorded + content):

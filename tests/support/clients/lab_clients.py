@@ -29,9 +29,9 @@ for name in (sender.name, receiver.name):
     prepare(read_properties(admin), topic, f"User:{name}", 1, int(replicas))
 value, decrypt = text.encode(), lambda value, _: value
 if (sender / "writer.pem").exists():
-    from strongbox_messages import Reader, Writer, load
-    value = Writer(load(sender / "messages.properties")).encrypt(value, topic)
-    decrypt = Reader(load(receiver / "messages.properties")).decrypt
+    from strongbox_messages import Decryptor, Encryptor, load_properties
+    value = Encryptor(load_properties(sender / "messages.properties")).encrypt(value, topic)
+    decrypt = Decryptor(load_properties(receiver / "messages.properties")).decrypt
 settings = read_properties(sender / "librdkafka.properties") | {"acks": "all"}
 producer, errors = Producer(settings), [None]
 # Brokers learn of the topic and its ACLs a moment later.

@@ -49,8 +49,8 @@ tls_passphrase_file = "passphrase"
 SEND = """
 import itertools, sys, time
 from confluent_kafka import Producer
-from strongbox_messages import load
-producer = Producer({**load(sys.argv[1]), "linger.ms": 50, "acks": "all"})
+from strongbox_messages import load_properties
+producer = Producer({**load_properties(sys.argv[1]), "linger.ms": 50, "acks": "all"})
 def print_delivered(error, message):
     error or print(message.value().decode(), flush=True)
 for number in range(int(sys.argv[3])):
@@ -62,11 +62,11 @@ producer.flush()
 _READ = """
 import sys
 from confluent_kafka import Consumer, KafkaError
-from strongbox_messages import load
+from strongbox_messages import load_properties
 file, group, most = sys.argv[1:]
 consumer = Consumer({
-    **load(file), "group.id": group, "auto.offset.reset": "earliest", "enable.partition.eof": True,
-    "enable.auto.commit": False,
+    **load_properties(file), "group.id": group, "auto.offset.reset": "earliest",
+    "enable.partition.eof": True, "enable.auto.commit": False,
 })
 consumer.subscribe(["orders"])
 last, left = None, int(most) or 10**9

@@ -8,7 +8,6 @@ Example::
 For confluent-kafka, see `EncryptingSerializer` and `DecryptingDeserializer`.
 """
 
-from strongbox_messages import _former_modules
 from strongbox_messages._serialization import (
     AsyncDecryptingDeserializer,
     AsyncEncryptingSerializer,
@@ -18,16 +17,13 @@ from strongbox_messages._serialization import (
 from strongbox_messages.errors import (
     DecryptionError,
     KeyUnavailableError,
-    NoKey,
-    Refused,
     SettingsError,
-    Stopped,
     StoppedError,
     StrongboxError,
 )
-from strongbox_messages.reader import Decryptor, Reader
-from strongbox_messages.settings import load, load_properties
-from strongbox_messages.writer import Encryptor, Writer
+from strongbox_messages.reader import Decryptor
+from strongbox_messages.settings import load_properties
+from strongbox_messages.writer import Encryptor
 
 __all__ = [
     "AsyncDecryptingDeserializer",
@@ -43,6 +39,3 @@ __all__ = [
     "StrongboxError",
     "load_properties",
 ]
-__all__ += ["NoKey", "Reader", "Refused", "Stopped", "Writer", "load"]  # former names
-
-_former_modules.register()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from strongbox_messages._former_keywords import former_keywords
 from strongbox_messages.errors import DecryptionError
 
 MAGIC = b"\xf8SB"
@@ -71,14 +70,6 @@ class ParsedHeader:
     bound: bytes  # the bytes before the commitment, to which the key is bound
     commitment: bytes
     signature: bytes
-
-    @property
-    def head(self) -> SessionHeader:
-        """The former name of `header`."""
-        return self.header
-
-
-ParsedHeader.__init__ = former_keywords(head="header")(ParsedHeader.__init__)  # type: ignore[method-assign]
 
 
 def split(value: bytes) -> bytes:

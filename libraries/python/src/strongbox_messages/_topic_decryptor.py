@@ -17,7 +17,6 @@ from cryptography.exceptions import InvalidTag
 from strongbox_messages import _session_header
 from strongbox_messages import session as sessions
 from strongbox_messages._arguments import Buffer, to_bytes
-from strongbox_messages._former_keywords import former_keywords
 from strongbox_messages._session_header import MAGIC, NONCE, TAG, ParsedHeader
 from strongbox_messages.custody.protocol import (
     DeniedError,
@@ -58,7 +57,6 @@ class TopicDecryptor:
     :param closing: set to end all waits.
     """
 
-    @former_keywords(custodians="providers")
     def __init__(
         self,
         domain: str,
@@ -82,11 +80,6 @@ class TopicDecryptor:
         # By scheme, key ID and version: the kind of error that the key gives, and since when.
         self._key_errors: dict[tuple[str, str, str], tuple[type[KeyProviderError], float]] = {}
         self.plaintext_count = 0
-
-    @property
-    def clear_taken(self) -> int:
-        """The former name of `plaintext_count`."""
-        return self.plaintext_count
 
     def decrypt(
         self, value: Buffer | None, partition: int | None = None, offset: int | None = None

@@ -28,7 +28,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from strongbox_messages import session as sessions
 from strongbox_messages._arguments import Buffer, to_bytes
-from strongbox_messages._former_keywords import former_keywords
 from strongbox_messages._session_header import NONCE, SALT, SessionHeader
 from strongbox_messages.custody.protocol import (
     DataKey,
@@ -65,7 +64,6 @@ class _Session:
 class TopicEncryptor:
     """Encrypts the records of one topic. Thread-safe."""
 
-    @former_keywords(custodian="provider")
     def __init__(
         self,
         domain: str,

@@ -74,7 +74,3 @@ def _describe_position(topic: str, partition: int | None, offset: int | None) ->
 def _name_topic(message: object, topic: str) -> str:
     """Complete the settings that a message names, such as ``strongbox.keys.TOPIC``."""
     return str(message).replace(".TOPIC", f".{topic}")
-
-
-# Former names.
-Refused, NoKey, Stopped = DecryptionError, KeyUnavailableError, StoppedError

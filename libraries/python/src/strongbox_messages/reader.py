@@ -77,8 +77,6 @@ class Decryptor(NotCallable):
         """The number of plaintext records that ``strongbox.clear.until`` let through, by topic."""
         return {name: topic.plaintext_count for name, topic in self._topics.copy().items()}
 
-    clear_taken = plaintext_counts  # its former name
-
     @overload
     def decrypt(
         self, value: Buffer, topic: str, partition: int | None = None, offset: int | None = None
@@ -171,6 +169,3 @@ class Decryptor(NotCallable):
             closing=self._closing,
         )
         return self._topics.setdefault(topic, decryptor)  # another thread may have added one
-
-
-Reader = Decryptor  # its former name

@@ -14,7 +14,6 @@ from cryptography.hazmat.primitives.asymmetric.utils import (
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from strongbox_messages._former_keywords import former_keywords
 from strongbox_messages._session_header import ParsedHeader, SessionHeader
 
 DATA_KEY = 32  # bytes
@@ -22,7 +21,6 @@ _LABEL = b"strongbox message 1"
 _SIGNED_WITH = ec.ECDSA(hashes.SHA256())
 
 
-@former_keywords(head="header")
 def begin(
     header: SessionHeader, data_key: bytes, signer: ec.EllipticCurvePrivateKey
 ) -> tuple[bytes, AESGCM]:

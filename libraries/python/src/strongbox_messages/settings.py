@@ -185,9 +185,6 @@ def load_properties(path: str | PathLike[str]) -> dict[str, str]:
     return found
 
 
-load = load_properties  # its former name
-
-
 def parse(properties: Mapping[str, str]) -> Settings:
     """Return the parsed settings; raise `SettingsError` for an unknown or invalid one."""
     if not any(map(_is_known, properties)) and not all(n.startswith(_PREFIX) for n in properties):

@@ -198,6 +198,3 @@ def _load_signing_key(settings: Settings) -> ec.EllipticCurvePrivateKey:
             "PEM: check strongbox.writer.key.file"
         )
     return key
-
-
-Writer = Encryptor  # its former name

@@ -5,8 +5,7 @@ import shutil
 import pyrage
 import pytest
 from click.testing import CliRunner
-from strongbox_messages import Reader, Writer
-from strongbox_messages import load as library_load
+from strongbox_messages import Decryptor, Encryptor, load_properties
 from strongbox_messages.custody import age
 
 from strongbox.cli import common, main
@@ -51,10 +50,10 @@ class Applications(Site):
         return self.folder / "clients" / name / file
 
     def writer(self, name):
-        return Writer(library_load(self.bundle(name, "messages.properties")))
+        return Encryptor(load_properties(self.bundle(name, "messages.properties")))
 
     def reader(self, name):
-        return Reader(library_load(self.bundle(name, "messages.properties")))
+        return Decryptor(load_properties(self.bundle(name, "messages.properties")))
 
 
 ORDERS = {"keys": ["age:orders"], "writers": ["payments"], "readers": ["billing"]}

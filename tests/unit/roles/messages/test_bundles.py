@@ -4,9 +4,8 @@ import shutil
 from types import SimpleNamespace
 
 import pytest
-from strongbox_messages import Refused
+from strongbox_messages import DecryptionError, load_properties
 from strongbox_messages import SettingsError as LibraryError
-from strongbox_messages import load as library_load
 
 from strongbox.inventory.cluster import RawInventoryHost
 from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
@@ -30,7 +29,8 @@ def test_mirror_header_and_join_settings_reach_the_right_bundles(site):
     value = site.writer("payments").encrypt(b"12 EUR", "orders")
     assert site.reader("billing").decrypt(value, "eu.orders") == b"12 EUR"
     writes, reads = (
-        library_load(site.bundle(name, "messages.properties")) for name in ("payments", "billing")
+        load_properties(site.bundle(name, "messages.properties"))
+        for name in ("payments", "billing")
     )
     assert writes["strongbox.join.secret.file"] == "/etc/payments/join"
     assert reads["strongbox.headers"] == "kind,version"
@@ -43,7 +43,7 @@ def test_clear_until_of_a_pattern_does_not_apply_to_a_separately_declared_topic(
     site.client("payments")
     site.client("billing")
     assert site.reader("billing").decrypt(b"clear", "shop-1") == b"clear"
-    with pytest.raises(Refused, match="not encrypted"):
+    with pytest.raises(DecryptionError, match="not encrypted"):
         site.reader("billing").decrypt(b"clear", "shop-cards")
 
 
@@ -143,7 +143,7 @@ def test_readers_accept_an_old_signing_key_and_the_new_one(site):
     output = site.renew("payments")
     assert "the signing key is new: before payments uses it" in output
     new = site.writer("payments").encrypt(b"new", "orders")
-    with pytest.raises(Refused, match="that verifies the record's signature"):
+    with pytest.raises(DecryptionError, match="that verifies the record's signature"):
         site.reader("billing").decrypt(new, "orders")
     site.replace_settings("billing")
     reader = site.reader("billing")

@@ -11,7 +11,6 @@ import pyrage
 from pyrage import x25519
 
 from strongbox_messages import secret_file
-from strongbox_messages._former_keywords import former_keywords
 from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody import age_file
 from strongbox_messages.custody.protocol import DamagedError, DataKey, WrongIdentityError
@@ -39,7 +38,6 @@ class Age:
         sealed = pyrage.encrypt(key, self._recipients[key_id])
         return DataKey(key, self._versions[key_id], sealed)
 
-    @former_keywords(head="header")
     def unwrap(self, header: SessionHeader) -> bytes:
         what = f"age key {header.key_id} ({header.key_version})"
         try:

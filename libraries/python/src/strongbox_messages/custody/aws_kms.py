@@ -19,7 +19,6 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.session import get_session
 
 from strongbox_messages import forks
-from strongbox_messages._former_keywords import former_keywords
 from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody.protocol import (
     DamagedError,
@@ -99,7 +98,6 @@ class AwsKms:
                 raise _unexpected_response_error("kms:GenerateDataKey", key_id)
         return made
 
-    @former_keywords(head="header")
     def unwrap(self, header: SessionHeader) -> bytes:
         if len(header.wrapped) > _MAX_BLOB_BYTES:
             raise _damaged_key_error(f"kms:Decrypt with {header.key_id}")

@@ -75,9 +75,3 @@ class KeyProvider(Protocol):
 
         :raises KeyProviderError:
         """
-
-
-# Former names.
-Custodian = KeyProvider
-NotServed = KeyProviderError
-Away, Denied, Disabled, Closed = UnavailableError, DeniedError, DisabledError, DamagedError

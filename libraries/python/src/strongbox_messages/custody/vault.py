@@ -23,7 +23,6 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import quote
 
 from strongbox_messages import secret_file
-from strongbox_messages._former_keywords import former_keywords
 from strongbox_messages._session_header import SessionHeader
 from strongbox_messages.custody.approle import AppRole
 from strongbox_messages.custody.protocol import (
@@ -81,7 +80,6 @@ class Vault:
             raise _unexpected_response_error(what)
         return DataKey(key, version, _binary(wrapped, what))
 
-    @former_keywords(head="header")
     def unwrap(self, header: SessionHeader) -> bytes:
         what = _describe_request("decrypt", header.key_id)
         if not _VERSION.fullmatch(header.key_version):

@@ -3,10 +3,10 @@
 import sys
 from base64 import b64decode, b64encode
 
-from strongbox_messages import Reader, Writer, load
+from strongbox_messages import Decryptor, Encryptor, load_properties
 
-settings = load(sys.argv[1])
-does = {"encrypt": Writer(settings).encrypt, "decrypt": Reader(settings).decrypt}
+settings = load_properties(sys.argv[1])
+does = {"encrypt": Encryptor(settings).encrypt, "decrypt": Decryptor(settings).decrypt}
 for line in sys.stdin:
     verb, data = line.split()
     print(b64encode(does[verb](b64decode(data), "orders")).decode(), flush=True)

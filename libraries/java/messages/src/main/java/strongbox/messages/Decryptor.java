@@ -27,7 +27,7 @@ import strongbox.messages.custody.Custodian;
  * <p>With Kafka's own consumer, use {@link DecryptingDeserializer}. While the key service is
  * unavailable, decryption waits without a limit; interrupt the thread to end that.
  */
-public class Decryptor {
+public final class Decryptor {
     static final String WRITERS_SETTINGS =
             "these are a writer's settings, which cannot decrypt: use a reader's "
                     + "messages.properties, or ask the cluster's operator to add this application "
@@ -35,8 +35,7 @@ public class Decryptor {
 
     private static final int MAX_NAMED_HEADERS = 10; // in an error; the names come from a broker
     private static final int MAX_HEADER_NAME = 64;
-    // Of the subclass, so that both names return the same instance.
-    private static final InstanceCache<Reader> INSTANCES = new InstanceCache<>(Reader::new);
+    private static final InstanceCache<Decryptor> INSTANCES = new InstanceCache<>(Decryptor::new);
 
     private final Settings settings;
     private final Clock clock;

@@ -24,16 +24,14 @@ import strongbox.messages.custody.Custodian;
  *
  * <p>With Kafka's own producer, use {@link EncryptingSerializer}.
  */
-public class Encryptor {
+public final class Encryptor {
     static final String READERS_SETTINGS =
             "these are a reader's settings, which cannot encrypt: use a writer's "
                     + "messages.properties, or ask the cluster's operator to add this application "
                     + "to the topic's writers";
 
-    // Applications configure and filter the logger by this released name.
-    private static final Logger LOG = LoggerFactory.getLogger("strongbox.messages.Writer");
-    // Of the subclass, so that both names return the same instance.
-    private static final InstanceCache<Writer> INSTANCES = new InstanceCache<>(Writer::new);
+    private static final Logger LOG = LoggerFactory.getLogger(Encryptor.class);
+    private static final InstanceCache<Encryptor> INSTANCES = new InstanceCache<>(Encryptor::new);
     private static final long MAX_RETRY_DELAY = 30 * Clock.SECOND;
 
     private final Settings settings;

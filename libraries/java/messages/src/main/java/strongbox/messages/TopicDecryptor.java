@@ -38,8 +38,7 @@ final class TopicDecryptor {
     private static final int RECENT_SLOTS = 1024; // a power of 2
     private static final int SALT_AT = 7;
 
-    // Applications configure and filter the logger by this released name.
-    private static final Logger LOG = LoggerFactory.getLogger("strongbox.messages.Inlet");
+    private static final Logger LOG = LoggerFactory.getLogger(TopicDecryptor.class);
 
     /** A reader's settings for one topic. */
     static final class Config {

@@ -32,8 +32,7 @@ final class TopicEncryptor {
     static final long RETRY_INTERVAL = 60 * Clock.SECOND; // after a failed request
     static final long FAILURE_TTL = 10 * Clock.SECOND; // no retry this long, without a session
 
-    // Applications configure and filter the logger by this released name.
-    private static final Logger LOG = LoggerFactory.getLogger("strongbox.messages.Outlet");
+    private static final Logger LOG = LoggerFactory.getLogger(TopicEncryptor.class);
 
     /** A writer's settings for one topic. */
     static final class Config {

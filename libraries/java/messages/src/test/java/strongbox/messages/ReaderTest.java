@@ -69,7 +69,7 @@ class ReaderTest {
     void waitsOutAKeyServiceOutage() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         long start = clock.now();
-        service.failure = () -> clock.now() - start < Clock.HOUR ? Meaning.AWAY : null;
+        service.failure = () -> clock.now() - start < Clock.HOUR ? Meaning.UNAVAILABLE : null;
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
         assertTrue(clock.pauses > 120, "it asks every half minute or sooner");
     }
@@ -97,7 +97,7 @@ class ReaderTest {
     void dataKeyThatCannotBeUnwrappedIsRefusedAtOnceAndCached() {
         byte[] value = writer.encrypt(MESSAGE, "orders");
         Decryptor reader = reader();
-        service.failWith(Meaning.CLOSED);
+        service.failWith(Meaning.DAMAGED);
         for (int count = 0; count < 100; count++) {
             assertEquals("unwrap", refusal(reader, value));
         }
@@ -128,7 +128,7 @@ class ReaderTest {
                     long minutes = (clock.now() - start) / (60 * Clock.SECOND);
                     return minutes >= 20
                             ? null
-                            : minutes % 3 == 2 ? Meaning.AWAY : Meaning.DISABLED;
+                            : minutes % 3 == 2 ? Meaning.UNAVAILABLE : Meaning.DISABLED;
                 };
         assertArrayEquals(MESSAGE, reader().decrypt(value, "orders"));
     }
@@ -234,7 +234,7 @@ class ReaderTest {
     @Timeout(value = 30, unit = TimeUnit.MINUTES)
     void closingOrInterruptingEndsAWait() throws Exception {
         byte[] value = writer.encrypt(MESSAGE, "orders");
-        service.failWith(Meaning.AWAY);
+        service.failWith(Meaning.UNAVAILABLE);
         Decryptor reader = new Decryptor(new Settings(properties), providers, new Clock());
         for (boolean closes : new boolean[] {true, false}) {
             Waiter waiter = new Waiter();

@@ -202,7 +202,7 @@ class StreamsTest {
         run();
         byte[] value = Encryptor.of(properties).encrypt("kept".getBytes(), "orders");
         AtomicInteger requests = new AtomicInteger();
-        service.failure = () -> requests.getAndIncrement() == 0 ? Meaning.AWAY : null;
+        service.failure = () -> requests.getAndIncrement() == 0 ? Meaning.UNAVAILABLE : null;
         driver.createInputTopic("orders", new StringSerializer(), Serdes.ByteArray().serializer())
                 .pipeInput("o1", value);
         assertEquals(Map.of("o1", "kept"), joined());

@@ -117,11 +117,11 @@ class VaultTest {
         Custodian vault = vault("root-token");
         DataKey key = newKey(vault);
         assertFailure(
-                Meaning.CLOSED, "was wrapped for another key", vault, wrapped(key, "invoices"));
+                Meaning.DAMAGED, "was wrapped for another key", vault, wrapped(key, "invoices"));
         for (String version : new String[] {"", "x", "-1", "+1", "1\"", "1\\", "9".repeat(19)}) {
             WrappedKey damaged =
                     new WrappedKey("production", "orders", ORDERS, version, key.wrapped);
-            assertFailure(Meaning.CLOSED, "was wrapped for another key", vault, damaged);
+            assertFailure(Meaning.DAMAGED, "was wrapped for another key", vault, damaged);
         }
         for (String[] other :
                 new String[][] {
@@ -187,7 +187,7 @@ class VaultTest {
             Files.writeString(file, "wr\"ong\\");
             assertFailure(Meaning.DENIED, "new secret ID", vault, wrapped(key, "orders"));
             Files.writeString(file, right + "\nnotes");
-            assertFailure(Meaning.AWAY, "one line", vault, wrapped(key, "orders"));
+            assertFailure(Meaning.UNAVAILABLE, "one line", vault, wrapped(key, "orders"));
         }
         Files.writeString(file, right);
         assertOpens(vault, key);
@@ -243,7 +243,8 @@ class VaultTest {
                 isTokenValid = false;
             }
         }
-        assertFailure(Meaning.AWAY, "the token has expired: renew " + TOKEN_FILE, vault, orders);
+        assertFailure(
+                Meaning.UNAVAILABLE, "the token has expired: renew " + TOKEN_FILE, vault, orders);
         for (int minutes = 0; minutes < 60; minutes += 10) {
             clock.turn(600 * Clock.SECOND);
             writer.encrypt(new byte[1], "orders");
@@ -277,7 +278,7 @@ class VaultTest {
         DataKey key = newKey(vault("root-token"));
         properties.remove("strongbox.vault.ca.file");
         assertFailure(
-                Meaning.AWAY,
+                Meaning.UNAVAILABLE,
                 "no answer (SSLHandshakeException): check strongbox.vault.ca.file",
                 vault("root-token"),
                 wrapped(key, "orders"));
@@ -289,9 +290,10 @@ class VaultTest {
         Custodian vault = vault("root-token");
         WrappedKey key = wrapped(newKey(vault), "orders");
         server.does("POST", "sys/seal", "");
-        assertFailure(Meaning.AWAY, "Vault is sealed", vault, key);
+        assertFailure(Meaning.UNAVAILABLE, "Vault is sealed", vault, key);
         server.end();
-        assertFailure(Meaning.AWAY, "check the network and strongbox.vault.address", vault, key);
+        assertFailure(
+                Meaning.UNAVAILABLE, "check the network and strongbox.vault.address", vault, key);
     }
 
     /** Responses that OpenBao's test server never gives. */
@@ -332,7 +334,7 @@ class VaultTest {
             Duration timeout = Duration.ofMillis(answer == null ? 300 : 10_000);
             Custodian vault = new Vault(new Settings(properties).all, timeout);
             assertFailure(
-                    Meaning.AWAY,
+                    Meaning.UNAVAILABLE,
                     why,
                     vault,
                     new WrappedKey("production", "orders", ORDERS, "1", new byte[1]));

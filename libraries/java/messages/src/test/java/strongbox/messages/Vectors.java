@@ -57,7 +57,7 @@ final class Vectors {
                             name.append(String.format("%02x", part));
                         }
                         if (!ALL.get("custody").has(name.toString())) {
-                            throw new NotServed(NotServed.Meaning.CLOSED, "not in the table");
+                            throw new NotServed(NotServed.Meaning.DAMAGED, "not in the table");
                         }
                         return hex(ALL.get("custody"), name.toString());
                     }

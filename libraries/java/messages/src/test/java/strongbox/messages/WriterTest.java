@@ -72,7 +72,7 @@ class WriterTest {
     @Test
     void blocksOnlyOnceOnAKeyServiceThatIsDown() {
         String before = session();
-        service.failWith(Meaning.AWAY);
+        service.failWith(Meaning.UNAVAILABLE);
         clock.turn(Clock.HOUR);
         assertEquals(before, session());
         service.failWith(null);
@@ -86,12 +86,12 @@ class WriterTest {
     void keepsItsDataKeyFor48HoursOfOutage() {
         long start = clock.now();
         String before = session();
-        service.failWith(Meaning.AWAY);
+        service.failWith(Meaning.UNAVAILABLE);
         while (clock.now() - start < 48 * Clock.HOUR) {
             assertEquals(before, session());
             clock.turn(600 * Clock.SECOND);
         }
-        assertTrue(noKey().contains("the service says AWAY"));
+        assertTrue(noKey().contains("the service says UNAVAILABLE"));
         service.failWith(null);
         clock.turn(TopicEncryptor.FAILURE_TTL);
         assertFalse(before.equals(session()));
@@ -122,7 +122,7 @@ class WriterTest {
 
     @Test
     void withoutAKeyThrowsAndDoesNotRetryForEachRecord() {
-        service.failWith(Meaning.AWAY);
+        service.failWith(Meaning.UNAVAILABLE);
         for (int count = 0; count < 100; count++) {
             noKey();
         }
@@ -131,7 +131,7 @@ class WriterTest {
 
     @Test
     void writerForStreamsAndConnectWaitsForItsKey() {
-        service.failure = () -> clock.pauses < 100 ? Meaning.CLOSED : null;
+        service.failure = () -> clock.pauses < 100 ? Meaning.DAMAGED : null;
         byte[] value = writer.encrypt(MESSAGE, "orders", new Waiter());
         Decryptor reader = new Decryptor(new Settings(properties), providers, clock);
         assertArrayEquals(MESSAGE, reader.decrypt(value, "orders"));

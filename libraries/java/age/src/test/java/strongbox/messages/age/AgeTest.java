@@ -64,7 +64,7 @@ class AgeTest {
         assertEquals(Meaning.DENIED, answer(reader("eve"), wrapped(key, key.wrapped)));
         byte[] damaged = key.wrapped.clone();
         damaged[damaged.length - 1] ^= 1;
-        assertEquals(Meaning.CLOSED, answer(reader("ann"), wrapped(key, damaged)));
+        assertEquals(Meaning.DAMAGED, answer(reader("ann"), wrapped(key, damaged)));
     }
 
     @Test
@@ -86,7 +86,8 @@ class AgeTest {
                 byte[] key = reader.unwrap(new WrappedKey("production", "orders", "set", "", data));
                 result = key.length == DataKey.LENGTH && key[31] == 31 ? "opens" : "another key";
             } catch (NotServed e) {
-                result = Map.of(Meaning.DENIED, "denied", Meaning.CLOSED, "damaged").get(e.meaning);
+                result =
+                        Map.of(Meaning.DENIED, "denied", Meaning.DAMAGED, "damaged").get(e.meaning);
             }
             if (!vector.get("result").asText().equals(result)) {
                 wrong.add(vector.get("name").asText() + ": " + result);
@@ -146,7 +147,7 @@ class AgeTest {
             Provider provider = Security.getProvider(lacking);
             Security.removeProvider(lacking);
             try {
-                assertEquals(Meaning.AWAY, answer(reader, wrapped(key, key.wrapped)));
+                assertEquals(Meaning.UNAVAILABLE, answer(reader, wrapped(key, key.wrapped)));
                 for (Executable start :
                         List.<Executable>of(() -> reader("ann"), () -> writer(ann))) {
                     String why = assertThrows(ConfigException.class, start).getMessage();

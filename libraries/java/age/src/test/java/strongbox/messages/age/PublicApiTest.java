@@ -1,8 +1,5 @@
 package strongbox.messages.age;
 
-import static org.junit.jupiter.api.Assertions.assertArrayEquals;
-import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -15,9 +12,7 @@ import org.junit.jupiter.api.io.TempDir;
 import strongbox.messages.Decryptor;
 import strongbox.messages.Encryptor;
 import strongbox.messages.NewSigningKey;
-import strongbox.messages.Reader;
 import strongbox.messages.StoppedError;
-import strongbox.messages.Writer;
 
 /** Uses the library with age, from another package, as an application does. */
 class PublicApiTest {
@@ -51,16 +46,5 @@ class PublicApiTest {
         assertTrue(
                 message.matches("topic orders: .*no identity matches.*strongbox.keys.orders.*"),
                 message);
-    }
-
-    @Test
-    void formerNamesWork() {
-        Writer writer = Writer.of(settings);
-        Reader reader = Reader.of(settings);
-        Writer.resetAll();
-        assertArrayEquals(MESSAGE, reader.decrypt(writer.encrypt(MESSAGE, "orders"), "orders"));
-        assertEquals(Map.of("orders", 0L), reader.clearTaken());
-        assertSame(writer, Encryptor.of(settings));
-        assertSame(reader, Decryptor.of(settings));
     }
 }

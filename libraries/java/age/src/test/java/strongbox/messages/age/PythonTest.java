@@ -18,9 +18,9 @@ import java.util.Map;
 import java.util.Random;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import strongbox.messages.Decryptor;
+import strongbox.messages.Encryptor;
 import strongbox.messages.NewSigningKey;
-import strongbox.messages.Reader;
-import strongbox.messages.Writer;
 
 /**
  * Java and Python read each other's records, with keys that each made. Python's libraries are those
@@ -47,8 +47,8 @@ class PythonTest {
                         + made("reader", folder.resolve("python.age"));
         Path javas = settings("java", writers, recipients);
         Map<String, String> settings = Map.of("strongbox.settings.file", javas.toString());
-        Writer writer = Writer.of(settings);
-        Reader reader = Reader.of(settings);
+        Encryptor writer = Encryptor.of(settings);
+        Decryptor reader = Decryptor.of(settings);
 
         Path script = LIBRARIES.resolve("java/age/src/test/resources/peer.py");
         Process peer = python(script, settings("python", writers, recipients));

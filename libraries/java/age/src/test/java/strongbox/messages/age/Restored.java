@@ -12,8 +12,8 @@ import java.util.Base64;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Random;
+import strongbox.messages.Encryptor;
 import strongbox.messages.NewSigningKey;
-import strongbox.messages.Writer;
 import strongbox.messages.custody.DataKey;
 
 /**
@@ -62,12 +62,12 @@ public final class Restored {
         settings.put("strongbox.age.recipients.set", NewIdentity.create(folder.resolve("age")));
         settings.put("strongbox.writer", "payments");
         settings.put("strongbox.writer.key.file", folder.resolve("payments.pem").toString());
-        Writer writer = Writer.of(settings);
+        Encryptor writer = Encryptor.of(settings);
         writer.encrypt(new byte[0], "shop-a");
 
         for (int copy = 0; copy < 2; copy++) {
             restore();
-            Writer.resetAll();
+            Encryptor.resetAll();
             show("r-after-reset", signatureR(writer.encrypt(new byte[0], "shop-a")));
         }
         for (int copy = 0; copy < 2; copy++) {

@@ -105,7 +105,7 @@ class AwsKmsTest {
         for (int length : new int[] {6144, 6145}) {
             WrappedKey key = new WrappedKey("production", "orders", ARN, "", new byte[length]);
             NotServed failure = assertThrows(NotServed.class, () -> kms.unwrap(key));
-            assertEquals(length > 6144 ? Meaning.CLOSED : Meaning.DENIED, failure.meaning);
+            assertEquals(length > 6144 ? Meaning.DAMAGED : Meaning.DENIED, failure.meaning);
         }
     }
 
@@ -117,13 +117,13 @@ class AwsKmsTest {
 
     @ParameterizedTest
     @CsvSource({
-        "400, ThrottlingException, '', AWAY, is temporarily unavailable",
-        "500, KMSInternalException, '', AWAY, is temporarily unavailable",
-        "503, '', '', AWAY, is temporarily unavailable",
-        "408, RequestTimeoutException, '', AWAY, is temporarily unavailable",
-        "403, '', '', AWAY, not from AWS KMS",
-        "400, ExpiredTokenException, '', AWAY, renew them",
-        "400, RequestInTheFuture, '', AWAY, clock is wrong",
+        "400, ThrottlingException, '', UNAVAILABLE, is temporarily unavailable",
+        "500, KMSInternalException, '', UNAVAILABLE, is temporarily unavailable",
+        "503, '', '', UNAVAILABLE, is temporarily unavailable",
+        "408, RequestTimeoutException, '', UNAVAILABLE, is temporarily unavailable",
+        "403, '', '', UNAVAILABLE, not from AWS KMS",
+        "400, ExpiredTokenException, '', UNAVAILABLE, renew them",
+        "400, RequestInTheFuture, '', UNAVAILABLE, clock is wrong",
         "400, AccessDeniedException, '', DENIED, policy",
         "400, NotFoundException, '', DENIED, no such key",
         "400, DisabledException, ARN is disabled., DISABLED, enable-key --region",
@@ -131,11 +131,11 @@ class AwsKmsTest {
         "400, KMSInvalidStateException, ARN is pending deletion., DISABLED, deletion --region",
         "400, KMSInvalidStateException, The external key is not enabled in the external key manager"
                 + ", DISABLED, in its key store",
-        "400, KMSInvalidStateException, ARN is unavailable., AWAY, custom key store",
+        "400, KMSInvalidStateException, ARN is unavailable., UNAVAILABLE, custom key store",
         "400, KMSInvalidStateException, The external key store proxy did not respond in time."
-                + ", AWAY, custom key store",
-        "400, InvalidCiphertextException, '', CLOSED, was wrapped for another key",
-        "400, IncorrectKeyException, '', CLOSED, was wrapped for another key",
+                + ", UNAVAILABLE, custom key store",
+        "400, InvalidCiphertextException, '', DAMAGED, was wrapped for another key",
+        "400, IncorrectKeyException, '', DAMAGED, was wrapped for another key",
     })
     void distinguishesKmsRefusalsFromOutages(
             int status, String code, String message, Meaning meaning, String why) {
@@ -153,17 +153,18 @@ class AwsKmsTest {
                 Meaning.DENIED, assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
         answers(200, "{'KeyId':'" + ARN + "','Plaintext':'AA==','CiphertextBlob':'AA=='}");
         assertEquals(
-                Meaning.AWAY,
+                Meaning.UNAVAILABLE,
                 assertThrows(NotServed.class, () -> kms.newKey(ARN, "production", "orders"))
                         .meaning);
         for (String invalidBody : new String[] {"{}", "<html>", ""}) {
             answers(200, invalidBody);
             assertEquals(
-                    Meaning.AWAY,
+                    Meaning.UNAVAILABLE,
                     assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
         }
         stop();
         assertEquals(
-                Meaning.AWAY, assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
+                Meaning.UNAVAILABLE,
+                assertThrows(NotServed.class, () -> kms.unwrap(wrapped())).meaning);
     }
 }

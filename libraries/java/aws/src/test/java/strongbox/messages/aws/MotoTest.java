@@ -80,7 +80,7 @@ class MotoTest {
             assertArrayEquals(key.open, kms.unwrap(wrapped(arn, key, "orders")));
             WrappedKey moved = wrapped(arn, key, "invoices");
             NotServed answer = assertThrows(NotServed.class, () -> kms.unwrap(moved));
-            assertEquals(Meaning.CLOSED, answer.meaning);
+            assertEquals(Meaning.DAMAGED, answer.meaning);
         }
     }
 

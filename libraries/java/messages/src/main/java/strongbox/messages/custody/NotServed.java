@@ -15,7 +15,7 @@ public final class NotServed extends Exception {
     /** The kind of failure, which decides how long readers wait and writers continue. */
     public enum Meaning {
         /** The service did not answer, is temporarily unavailable, or accepts no credentials. */
-        AWAY(FOREVER, FOREVER),
+        UNAVAILABLE(FOREVER, FOREVER),
         /**
          * The service denies access to the key, or knows no such key or version. A wrong policy,
          * namespace or endpoint looks the same, so the record is not at fault and readers never
@@ -28,13 +28,7 @@ public final class NotServed extends Exception {
          * The key cannot unwrap this data key, which was wrapped by another key or for another
          * context.
          */
-        CLOSED(0, 0);
-
-        /** {@link #AWAY}, under the name that the message format uses. */
-        public static final Meaning UNAVAILABLE = AWAY;
-
-        /** {@link #CLOSED}, under the name that the message format uses. */
-        public static final Meaning DAMAGED = CLOSED;
+        DAMAGED(0, 0);
 
         /** How many nanoseconds the failure must persist before a reader refuses the record. */
         public final long readerWaits;
