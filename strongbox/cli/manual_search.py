@@ -9,9 +9,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, TypeVar
 
-import click
-
 from strongbox.cli._search_synonyms import SYNONYMS
+from strongbox.operator_io.errors import OperatorError
 
 if TYPE_CHECKING:
     import sqlite3
@@ -21,6 +20,10 @@ T = TypeVar("T")
 _ABBREVIATION = 3  # letters at most
 _FIELD_WEIGHTS = {"keywords": 1.0, "headings": 0.5, "texts": 1.0}
 _SYNONYM_WEIGHT = 0.6
+_NO_FTS5 = (
+    "the search needs SQLite with FTS5, which this Python lacks: install strongbox with your "
+    "distribution's Python, or choose a page from `strongbox help`"
+)
 _WORD = re.compile(r"\w+(?:\.\w+|'t)*")
 _FILLER_WORDS = re.compile(
     "a|about|an|and|any|are|at|be|been|by|can|could|did|do|does|for|from|get|has|have|how|i|if|in"
@@ -65,18 +68,19 @@ def list_stems(text: str) -> list[str]:
     ]
 
 
-def _open_database() -> sqlite3.Connection | None:
-    """Return an empty database; None if this Python was built without SQLite or its FTS5."""
+def _index_sections(sections: Sequence[tuple[str, str, str]]) -> sqlite3.Connection:
+    """Return a database with a table for each field of the sections."""
     try:
-        import sqlite3
+        import sqlite3  # only a search needs it
     except ImportError:
-        return None
+        raise OperatorError(_NO_FTS5) from None
     database = sqlite3.connect(":memory:")
     try:
-        _index_texts(database, "probe", ())
+        for number, table in enumerate(_FIELD_WEIGHTS):
+            _index_texts(database, table, (section[number] for section in sections))
     except sqlite3.OperationalError:
         database.close()
-        return None
+        raise OperatorError(_NO_FTS5) from None
     return database
 
 
@@ -120,22 +124,13 @@ def score_sections(
     A section is given as its keywords, its heading and its text. SQLite's FTS5 ranks each of these
     apart (BM25), so that a long text does not weaken a heading. The relevance is 0 unless a section
     has two of the words, or the only one. A synonym counts less than the word, and the whole query
-    as a phrase counts as a further word. Without FTS5, it warns and all results are 0.
+    as a phrase counts as a further word.
     """
-    if (database := _open_database()) is None:
-        click.echo(
-            "warning: this Python has no SQLite with FTS5, so the search is unranked and finds "
-            "only the text as typed: give a few separate words, or use another Python",
-            err=True,
-        )
-        return [(0, 0)] * len(sections)
     words = sorted(
         {word for word in _WORD.findall(query.lower()) if not _FILLER_WORDS.fullmatch(word)}
     )
     found: list[list[float]] = [[] for _ in sections]
-    with closing(database):
-        for number, table in enumerate(_FIELD_WEIGHTS):
-            _index_texts(database, table, (section[number] for section in sections))
+    with closing(_index_sections(sections)) as database:
         for word in words:
             best = _score_phrase(database, word)
             for synonym in _list_synonyms(word, query):

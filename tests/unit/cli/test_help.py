@@ -269,28 +269,27 @@ def test_query_syntax_of_sqlite_is_only_text(pages, asked):
     assert shown.exit_code == 0 or shown.stderr.startswith("strongbox: no page mentions")
 
 
-def assert_works_without_fts5(start):
+def assert_only_the_search_needs_fts5(start):
     """*start* returns the exit code, the output and the errors of a command."""
     for line in ("help acls", "settings metrics_port"):
         code, _, errors = start(line)
         assert (code, errors) == (0, "")
-    code, output, errors = start("help -s ProxyCommand bastion")
-    assert code == 0 and "ssh-and-offline-hosts: " in output
-    (warning,) = errors.splitlines()
-    assert "FTS5" in warning
+    code, _, errors = start("help -s ProxyCommand bastion")
+    (refusal,) = errors.splitlines()
+    assert code == 1 and "needs SQLite with FTS5" in refusal
 
 
-def test_python_without_sqlite_shows_pages_and_finds_words_as_typed():
+def test_python_without_sqlite_shows_pages_and_refuses_a_search():
     def start(line):
         setup = "import sys; sys.modules['_sqlite3'] = None"
         command = [sys.executable, "-c", f"{setup}; from strongbox.cli import main; main()"]
         done = subprocess.run(command + line.split(), capture_output=True, text=True, check=False)
         return done.returncode, done.stdout, done.stderr
 
-    assert_works_without_fts5(start)
+    assert_only_the_search_needs_fts5(start)
 
 
-def test_python_without_fts5_shows_pages_and_finds_words_as_typed(monkeypatch):
+def test_python_without_fts5_shows_pages_and_refuses_a_search(monkeypatch):
     class Connection(sqlite3.Connection):
         def execute(self, statement, *values):
             return super().execute(statement.replace("fts5", "missing"), *values)
@@ -300,7 +299,7 @@ def test_python_without_fts5_shows_pages_and_finds_words_as_typed(monkeypatch):
         return result.exit_code, result.stdout, result.stderr
 
     monkeypatch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Connection))
-    assert_works_without_fts5(start)
+    assert_only_the_search_needs_fts5(start)
 
 
 def test_a_phrase_as_it_was_typed_comes_before_its_words_in_another_order(pages):
