@@ -61,17 +61,11 @@ def _stored():
 
 
 _FILES = {
-    "PEM and DER": lambda: pem(FIRST, SECOND) + _der(THIRD),
-    "DER and PEM": lambda: _der(FIRST) + pem(SECOND, THIRD),
-    "DER around PEM": lambda: _der(FIRST) + pem(SECOND) + _der(THIRD),
-    "DER with line ends": lambda: b"\r\n".join(map(_der, LEAF.chain)) + b"\r\n",
-    "padded DER": lambda: b"".join(_der(it) + b"\0" for it in LEAF.chain),
-    "copy a+b": lambda: pem(FIRST) + _der(SECOND) + _der(THIRD) + b"\x1a",
-    "PKCS#7 and PEM": lambda: _p7b(FIRST) + pem(SECOND) + _p7b(THIRD),
-    "BER and DER": lambda: b"\x30\x80" + _p7b(FIRST)[4:] + b"\0\0" + _der(SECOND) + _der(THIRD),
-    "UTF-16 and ASCII": lambda: pem(FIRST).decode().encode("utf-16") + pem(SECOND, THIRD),
-    "ASCII and UTF-16": lambda: pem(FIRST) + pem(SECOND, THIRD).decode().encode("utf-16"),
-    "UTF-16 and DER": lambda: pem(FIRST, SECOND).decode().encode("utf-16") + _der(THIRD),
+    "PKCS#7 in DER": lambda: _p7b(FIRST),
+    "PKCS#7 in BER": lambda: b"\x30\x80" + _p7b(FIRST)[4:] + b"\0\0",
+    "PKCS#7 and PEM": lambda: pkcs7.serialize_certificates([FIRST], Encoding.PEM) + pem(SECOND),
+    "UTF-16": lambda: pem(*LEAF.chain).decode().encode("utf-16"),
+    "copy a+b": lambda: pem(*LEAF.chain) + b"\x1a",
     "marks of UTF-8": lambda: b"".join(pem(it).decode().encode("utf-8-sig") for it in LEAF.chain),
     "no-break spaces": lambda: pem(*LEAF.chain).replace(b"\n", "\xa0\r\n".encode()),
 }
@@ -79,16 +73,34 @@ _FILES = {
 
 @pytest.mark.parametrize("form", _FILES)
 def test_joined_and_windows_files_are_read(form):
-    assert read_certificates(_FILES[form]()) == LEAF.chain
+    count = {"PKCS#7 in DER": 1, "PKCS#7 in BER": 1, "PKCS#7 and PEM": 2}.get(form, 3)
+    assert read_certificates(_FILES[form]()) == LEAF.chain[:count]
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        lambda: pem(FIRST, SECOND) + _der(THIRD),
+        lambda: _der(FIRST) + pem(SECOND, THIRD),
+        lambda: _der(FIRST) + _der(SECOND),
+        lambda: _p7b(FIRST) + _p7b(SECOND),
+        lambda: _p7b(FIRST) + pem(SECOND),
+        lambda: _der(FIRST)[:-9],
+        lambda: _der(FIRST).replace(b"\xa0\3\2\1\2", b"\xa0\3\2\1\7"),
+        lambda: pem(FIRST) + pem(SECOND).decode().encode("utf-16"),
+        lambda: b"\xfe\xed\xfe\xed\0\0\0\2" + _der(FIRST),
+    ],
+)
+def test_other_binary_file_is_refused_and_never_read_in_part(content):
+    with pytest.raises(CertificateFileError, match=r"is neither PEM .* converted to PEM"):
+        read_certificates(content())
 
 
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (lambda: pem(FIRST) + _der(SECOND)[:-9], "damaged certificate"),
-        (lambda: _der(FIRST).replace(b"\xa0\3\2\1\2", b"\xa0\3\2\1\7"), "damaged certificate"),
-        (lambda: b"\0\0\0\0CERT" + _der(FIRST), "Windows certificate store"),
-        (lambda: b"\xfe\xed\xfe\xed\0\0\0\2" + _der(FIRST), "Java keystore"),
+        (lambda: pem(FIRST) + pem(SECOND)[:-40], "damaged certificate"),
+        (lambda: pem(FIRST).decode().encode("utf-16") + pem(SECOND), "joins UTF-16 and other"),
     ],
 )
 def test_unreadable_file_is_named(content, message):
@@ -103,8 +115,7 @@ def test_crl_is_named_and_hides_no_certificate():
     for data in (_der(crl), as_pem, as_pem.replace(b"X509 CRL", b"CERTIFICATE")):
         with pytest.raises(CertificateFileError, match="holds a CRL and no certificate"):
             read_certificates(data)
-        assert read_certificates(data + _der(FIRST)) == (FIRST,)
-        assert read_certificates(pem(FIRST) + data) == (FIRST,)
+    assert read_certificates(as_pem + pem(FIRST)) == (FIRST,)
 
 
 def _without_key_ids(subject, signer):
@@ -206,17 +217,17 @@ def test_listener_may_not_trust_the_root_of_the_other_path(cluster):
     assert "trusts CN=Former root, which is above" in refused(cluster, *words)
 
 
-_MALFORMED = {
-    "empty name constraints for IP addresses, URIs": [(0x82, b"test"), (0x87, b""), (0x86, b"")],
-    "empty name constraint '' for URIs": [(0x82, b""), (0x86, b"")],
-    "constraint IP:10.0.0.1/255.0.0.0, which": [(0x87, bytes([10, 0, 0, 1, 255, 0, 0, 0]))],
-    "constraint IP:10.0.0.0/255.0.255.0, which": [(0x87, bytes([10, 0, 0, 0, 255, 0, 255, 0]))],
-    "a malformed name or extension: ask": [(0xA3, b"\x30\0")],
-}
+_MALFORMED = [
+    ("empty name constraints, which AD CS adds", [(0x82, b"test"), (0x87, b""), (0x86, b"")]),
+    ("empty name constraint '' for URIs", [(0x82, b""), (0x86, b"")]),
+    ("IP constraint that is not a network", [(0x87, bytes([10, 0, 0, 1, 255, 0, 0, 0]))]),
+    ("IP constraint that is not a network", [(0x87, bytes([10, 0, 0, 0, 255, 0, 255, 0]))]),
+    ("a malformed name or extension: ask", [(0xA3, b"\x30\0")]),
+]
 
 
 def test_malformed_constraints_are_named_in_the_response_and_above_it(cluster):
-    for message, names in _MALFORMED.items():
+    for message, names in _MALFORMED:
         above = CompanyCa("CN=Servers", ROOT, _constraints(*names))
         for chain in (ISSUING.sign(csr(), _constraints(*names)), above.sign(csr())):
             output = refused(cluster, *save_response(*chain, *ISSUING.sign(csr("clients-g1"))))

@@ -7,7 +7,7 @@ import datetime
 import hashlib
 import json
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -31,7 +31,6 @@ _NEVER = 253402300799  # RFC 5280's date for "no expiry"
 _PEM = re.compile(r"-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----")
 _CERTIFICATE_PEM = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
 _GET_COMPLETE = "get the CA's complete, current CRL in DER or PEM"
-_OID_TAG = b"\x06"  # every CRL in DER has one, and no text does
 _REMOVED = x509.ReasonFlags.remove_from_crl
 _PARSING_ERRORS = (
     ValueError,
@@ -376,9 +375,7 @@ def _read_crls(file: str) -> list[x509.CertificateRevocationList]:
     if len(data) > _MAX_MIB << 20:
         raise CrlError(f"{file} is larger than {_MAX_MIB} MiB: have the CA drop expired entries")
     with suppress(*_PARSING_ERRORS):
-        return [*map(_parse_crl, _split_der(data))]
-    if b"-BEGIN X509 CRL-" in data and _OID_TAG in data:
-        raise CrlError(f"{file} joins PEM and DER: name each CRL's own file in 'crl'")
+        return [_parse_crl(data)]
     is_json = False
     with suppress(*_PARSING_ERRORS):
         text = decode_text(data, "replace")
@@ -396,20 +393,10 @@ def _read_crls(file: str) -> list[x509.CertificateRevocationList]:
             return [_parse_crl(base64.b64decode(block)) for block in blocks or [text]]
     if is_json:
         raise CrlError(f"{file} is JSON without a CRL in PEM: {_GET_COMPLETE}")
-    raise CrlError(f"{file} is not a version 2 CRL, or is cut short: {_GET_COMPLETE}")
-
-
-def _split_der(data: bytes) -> Iterator[bytes]:
-    """Yield the DER elements that were concatenated, and at least one. Parsing validates them."""
-    start = 0
-    while start < len(data) or not start:
-        length = int.from_bytes(data[start + 1 : start + 2])
-        content = start + 2
-        if length > 0x80:
-            content += length - 0x80
-            length = int.from_bytes(data[start + 2 : content])
-        yield data[start : content + length]
-        start = content + length
+    raise CrlError(
+        f"{file} is not a version 2 CRL, is cut short, or joins DER with another CRL, which needs "
+        f"a file of its own: {_GET_COMPLETE}"
+    )
 
 
 def _parse_crl(der: bytes) -> x509.CertificateRevocationList:

@@ -10,8 +10,6 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
-    NoEncryption,
-    PrivateFormat,
     PublicFormat,
 )
 
@@ -33,21 +31,21 @@ def encode(tag, *parts):
     return bytes([tag]) + (head or b"\x82" + size.to_bytes(2)) + content
 
 
-def make_certreq_request(key):
-    """Build what certreq writes: SHA-1, and Microsoft's attributes, here unsorted."""
+def make_certreq_request(key, common_name=b"billing"):
+    """Build what certreq writes: SHA-1, and Microsoft's attributes."""
 
     def attribute(number, value):
         oid = encode(6, bytes.fromhex("2b0601040182370d02"), bytes([number]))
         return encode(0x30, oid, encode(0x31, value))
 
     provider = encode(0x1E, "Microsoft Strong Cryptographic Provider".encode("utf-16-be"))
-    name = encode(0x30, encode(6, b"\x55\x04\x03"), encode(0x13, b"not_printable"))
+    name = encode(0x30, encode(6, b"\x55\x04\x03"), encode(0x13, common_name))
     signed = encode(
         0x30, encode(2, b"\0"), encode(0x30, encode(0x31, name)),
         key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo),
         encode(
-            0xA0, attribute(2, encode(0x30, encode(2, b"\1"), provider, encode(3, b"\0"))),
-            attribute(3, encode(0x16, b"10.0.20348.2")),
+            0xA0, attribute(3, encode(0x16, b"10.0.20348.2")),
+            attribute(2, encode(0x30, encode(2, b"\1"), provider, encode(3, b"\0"))),
         ),
     )  # fmt: skip
     algorithm = encode(0x30, encode(6, bytes.fromhex("2a864886f70d010105")), encode(5))
@@ -65,12 +63,11 @@ def to_pem(der):
     [
         bytes,
         base64.encodebytes,
-        lambda der: der + b"\r\n",
         lambda der: f"0 errors für dich:\r\n{to_pem(der)}Regards".encode("cp1252"),
         lambda der: to_pem(der).replace("\r\n", " ").encode(),
         *(
             lambda der, name=name: to_pem(der).encode(name)
-            for name in ("ascii", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be")
+            for name in ("ascii", "utf-8-sig", "utf-16")
         ),
     ],
 )
@@ -79,41 +76,27 @@ def test_certreq_request_is_read_however_it_was_saved(key, tmp_path, save):
     assert load_client_public_key(tmp_path / "csr") == key.public_key()
 
 
-def to_base64(data):
-    return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
+@pytest.mark.parametrize(
+    ("save", "message"),
+    [
+        (lambda der: json.dumps({"csr": to_pem(der)}).encode(), "escaped, as in JSON"),
+        (lambda der: to_pem(der).replace("\n", "&#10;").encode(), "escaped, as in JSON"),
+        (lambda der: f"csr={quote(to_pem(der))}".encode(), "holds no CSR as plain PEM"),
+        (lambda der: b"request: " + base64.b64encode(to_pem(der).encode()), "no CSR as plain PEM"),
+        (lambda der: to_pem(der).encode("utf-16-le"), "nor text in UTF-8"),
+        (lambda der: der + b"\r\n", "neither one whole CSR in DER"),
+    ],
+)
+def test_wrapped_request_is_refused_with_the_cause(key, tmp_path, save, message):
+    (tmp_path / "csr").write_bytes(save(make_certreq_request(key)))
+    with pytest.raises(ClientCsrError, match=f"{message}.*give --csr the request"):
+        load_client_public_key(tmp_path / "csr")
 
 
-# Each takes the PEM and the DER.
-WRAPPINGS = {
-    "Vault": lambda pem, _: json.dumps({"data": {"csr": pem}}),
-    "JSON in JSON": lambda pem, _: json.dumps({"body": json.dumps({"csr": pem})}),
-    ".NET": lambda pem, _: json.dumps(pem).replace("+", r"\u002B").replace("/", r"\/"),
-    "cert-manager": lambda pem, _: f"spec:\n  request: {to_base64(pem)}\n  isCA: false\n",
-    "kubectl apply": lambda pem, _: f'last: "{to_base64(pem)}"\nrequest: {to_base64(pem)}\n',
-    "base64": lambda pem, _: base64.encodebytes(f"Request:\n{pem}".encode()).decode(),
-    "base64 twice": lambda pem, _: to_base64(to_base64(pem)),
-    "Key Vault": lambda _, der: json.dumps({"csr": to_base64(der), "request_id": "a1" * 32}),
-    "ACME": lambda _, der: json.dumps({"csr": base64.urlsafe_b64encode(der).decode().rstrip("=")}),
-    "mail": lambda _, der: f"Here it is\n\n{base64.encodebytes(der).decode()}\nRegards",
-    "XML": lambda pem, _: f"<csr>{pem.replace(chr(10), '&#10;')}</csr>",
-    "URL": lambda pem, _: f"csr={quote(pem)}",
-}
-
-
-@pytest.mark.parametrize("wrap", WRAPPINGS.values(), ids=WRAPPINGS)
-def test_wrapped_request_is_read_but_not_with_a_wrapped_private_key(key, tmp_path, wrap):
-    der, file = make_certreq_request(key), tmp_path / "csr"
-    request = wrap(to_pem(der), der)
-    file.write_text(request)
-    assert load_client_public_key(file) == key.public_key()
-    private = wrap(
-        private_key_to_pem(key).decode(),
-        key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()),
-    )
-    for text in (private, f"{request},{private}", f"{to_pem(der)},{private}"):
-        file.write_text(text)
-        with pytest.raises(ClientCsrError, match="holds a private key"):
-            load_client_public_key(file)
+def test_request_with_a_malformed_subject_is_refused_with_the_fix(key, tmp_path):
+    (tmp_path / "csr").write_text(to_pem(make_certreq_request(key, b"not_printable")))
+    with pytest.raises(ClientCsrError, match="with a plain subject"):
+        load_client_public_key(tmp_path / "csr")
 
 
 def test_changed_or_truncated_request_is_refused(key, tmp_path):
@@ -158,15 +141,15 @@ def test_openssl_request_is_read(key, tmp_path, script):
         ("head -c 2000000 /dev/zero", "too large"),
         ("cat key", "private key"),
         (f"{REQUEST} -key key; cat key", "private key"),
-        ("openssl pkey -in key -outform DER", "private key"),
-        (f"{with_curve('P-256')} -out x; openssl ec -in other -outform DER", "private key"),
-        ("openssl pkcs8 -topk8 -in key -passout pass:secret -outform DER", "private key"),
+        ("openssl pkey -in key -outform DER", "must stay with its owner"),
+        (f"{with_curve('P-256')} -out x; openssl ec -in other -outform DER", "must stay with"),
+        ("openssl pkcs8 -topk8 -in key -passout pass:secret -outform DER", "must stay with"),
         ("openssl pkey -in key -pubout", "public key, not"),
-        ("openssl pkey -in key -pubout -outform DER", "public key, not"),
+        ("openssl pkey -in key -pubout -outform DER", "neither one whole CSR"),
         (f"{REQUEST} -key key -x509", "certificate, not"),
-        (f"{REQUEST} -key key -x509 -outform DER", "certificate, not"),
+        (f"{REQUEST} -key key -x509 -outform DER", "neither one whole CSR"),
         ("openssl pkcs12 -export -nocerts -inkey key -passout pass:secret", "keystore"),
-        (r"printf '\376\355\376\355'", "keystore"),
+        (r"printf '\376\355\376\355\0\0\0\2'", "keystore"),
         ("openssl crl2pkcs7 -nocrl | sed 's/PKCS7/NEW CERTIFICATE REQUEST/'", "RequestType"),
         (f"{REQUEST} -key key; {REQUEST} -key key", "holds 2 CSRs"),
         (f"{REQUEST} -key key | head -5", "incomplete"),

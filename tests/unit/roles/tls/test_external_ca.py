@@ -139,16 +139,16 @@ def signed(*chain, start=NOW, **how):
 FAULTS = {
     "a page": (lambda asked: b"<html>Log in first</html>", "holds no certificate"),
     "what was asked": (lambda asked: asked, "holds a CSR and no c"),
-    "a ZIP archive": (lambda asked: b"PK\x03\x04\0\0", "is a ZIP archive, which must be unpacked"),
+    "a ZIP archive": (lambda asked: b"PK\x03\x04\0\0", "an archive, a keystore or joined DER"),
     "PKCS#12": (
         lambda asked: pkcs12.serialize_key_and_certificates(
             b"x", OWN_KEY, OWN.certificate, None, NoEncryption()
         ),
-        "is PKCS#12 (a keystore), not PEM or PKCS#7",
+        "a keystore or joined DER files must be converted to PEM",
     ),
     "another encoding": (
         lambda asked: pem(GOOD).decode().encode("utf-16-le"),
-        "UTF-16 without a byte-order mark: save it again as UTF-8",
+        "is neither PEM in UTF-8",
     ),
     "damaged": (lambda asked: pem(GOOD).replace(b"M", b"*", 3), "holds a damaged certificate"),
     "another key": (

@@ -113,7 +113,6 @@ def trustout(*more):
 CHAIN = pem(GOOD, INTERMEDIATE)
 FORMS = {
     "trustout": lambda: trustout() + pem(INTERMEDIATE),
-    "trust settings": lambda: trustout("-addtrust", "serverAuth") + pem(INTERMEDIATE),
     "Kubernetes' JSON": lambda: json.dumps({
         "spec": {"request": b64encode(ASKED).decode()},
         "status": {"certificate": b64encode(CHAIN).decode()},
@@ -127,6 +126,11 @@ FORMS = {
 @pytest.mark.parametrize("form", FORMS)
 def test_certificate_chain_is_parsed_from_each_supported_encoding(form):
     assert keystores.parse_certificates_any_format(FORMS[form]()) == (GOOD, INTERMEDIATE)
+
+
+def test_certificate_with_trust_settings_is_refused_with_the_fix():
+    with pytest.raises(keystores.StoreError, match=r"trust settings \(`openssl x509` writes"):
+        keystores.parse_certificates_any_format(trustout("-addtrust", "serverAuth"))
 
 
 @pytest.mark.parametrize("blanks", range(3))

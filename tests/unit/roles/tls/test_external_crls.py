@@ -131,8 +131,9 @@ _REFUSED = {
         CA.crl(extension=_scope(it)) for it in (URL, f"{URL}/2")
     ],
     "lists the CA CN=Issuing": [BASE, ROOT.crl(CA.certificate.serial_number)],
-    "joins PEM and DER": [BASE + _der(CA.delta(base=7, number=8))],
-    "is cut short": [_der(BASE) + _der(BASE)[:-1]],
+    "joins DER with another CRL": [BASE + _der(CA.delta(base=7, number=8))],
+    "needs a file of its own": [_der(BASE) + _der(CA.delta(base=7, number=8))],
+    "is cut short": [_der(BASE)[:-1]],
     "is JSON without a CRL": [b'{"errors": ["permission denied"]}'],
 }
 
@@ -197,10 +198,10 @@ def test_surplus_crl_alone_is_refused_also_if_the_cas_have_expired(listener):
 @pytest.mark.parametrize(
     "join",
     [
-        lambda *crls: b"".join(map(_der, crls)),
+        lambda *crls: b"".join(crls),
         lambda *crls: json.dumps({"data": [it.decode() for it in crls]}).encode(),
     ],
-    ids=["DER", "JSON"],
+    ids=["PEM", "JSON"],
 )
 def test_base_and_delta_may_share_a_file(listener, join):
     assert listener.deploy(join(BASE, CA.delta(4, base=7, number=8))) == {1, 2, 3, 4}
