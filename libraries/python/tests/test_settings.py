@@ -203,15 +203,13 @@ def test_backslashes_in_a_librdkafka_properties_file_are_kept(tmp_path: Path) ->
     "saved",
     [
         lambda text: text.encode("utf-8-sig"),
-        lambda text: text.encode("utf-16"),  # with a byte-order mark
-        lambda text: "\ufeff".encode("utf-16-be") + text.encode("utf-16-be"),
         lambda text: text.replace("\n", "\r\n").encode(),
         lambda text: text.rstrip("\n").encode(),
         lambda text: f"\n\n{text}\n \n".replace("\n", " \n\t").encode(),
     ],
-    ids=["mark", "utf-16", "utf-16-be", "crlf", "no last line end", "blanks"],
+    ids=["mark", "crlf", "no last line end", "blanks"],
 )
-def test_files_with_a_byte_order_mark_or_in_utf_16_are_read(
+def test_files_are_read_as_editors_save_them(
     saved: Callable[[str], bytes], properties: Properties, tmp_path: Path
 ) -> None:
     token, ca = tmp_path / "token", certificate(tmp_path, "127.0.0.1")
@@ -237,19 +235,12 @@ def test_files_with_a_byte_order_mark_or_in_utf_16_are_read(
             assert reader.decrypt(writer.encrypt(b"hello", topic), topic) == b"hello"
 
 
-@pytest.mark.parametrize(
-    ("content", "says"),
-    [
-        ("strongbox.domain = grün".encode("latin-1"), "is not UTF-8 text: save it again"),
-        (
-            "strongbox.domain = a".encode("utf-16-le"),
-            "is not text, or is UTF-16 without a byte order mark",
-        ),
-    ],
-)
-def test_file_in_an_unknown_encoding_is_refused(
-    content: bytes, says: str, properties: Properties, tmp_path: Path
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-le", "utf-32"])
+def test_file_in_another_encoding_is_refused(
+    encoding: str, properties: Properties, tmp_path: Path
 ) -> None:
+    content = "strongbox.domain = grün".encode(encoding)
+    says = "is not UTF-8 text: save it again"
     file = tmp_path / "file"
     file.write_bytes(content)
     file.chmod(0o600)

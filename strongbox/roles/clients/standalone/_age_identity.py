@@ -51,15 +51,15 @@ def check_age_identity(file: str, content: bytes, properties: str) -> str:
 
 
 def _parse_identities(file: str, content: bytes) -> list[bytes]:
-    """Return the private keys in an identity file, which an editor may have saved as UTF-16."""
-    is_utf16 = content.startswith((b"\xff\xfe", b"\xfe\xff"))
-    text = content.decode("utf-16" if is_utf16 else "utf-8", "replace").replace("\ufeff", "")
+    """Return the private keys in an identity file, read as the message libraries read it."""
+    text = content.decode("utf-8", "replace").replace("\ufeff", "")
     lines = [line.strip() for line in text.splitlines()]
     keys = [_decode_bech32(line, "age-secret-key-") for line in lines if line and line[0] != "#"]
     if not keys or b"" in keys:
         raise ClientSetupError(
             f"{file} is not a valid age identity",
-            "it must contain only AGE-SECRET-KEY-1... lines and comments (#): copy it again",
+            "it must contain only AGE-SECRET-KEY-1... lines and comments (#), in UTF-8: copy it "
+            "again",
         )
     return keys
 

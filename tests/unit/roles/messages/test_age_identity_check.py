@@ -40,8 +40,10 @@ def test_check_py_reports_whether_the_age_identity_opens_the_topics(site, monkey
     other = (site.folder / "other.age").read_text()
     identity.write_text(other)
     assert re.match("FAIL.*cannot decrypt records of the key age:orders", result())
-    identity.write_text((other + right).replace("\n", "\r\n"), "utf-16")
+    identity.write_text((other + right).replace("\n", "\r\n"), "utf-8-sig")
     assert result().endswith(opens)
+    identity.write_text(right, "utf-16")  # which the libraries refuse
+    assert re.match("FAIL.*is not a valid age identity", result())
     mixed_case = right.replace("AGE-SECRET-KEY", "Age-Secret-Key")
     for damaged in ("", right[:-2] + "QP"[right[-2] == "Q"], "age1" + "q" * 58, mixed_case):
         identity.write_text(damaged)

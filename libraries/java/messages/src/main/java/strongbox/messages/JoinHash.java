@@ -4,6 +4,7 @@ import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
 import java.nio.file.Path;
 import org.apache.kafka.common.config.ConfigException;
+import strongbox.messages.custody.SavedText;
 import strongbox.messages.custody.SecretFile;
 
 /**
@@ -36,7 +37,11 @@ final class JoinHash {
      * feed.
      */
     private static byte[] readSecret(Path file) {
-        String text = new String(SecretFile.read(file, "join secret"), ISO_8859_1);
+        String text = new String(SecretFile.readBytes(file, "join secret"), ISO_8859_1);
+        // In UTF-16 the same text would be another secret, and joins would silently lose results.
+        if (text.startsWith("\u00FF\u00FE") || text.startsWith("\u00FE\u00FF")) {
+            throw new ConfigException("join secret " + file + SavedText.NOT_UTF_8);
+        }
         return text.strip().getBytes(ISO_8859_1);
     }
 

@@ -1,10 +1,8 @@
 package strongbox.messages;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.stream.Collectors.toList;
 
 import java.io.IOException;
-import java.nio.ByteBuffer;
 import java.nio.charset.CharacterCodingException;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -57,10 +55,8 @@ final class SettingsFile {
 
     private static List<String> readLines(String fileName) {
         try {
-            ByteBuffer data =
-                    ByteBuffer.wrap(SavedText.utf8(Files.readAllBytes(Path.of(fileName))));
-            String text = UTF_8.newDecoder().decode(data).toString();
-            if (text.indexOf('\0') < 0) { // NUL indicates UTF-16 without a byte-order mark
+            String text = Files.readString(Path.of(fileName)).replace("\uFEFF", "");
+            if (text.indexOf('\0') < 0) {
                 return text.replace(NO_BREAK, ' ').lines().collect(toList());
             }
         } catch (CharacterCodingException e) {
@@ -72,8 +68,7 @@ final class SettingsFile {
                             + fileName
                             + ": cannot be read: check the path and the file's permissions");
         }
-        throw new ConfigException(
-                fileName + " is not UTF-8 text: save it again with that encoding");
+        throw new ConfigException(fileName + SavedText.NOT_UTF_8);
     }
 
     private static ConfigException configError(String fileName, int lineNumber, String problem) {

@@ -24,7 +24,7 @@ final class TrustedCertificates {
 
     static SSLContext in(String file) {
         try {
-            byte[] data = SavedText.utf8(Files.readAllBytes(Path.of(file)));
+            byte[] data = SavedText.withoutMark(Files.readAllBytes(Path.of(file)));
             KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
             store.load(null, null);
             for (Certificate certificate :
@@ -45,7 +45,7 @@ final class TrustedCertificates {
         } catch (GeneralSecurityException e) {
             // Reported below.
         }
-        throw configError(file, "contains no PEM certificates");
+        throw configError(file, "contains no PEM certificates in UTF-8");
     }
 
     private static ConfigException configError(String file, String problem) {

@@ -109,13 +109,11 @@ class SettingsTest {
         assertEquals(null, keys.of("shop"));
     }
 
-    /** Returns the text in several encodings, which must all be read like the first. */
+    /** Returns the text as editors save it. The forms must all be read like the first. */
     static Map<String, byte[]> saved(String text) {
         Map<String, byte[]> saved = new LinkedHashMap<>();
         saved.put("as it is", text.getBytes(UTF_8));
         saved.put("with a mark", ("\uFEFF" + text).getBytes(UTF_8));
-        saved.put("in UTF-16", text.getBytes(UTF_16));
-        saved.put("in Windows' UTF-16", ("\uFEFF" + text).getBytes(UTF_16LE));
         saved.put("by Windows", text.replace("\n", "\r\n").getBytes(UTF_8));
         saved.put("without a last line end", text.strip().getBytes(UTF_8));
         saved.put(
@@ -124,7 +122,7 @@ class SettingsTest {
     }
 
     @Test
-    void readsFilesInCommonEncodingsAndLineEndings() throws Exception {
+    void readsUtf8AsEditorsSaveItAndRefusesOtherEncodings() throws Exception {
         Map<String, Object> settings = TestSettings.in(folder);
         settings.put("strongbox.vault.ca.file", "/home/m\u00FCller/ca.pem");
         StringBuilder lines = new StringBuilder();
@@ -135,7 +133,7 @@ class SettingsTest {
             Map<String, Object> named = Map.of("strongbox.settings.file", file.toString());
             assertEquals(settings, new Settings(named).all, saved.getKey());
         }
-        for (Charset other : List.of(ISO_8859_1, UTF_16LE)) { // without a byte-order mark
+        for (Charset other : List.of(ISO_8859_1, UTF_16, UTF_16LE)) {
             Files.write(file, lines.toString().getBytes(other));
             assertEquals(
                     file + " is not UTF-8 text: save it again with that encoding",
@@ -148,6 +146,11 @@ class SettingsTest {
             Files.write(key, saved.getValue());
             assertEquals(made, SigningKeys.privateKey(key), saved.getKey());
         }
+        Files.writeString(key, Files.readString(key), UTF_16);
+        assertEquals(
+                "signing key " + key + " is not UTF-8 text: save it again with that encoding",
+                assertThrows(ConfigException.class, () -> SigningKeys.privateKey(key))
+                        .getMessage());
     }
 
     @Test

@@ -260,7 +260,7 @@ class VaultTest {
     }
 
     @Test
-    void readsTokenAndCaFilesInCommonEncodings() throws Exception {
+    void readsTokenAndCaFilesAsEditorsSaveThem() throws Exception {
         String authority = Files.readString(Path.of(server.ca));
         Map<String, byte[]> authorities = SettingsTest.saved(authority);
         Path ca = folder.resolve("ca.pem");

@@ -1,7 +1,7 @@
 package strongbox.messages.age;
 
 import static java.nio.charset.StandardCharsets.US_ASCII;
-import static java.nio.charset.StandardCharsets.UTF_16;
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -130,7 +130,8 @@ class AgeTest {
     void readsAnIdentityFileWithOtherEncodingAndWhitespace() throws Exception {
         String ann = NewIdentity.create(folder.resolve("ann"));
         String text = Files.readString(folder.resolve("ann"));
-        Files.write(folder.resolve("ann"), ("\n " + text.replace("\n", " \r\n")).getBytes(UTF_16));
+        String saved = "\uFEFF\n " + text.replace("\n", " \r\n");
+        Files.write(folder.resolve("ann"), saved.getBytes(UTF_8));
         DataKey key = writer(ann).newKey("set", "production", "orders");
         assertArrayEquals(key.open, reader("ann").unwrap(wrapped(key, key.wrapped)));
     }

@@ -1,28 +1,17 @@
 package strongbox.messages.custody;
 
-import static java.nio.charset.StandardCharsets.UTF_16;
-import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
-import java.util.Arrays;
-
-/** Normalizes text files to UTF-8: some editors add a byte-order mark, or write UTF-16. */
+/** Text files must be in UTF-8, but some editors add a byte-order mark. */
 public final class SavedText {
+    /** Follows the name of a file in another encoding. */
+    public static final String NOT_UTF_8 = " is not UTF-8 text: save it again with that encoding";
+
     private SavedText() {}
 
-    /** Returns the text in UTF-8 without a byte-order mark. */
-    public static byte[] utf8(byte[] data) {
-        if (startsWith(data, 0xFF, 0xFE) || startsWith(data, 0xFE, 0xFF)) {
-            return new String(data, UTF_16).getBytes(UTF_8);
-        }
-        return startsWith(data, 0xEF, 0xBB, 0xBF) ? Arrays.copyOfRange(data, 3, data.length) : data;
-    }
-
-    private static boolean startsWith(byte[] data, int... mark) {
-        for (int index = 0; index < mark.length; index++) {
-            if (index == data.length || data[index] != (byte) mark[index]) {
-                return false;
-            }
-        }
-        return true;
+    /** Returns the data without UTF-8's byte-order mark. */
+    public static byte[] withoutMark(byte[] data) {
+        String bytes = new String(data, ISO_8859_1);
+        return bytes.replaceFirst("^\\xEF\\xBB\\xBF", "").getBytes(ISO_8859_1);
     }
 }

@@ -18,11 +18,26 @@ public final class SecretFile {
     /**
      * Returns the file's text in UTF-8.
      *
+     * @throws ConfigException as {@link #readBytes} does, and when the file is not text.
+     */
+    public static byte[] read(Path path, String description) {
+        byte[] data = readBytes(path, description);
+        for (byte next : data) {
+            if (next == 0) {
+                throw new ConfigException(description + " " + path + SavedText.NOT_UTF_8);
+            }
+        }
+        return data;
+    }
+
+    /**
+     * Returns the file's content, without UTF-8's byte-order mark.
+     *
      * @param description names the kind of file in error messages.
      * @throws ConfigException when the file cannot be read, is too large, or is accessible to all
      *     users.
      */
-    public static byte[] read(Path path, String description) {
+    public static byte[] readBytes(Path path, String description) {
         byte[] data;
         try (InputStream file = Files.newInputStream(path)) {
             if (isWorldAccessible(path)) {
@@ -48,7 +63,7 @@ public final class SecretFile {
                             + path
                             + " is too large for a key or token file: check the path");
         }
-        return SavedText.utf8(data);
+        return SavedText.withoutMark(data);
     }
 
     private static boolean isWorldAccessible(Path path) throws IOException {
