@@ -2,18 +2,9 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Sequence
 
-_MARKS = {
-    codecs.BOM_UTF8: "utf-8",
-    # Before UTF-16's mark, which is a prefix of this one.
-    codecs.BOM_UTF32_LE: "utf-32-le",
-    codecs.BOM_UTF32_BE: "utf-32-be",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-}
 _MARK = "\ufeff"
 # Invisible characters that `str.strip` does not remove.
 _UNSEEN = f"{_MARK}\u200b\u200c\u200d\u2060"
@@ -22,21 +13,26 @@ _CONTROLS = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud8
 
 
 def decode_text(data: bytes, errors: str = "strict") -> str:
-    """Decode a file's bytes into text with Unix line ends and no byte-order marks, even in the
-    middle.
+    """Decode a file in UTF-8, or in UTF-16 with a byte-order mark, and `normalize_text` it.
 
     :param errors: as for `bytes.decode`, for formats in which only ASCII matters.
     :raises ValueError: with the fix, worded to follow the file's name.
     """
-    encoding = next((name for mark, name in _MARKS.items() if data.startswith(mark)), "utf-8")
+    import webencodings  # hosts lack it, and import this module at boot
+
     try:
-        text = data.decode(encoding, errors)
+        text, _ = webencodings.decode(data, "utf-8", errors)
     except UnicodeDecodeError:
         raise ValueError("is not UTF-8 text: save it again with that encoding") from None
     if "\0" in text:
         raise ValueError(
-            "is not text, or is UTF-16 without a byte-order mark: save it again as UTF-8"
+            "is not text, or is UTF-32, or UTF-16 without a byte-order mark: save it again as UTF-8"
         )
+    return normalize_text(text)
+
+
+def normalize_text(text: str) -> str:
+    """Return the text with Unix line ends, and without the byte-order marks of joined files."""
     return text.replace(_MARK, "").replace("\r\n", "\n").replace("\r", "\n")
 
 

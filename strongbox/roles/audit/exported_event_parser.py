@@ -6,7 +6,6 @@ beside the fields that it parsed.
 
 from __future__ import annotations
 
-import codecs
 import csv
 import gzip
 import io
@@ -18,6 +17,8 @@ from contextlib import ExitStack
 from itertools import chain
 from pathlib import Path
 from typing import Any
+
+import webencodings
 
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.audit.host.event_fields import AuditEvent, Fields, is_event
@@ -70,8 +71,7 @@ def _read_export_file(path: Path) -> Iterator[AuditEvent | None]:
         file: Any = stack.enter_context(path.open("rb"))
         if file.peek(2).startswith(b"\x1f\x8b"):
             file = stack.enter_context(gzip.open(file))
-        is_utf16 = file.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        text = io.TextIOWrapper(file, "utf-16" if is_utf16 else "utf-8-sig", "replace", "")
+        text = _read_lines(file)
         first = next((line for line in text if line.strip()), "")
         lines = chain([first], text)
         if _DOCUMENT.fullmatch(first):
@@ -83,6 +83,15 @@ def _read_export_file(path: Path) -> Iterator[AuditEvent | None]:
         else:
             for line in filter(str.strip, lines):
                 yield from _events_or_none_placeholder(_events_in_text(line))
+
+
+def _read_lines(file: Iterable[bytes]) -> Iterator[str]:
+    """Yield the lines of a file with their ends, without holding all of it in memory."""
+    rest = ""
+    for chunk in webencodings.iter_decode(file, "utf-8")[0]:
+        *lines, rest = io.StringIO(rest + chunk, newline="").readlines()
+        yield from lines
+    yield rest
 
 
 def _events_or_none_placeholder(events: Iterable[AuditEvent]) -> list[AuditEvent | None]:

@@ -5,10 +5,11 @@ share. Also runs on hosts.
 from __future__ import annotations
 
 import base64
+import json
 import ssl
 from pathlib import Path
 
-from strongbox.operator_io.text import decode_text, strip_invisible
+from strongbox.operator_io.text import normalize_text, strip_invisible
 from strongbox.roles.custody.protocol import CustodyError, KeyContext, WrappedKey
 
 SHORTEST_KEY, LONGEST_KEY = 16, 512  # bytes
@@ -29,14 +30,15 @@ def read_credential_file(path: str, what: str) -> str:
     :raises CustodyError: if the file cannot be read.
     """
     try:
-        return strip_invisible(decode_text(Path(path).expanduser().read_bytes(), "replace"))
+        data = Path(path).expanduser().read_bytes()
     except OSError as error:
         raise CustodyError(
             f"{what} {path}: {error.strerror}: the host's credential for the key service cannot be "
             "read; check the file in volumes_unlock_identity, and run deploys/site.py"
         ) from None
-    except ValueError as error:
-        raise CustodyError(f"{what} {path} {error}") from None
+    # A host seals the file as it was saved, perhaps in UTF-16, and has only the standard library.
+    text = data.decode(json.detect_encoding(data), "replace")
+    return strip_invisible(normalize_text(text))
 
 
 def make_key_service_tls_context(ca: str, setting: str) -> ssl.SSLContext:

@@ -9,7 +9,7 @@ LINES = st.lists(st.text(st.characters(categories=["L", "N", "P", "Zs"]), max_si
 
 @given(
     LINES,
-    st.sampled_from(["utf-8", "utf-8-sig", "utf-16", "utf-32"]),
+    st.sampled_from(["utf-8", "utf-8-sig", "utf-16"]),
     st.sampled_from(["\n", "\r\n", "\r"]),
 )
 def test_text_is_decoded_from_any_supported_encoding_and_line_ending(lines, encoding, end):
@@ -25,6 +25,7 @@ def test_byte_order_marks_of_concatenated_files_are_removed():
     [
         ("zürich".encode("cp1252"), "not UTF-8"),
         ("zurich".encode("utf-16-le"), "UTF-16"),
+        ("zurich".encode("utf-32"), "UTF-32"),
         (b"\0", "not text"),
     ],
 )

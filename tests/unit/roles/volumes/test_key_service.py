@@ -245,7 +245,7 @@ def test_host_credential_is_tested_before_it_is_sealed(
                 "not installed, .* the user of custody_kmip_certificate lacks permission",
             ),
         ):
-            encodings = {secret: ("utf-8", "utf-8-sig", "utf-16"), pem: ("utf-16",)}
+            encodings = {secret: ("utf-8", "utf-8-sig", "utf-16", "utf-32"), pem: ("utf-16",)}
             for encoding in ("utf-8",) if reason else encodings[text]:
                 found = handed_over(
                     host, monkeypatch, settings, text.encode(encoding) if text else b""
