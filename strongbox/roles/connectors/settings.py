@@ -134,6 +134,9 @@ class ConnectorSecretSource(Settings):
                 f"{what} command {self.command[0]!r} printed nothing: run it by hand, and check "
                 "that it prints the secret to standard output"
             )
+        # Passed on unchanged, such a text would be another secret than the workers have.
+        if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
+            raise SecretError(f"{what} is UTF-32 text: save it again as UTF-8")
         return Secret(_strip_bom_and_newline(data) or data.decode(errors="surrogateescape"))
 
 
