@@ -12,11 +12,7 @@ from types import MappingProxyType
 
 from strongbox.operator_io.secret_definition import may_name_secret
 from strongbox.services.kafka_config_validation import load_config_definitions
-from strongbox.services.record_retention import (
-    RETENTION_DEFAULTS,
-    derive_topic_retention,
-    describe_deleted_records,
-)
+from strongbox.services.record_retention import RETENTION_DEFAULTS, list_broker_losses
 
 #: Is in every line about an undeclared setting, so that `strongbox drift` can find the warnings.
 UNDECLARED = "and is not declared"
@@ -177,8 +173,8 @@ def _format_broker_removal(
     if broker is not None:
         declared = {**declared, **{key: it for key, it in defaults.items() if it}}
     with suppress(ValueError):  # a broker may report any text
-        before = derive_topic_retention({**declared, name: value} if value else declared)
-        lost = describe_deleted_records(before, derive_topic_retention(declared))
+        before = {**declared, name: value} if value else declared
+        lost = ", and ".join(list_broker_losses(before, declared))
     entity = "--entity-default" if broker is None else f"--entity-name {broker}"
     risk = f"if Kafka may delete {lost}" if lost else ""
     return _format_removal(f"--entity-type brokers {entity}", name, risk)

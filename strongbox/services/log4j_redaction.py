@@ -13,6 +13,13 @@ from strongbox.operator_io.mask_secrets import mask_text_secrets
 
 PATTERN = "[%d] %p %m (%c)%n"
 
+# The properties for the number and size of the main log's files, in log4j 1.2 and in log4j 2.
+_ROTATION = {
+    "log4j.appender.file.MaxBackupIndex": "log4j.appender.file.MaxFileSize",
+    "appender.file.files": "appender.file.size",
+}
+ROTATION_PROPERTIES = (*_ROTATION, *_ROTATION.values())
+
 
 @dataclass(frozen=True)
 class RedactedLogConfig:
@@ -116,6 +123,25 @@ class RedactedLogConfig:
                 ".layout.ConversionPattern": pattern,
             },
         )
+
+    def describe_deleted_logs(self, current: Mapping[str, str]) -> str:
+        """Return which log files the *current* configuration keeps, but this one does not.
+
+        The result is empty if there are none.
+
+        :param current: the `ROTATION_PROPERTIES` of either log4j, as an upgrade may change it.
+        """
+        for count_property, size_property in _ROTATION.items():
+            rotation = f"{current.get(count_property)} {current.get(size_property)}"
+            if not (found := re.fullmatch(r"(\d+) (\d+)MB", rotation)):
+                continue
+            files, file_mib = int(found[1]), int(found[2])
+            if self.files < files or self.files * self.file_mib < files * file_mib:
+                return (
+                    f"its logs beyond {self.files} x {self.file_mib} MiB "
+                    f"(so far: {files} x {file_mib} MiB)"
+                )
+        return ""
 
     @property
     def _startup_digest_file(self) -> str:

@@ -23,6 +23,15 @@ BROKER_RETENTION = {
     "log.cleaner.delete.retention.ms": ("delete.retention.ms", 1),
     "log.cleaner.min.compaction.lag.ms": ("min.compaction.lag.ms", 1),
 }
+# The broker properties that limit other state: Kafka's default, the unit in ms, and what expires.
+_STATE_LIMITS = {
+    "offsets.retention.minutes": (10_080, 60_000, "the offsets of groups"),
+    "transactional.id.expiration.ms": (604_800_000, 1, "the state of transactional IDs"),
+    "producer.id.expiration.ms": (86_400_000, 1, "the sequence numbers of producers"),
+}
+#: All broker properties that `list_broker_losses` compares.
+BROKER_LIMITS = (*BROKER_RETENTION, *_STATE_LIMITS, "log.cleaner.enable", "log.cleaner.threads")
+_POLICIES = ("delete", "compact")
 _DURATIONS = (("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1000))
 _SIZES_IN_BYTES = (("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10))
 # The cleanup policy under which each limit applies, and which records it removes.
@@ -58,8 +67,46 @@ def describe_deleted_records(before: Mapping[str, str], after: Mapping[str, str]
     return ", and ".join(deleted)
 
 
+def list_broker_losses(before: Mapping[str, str], after: Mapping[str, str]) -> list[str]:
+    """Return what a broker keeps with the properties *before*, but not with *after*.
+
+    A topic inherits each property separately. So a limit counts whatever the default policy is,
+    and a new default policy counts whatever the default limits are.
+    """
+    old, new = (RETENTION_DEFAULTS | derive_topic_retention(it) for it in (before, after))
+    losses = []
+    for policy in _POLICIES:
+        own_policy = {"cleanup.policy": policy}
+        if records := describe_deleted_records(old | own_policy, new | own_policy):
+            losses.append(
+                f"{records}, in topics with the policy {policy} and no limit of their own"
+            )
+        if policy in new["cleanup.policy"] and policy not in old["cleanup.policy"]:
+            records = describe_deleted_records({"cleanup.policy": ""}, new | own_policy)
+            losses.append(
+                f"{records or 'records beyond a limit of their topic'}, in topics without a policy "
+                f"of their own, which get the policy {policy} (so far: {old['cleanup.policy']})"
+            )
+    if _is_cleaner_on(after) and not _is_cleaner_on(before):
+        losses.append("superseded records and tombstones in compacted topics (so far: no cleaner)")
+    for name, (default, unit_ms, state) in _STATE_LIMITS.items():
+        was, now = (int(it.get(name, default)) * unit_ms for it in (before, after))
+        if now < was:
+            limit, former = _format_amount(now, is_time=True), _format_amount(was, is_time=True)
+            losses.append(f"{state} that are idle for {limit} (so far: {former})")
+    return losses
+
+
+def _is_cleaner_on(broker: Mapping[str, str]) -> bool:
+    is_enabled = broker.get("log.cleaner.enable", "true").strip().lower() == "true"
+    return is_enabled and int(broker.get("log.cleaner.threads", 1)) > 0
+
+
 def _format_limit(name: str, amount: int) -> str:
-    is_time = name.endswith(".ms")
+    return _format_amount(amount, is_time=name.endswith(".ms"))
+
+
+def _format_amount(amount: int, is_time: bool) -> str:
     units = _DURATIONS if is_time else _SIZES_IN_BYTES
     for unit, size in units:
         if amount >= size:

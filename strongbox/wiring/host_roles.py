@@ -40,6 +40,7 @@ from strongbox.services.role import ServiceHostRole
 from strongbox.wiring.prechecks import hybrid_key_exchange_precheck, java_change_precheck
 from strongbox.wiring.prechecks.replaced_class_precheck import refuse_changed_classes
 from strongbox.wiring.prechecks.restart_precheck import RestartPrecheck
+from strongbox.wiring.prechecks.retention_precheck import announce_lower_limits
 
 if TYPE_CHECKING:
     from strongbox.wiring.host_context import HostContext
@@ -263,7 +264,7 @@ class SuitabilityHostRole(HostRole):
             partial(java_change_precheck.refuse_unsuitable_java, context),
             partial(refuse_changed_classes, context),
             *(RestartPrecheck(item).try_if_installed for item in context.services),
-            *(RestartPrecheck(item).warn_of_deleted_records for item in context.services),
+            *(partial(announce_lower_limits, item) for item in context.services),
             *(RestartPrecheck(item).warn_of_sole_broker for item in context.services),
             partial(refuse_unfit_accounts, name, needs.accounts),
             self.warn_of_shared_main_volume,

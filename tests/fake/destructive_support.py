@@ -37,6 +37,7 @@ from importlib import import_module
 from pyinfra import host
 from pyinfra.operations import server
 from strongbox.roles.adoption.plan import AdoptionStatus, Phase
+from strongbox.roles.audit.role import AuditHostRole
 from strongbox.roles.controller import deploy as controller
 from strongbox.roles.kafka import deploy as kafka
 from strongbox.roles.migration.plan import MigrationPhase, MigrationStatus, ZookeeperMigrationState
@@ -47,7 +48,7 @@ from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import build_rotation_hosts, departed_services, get_host_context
 from strongbox.wiring.access import build_broker_connections
-from strongbox.wiring.prechecks.restart_precheck import RestartPrecheck
+from strongbox.wiring.prechecks.retention_precheck import announce_lower_limits
 
 def work(*_, **__):
     server.shell(name="the work", commands=["do-the-work"])
@@ -93,6 +94,14 @@ executor.retry_broker_request = lambda request: request()
 wanted = moves.DesiredPlacement({3: "kafka3"}, off=[3])
 moves.unregister_removed_brokers(wanted, build_broker_connections(cluster))
 """
+_INSTALL_AUDIT = """\
+from strongbox.engine.file_plan import PathKind, PathState
+from strongbox.roles.audit import deploy as audit
+audit.get_path_states = lambda paths: dict.fromkeys(paths, PathState(PathKind.FILE))
+audit.ensure_files_and_folders = work
+here.get_role(AuditHostRole).install()
+"""
+_FILE = PathState(PathKind.FILE)
 
 
 def _select_deploy(name, *settings):
@@ -141,7 +150,27 @@ class DestructiveSite(Site):
         broker = {"has_data": True, "with_partitions": ["/srv/strongbox/kafka/data"]}
         self.reply({".probe_broker": answer(broker)})
         self.reply({".probe_properties_file": answer({"log.retention.hours": "720"})})
-        return self._write_deploy("RestartPrecheck(here).warn_of_deleted_records()\nwork()")
+        return self._write_deploy("announce_lower_limits(here)\nwork()")
+
+    def smaller_service_logs(self):
+        return self.fewer_service_logs(
+            {"log4j.appender.file.MaxBackupIndex": "10", "log4j.appender.file.MaxFileSize": "500MB"}
+        )
+
+    def fewer_service_logs(self, rotation=None):
+        paths = {f"/etc/strongbox/{it}/log4j.properties": _FILE for it in ("kafka", "zookeeper")}
+        rotation = rotation or {"appender.file.files": "40", "appender.file.size": "1MB"}
+        self.reply({".probe_paths": answer(paths), ".probe_properties_file": answer(rotation)})
+        return self._write_deploy("announce_lower_limits(here)\nwork()")
+
+    def shorter_audit_retention(self):
+        self.inventory.everywhere(audit_keep_days=3)
+        self.reply({".probe_audit_limits": answer({"days": 365, "gib": 10})})
+        return self._write_deploy(_INSTALL_AUDIT)
+
+    def smaller_audit_log(self):
+        self.reply({".probe_audit_limits": answer({"days": 365, "gib": 50})})
+        return self._write_deploy(_INSTALL_AUDIT)
 
     def deleted_connector(self):
         self.connectors()
@@ -175,6 +204,9 @@ class DestructiveSite(Site):
 
     def erased_volume(self):
         return _select_deploy("erase_volumes", self.erase_volumes())
+
+    def discarded_volume_key(self):
+        return _select_deploy("reencrypt_volumes", self.reencrypt_volumes())
 
     def replaced_header(self):
         self.add_volume()

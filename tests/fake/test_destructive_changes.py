@@ -39,7 +39,15 @@ KINDS = {
     "deleted_acl": Kind("_list_access_changes", "- shop: Read topic orders", "apply_access"),
     "deleted_topic": Kind("_list_access_changes", "- topic orders, with all", "apply_access"),
     "shorter_topic_retention": Kind("_list_value_changes", "retention.ms=5", "apply_access"),
-    "shorter_broker_retention": Kind("warn_of_deleted_records", "older than 7 days", "do-the-work"),
+    "shorter_broker_retention": Kind(
+        "_announce_broker_changes", "older than 7 days", "do-the-work"
+    ),
+    "fewer_service_logs": Kind("_announce_deleted_logs", "so far: 40 x 1 MiB", "do-the-work", 2),
+    "smaller_service_logs": Kind("_announce_deleted_logs", "10 x 500 MiB", "do-the-work", 2),
+    "shorter_audit_retention": Kind(
+        "_announce_deleted_events", "older than 3 days (so far: 365 days)", "do-the-work"
+    ),
+    "smaller_audit_log": Kind("_announce_deleted_events", "10 GiB (so far: 50 GiB)", "do-the-work"),
     "deleted_connector": Kind("_list_connector_changes", "- connector old", "apply_connectors"),
     "removed_scram_credential": Kind(
         "_list_credential_changes", "remove the password of ann", "set_credentials"
@@ -47,7 +55,8 @@ KINDS = {
     "wiped_disk": Kind("_list_volume_changes", "all its data is destroyed", "format_luks_volume"),
     "removed_keyslot": Kind("_log_and_run_key_steps", "remove keyslot 0", "read_header", 2),
     "deleted_key_backups": Kind("_log_and_run_key_steps", "delete older backups", "read_header", 2),
-    "erased_volume": Kind("erase_luks_volume", "erase the LUKS header", "read_header"),
+    "erased_volume": Kind("_log_and_run_key_steps", "erase the LUKS header", "read_header"),
+    "discarded_volume_key": Kind("_log_and_run_key_steps", "discard the volume key", "read_"),
     "replaced_header": Kind("_update_header", "replace the LUKS header", "read_header", 4),
     "deleted_metadata_copy": Kind(
         "_delete_conflicting_copy", "copy of the metadata", "delete_metadata_log", 3

@@ -10,13 +10,14 @@ from pyinfra import host
 from pyinfra.operations import server
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
-from strongbox.wiring.prechecks import restart_precheck
+from strongbox.wiring.prechecks import restart_precheck, retention_precheck
 
 restart_precheck.RestartPrecheck._is_software_installed = lambda _: {installed}
 restart_precheck.RestartPrecheck._has_own_folders = lambda _: {installed}
 check = restart_precheck.RestartPrecheck(get_host_context(begin_deploy(), host.name))
 check.try_if_installed()
-check.warn_of_deleted_records()
+retention_precheck._announce_deleted_logs = lambda _: None
+retention_precheck.announce_lower_limits(check.here)
 check.warn_of_sole_broker()
 check.try_after_installation()
 server.shell(name="write the configuration", commands=["true"])
@@ -66,6 +67,26 @@ def test_dry_run_warns_once_that_a_shorter_log_retention_deletes_records(run):
     result = run("--dry", broker=broker, retention={"log.retention.hours": "720"})
     ended(result, 0, "Kafka deletes records older than 7 days (so far: 30 days)", ", 1 destructive")
     assert (result.stdout + result.stderr).count("Kafka deletes") == 1
+
+
+def test_dry_run_marks_each_lower_default_of_the_brokers(run):
+    broker = OUTDATED | {"with_partitions": ["/srv/strongbox/kafka/data"]}
+    former = {"log.cleaner.delete.retention.ms": "2592000000", "offsets.retention.minutes": "43200"}
+    ended(
+        run("--dry", broker=broker, retention=former), 0, ", 2 destructive",
+        "tombstones older than 1 day (so far: 30 days)",
+        "the offsets of groups that are idle for 7 days (so far: 30 days)",
+    )  # fmt: skip
+
+
+def test_dry_run_points_out_a_weaker_durability(run):
+    broker = OUTDATED | {"with_partitions": ["/srv/strongbox/kafka/data"]}
+    former = {"min.insync.replicas": "3", "default.replication.factor": "5"}
+    ended(
+        run("--dry", broker=broker, retention=former), 0, ", 0 destructive",
+        "acknowledge records with fewer replicas: 2 (so far: 3)",
+        "new topics get fewer replicas: 3 (so far: 5)",
+    )  # fmt: skip
 
 
 @pytest.mark.parametrize("broker", [OUTDATED | {"internal_port": 9093}, {"internal_port": 9093}])

@@ -105,6 +105,8 @@ def reassign_partitions(ask: BrokerRelay, wanted: DesiredPlacement) -> Commands:
     if should_print_changes():
         for line in reassignment_assessment.format_reassignment_plan(assessment):
             logger.info(f"{host.print_prefix}{line}")
+    for line in reassignment_assessment.list_lower_replication_factors(assessment):
+        report_change(Change(line, is_notable=True, is_cluster_wide=True))
     report_change("move partitions")
     move = partial(executor.execute_reassignment, ask, assessment, inventory.get_host(host.name))
     yield FunctionCommand(_run_and_log_progress, (move,), {})

@@ -476,6 +476,21 @@ def format_reassignment_plan(found: MoveAssessment) -> list[str]:
     return lines + _format_broker_load_changes(found)
 
 
+def list_lower_replication_factors(found: MoveAssessment) -> list[str]:
+    """Return a line for each topic whose declared replication factor is lower than its current."""
+    current_factors = replace(found.wanted, copies={}, least=1).target_replication_factors(
+        found.seen
+    )
+    highest: dict[str, int] = {}
+    for name in found.goal:
+        highest[name.topic] = max(highest.get(name.topic, 0), current_factors[name])
+    return [
+        f"topic {topic} gets fewer replicas: {declared} (so far: {highest[topic]})"
+        for topic, declared in sorted(found.wanted.copies.items())
+        if declared < highest.get(topic, 0)
+    ]
+
+
 def find_moves_between_log_dirs(found: MoveAssessment, broker: int) -> dict[TopicPartition, str]:
     """Return the target directory of each replica that moves between the broker's disks."""
     incoming = {name for name, new in found.added_replicas.items() if broker in new}

@@ -1,5 +1,4 @@
-"""Refuses a run after which a running service could not start again, and warns of broker
-properties with which it would delete records.
+"""Refuses a run after which a running service could not start again.
 
 The trial is a precheck. If the run installs Java, Kafka, strongbox's classes or a plugin, it
 follows that, and still comes before any configuration is written.
@@ -16,19 +15,11 @@ from pyinfra.api.command import StringCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
-from strongbox.engine.fact_cache import get_cached_or_query, make_probe_query
+from strongbox.engine.fact_cache import get_cached_or_query
 from strongbox.engine.file_plan import PathKind
-from strongbox.engine.host.text_file_probes import probe_properties_file
-from strongbox.engine.operations import (
-    Commands,
-    get_path_states,
-    report_change,
-    require_fact,
-    warn_of_destructive_change,
-)
+from strongbox.engine.operations import Commands, get_path_states, report_change, require_fact
 from strongbox.roles.connectors.role import ConnectorsHostRole
 from strongbox.roles.kafka.restart_safety import NO_REDUNDANCY
-from strongbox.services import record_retention
 from strongbox.services.start_trial import make_start_trial_probe
 from strongbox.wiring.prechecks.java_change_precheck import is_java_missing
 
@@ -100,24 +91,6 @@ class RestartPrecheck:
             return
         if self._is_restart_due() or self.here.observe_service().internal_port is None:
             host.log(NO_REDUNDANCY, logger.warning)
-
-    def warn_of_deleted_records(self) -> None:
-        """Warn if a broker's next start shortens the retention of the records that it has."""
-        if (node := self.here.broker) is None:
-            return
-        state = self.here.observe_service()
-        if not state.with_partitions or (state.running and not self._is_restart_due()):
-            return
-        names, nothing = [*record_retention.BROKER_RETENTION], dict[str, str]()
-        probe = make_probe_query(probe_properties_file, node.properties, names, blank=nothing)
-        current = require_fact(get_cached_or_query(probe), "the broker's retention")
-        if records := record_retention.describe_deleted_records(
-            *map(record_retention.derive_topic_retention, (current, node.settings.config))
-        ):
-            warn_of_destructive_change(
-                f"kafka_config: with this run, Kafka deletes {records}, in every topic that "
-                "follows the brokers' default"
-            )
 
 
 @operation()

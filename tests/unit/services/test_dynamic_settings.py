@@ -139,7 +139,7 @@ def test_no_undeclared_value_that_may_be_secret_is_printed(name, value):
 
 
 def test_removal_that_would_delete_records_says_which():
-    assert "or if Kafka may delete records older than 7 days (so far: no limit), on a" in (
+    assert "or if Kafka may delete records older than 7 days (so far: no limit), in topics" in (
         describe_undeclared("log.retention.ms", "-1", None, {})
     )
     assert "records older than 1 day (so far: 2 days)" in describe_override(

@@ -33,7 +33,7 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
 from strongbox.roles.volumes.host.block_device import ObservedVolumes
 from strongbox.roles.volumes.host.trusted_header_digests import write_rotation_requests
-from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan, reencrypt
+from strongbox.roles.volumes.keys import crypto_erase, header_restore, losses, plan, reencrypt
 from strongbox.roles.volumes.keys._reencryption_wait import (
     follow_reencryption,
     wait_for_earlier_reencryption,
@@ -118,13 +118,14 @@ def _log_and_run_key_steps(
     keys: VolumesHost,
     steps: Iterable[plan.KeyStep | str],
     act: KeyAction,
-    is_destructive: bool = False,
+    lost: Iterable[str] = (),
 ) -> Commands:
+    """:param lost: the destructive changes that *steps* do not show."""
     changes = []
     for step in steps:
         removes_key = isinstance(step, plan.KeyStep) and step.change in _REMOVALS
-        text = f"{volume.name}: {step}"
-        changes.append(Change(text, is_destructive=is_destructive or removes_key))
+        changes.append(Change(f"{volume.name}: {step}", is_destructive=removes_key))
+    changes += [Change(f"{volume.name}: {line}", is_destructive=True) for line in lost]
     _report_changes(changes)
     yield make_key_action_command(volume, keys, act)
 
@@ -243,12 +244,14 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
     """Re-encrypt all data of a volume with a new volume key, or resume an interrupted
     re-encryption.
     """
-    steps = _call_with_current_header(
-        volume, keys, partial(reencrypt.describe_reencryption_steps, volume)
-    )
-    steps[:0] = _call_with_current_header(
-        volume, keys, lambda found: describe_header_pin_update(volume, found, keys.key_backup_store)
-    )
+    store = keys.key_backup_store
+
+    def describe(found: LuksHeader) -> tuple[list[str], list[str]]:
+        steps = reencrypt.describe_reencryption_steps(volume, found)
+        pinning = describe_header_pin_update(volume, found, store)
+        return [*pinning, *steps], losses.list_reencryption_losses(volume, found, store)
+
+    steps, lost = _call_with_current_header(volume, keys, describe)
     if should_print_changes():
         host.log(f"{volume.name} gets a new volume key; {OLDER_SNAPSHOTS}", logger.warning)
 
@@ -259,7 +262,7 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
         follow = partial(follow_reencryption, target, volume)
         return map(_done, Reencryption(executor, follow=follow).run_to_completion())
 
-    yield from _log_and_run_key_steps(volume, keys, steps, act)
+    yield from _log_and_run_key_steps(volume, keys, steps, act, lost)
 
 
 @operation()
@@ -287,7 +290,11 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
         )
         yield f"the LUKS header was {done}, and {tested}"
 
-    yield from _log_and_run_key_steps(volume, keys, [action.value], act)
+    lost = []
+    if action is header_restore.HeaderRemedy.RESTORE:
+        backup = losses.name_newest_header_backup(volume, keys.key_backup_store)
+        lost = [f"for {backup}, discard {losses.describe_replaced_header(disk.header)}"]
+    yield from _log_and_run_key_steps(volume, keys, [action.value], act, lost)
 
 
 @operation()
@@ -333,7 +340,7 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
             f", and delete the key backups{condition}: snapshots of the disk then no longer open "
             "from the folder's current state"
         )
-    yield from _log_and_run_key_steps(volume, keys, [step], act, is_destructive=True)
+    yield from _log_and_run_key_steps(volume, keys, [], act, lost=[step])
 
 
 @operation()

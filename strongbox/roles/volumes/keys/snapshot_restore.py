@@ -15,15 +15,23 @@ from dataclasses import replace
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine.fact_cache import query_fresh_before_change
 from strongbox.engine.next_steps import add_next_step
-from strongbox.engine.operations import Commands, barrier, once_per_run, report_change
+from strongbox.engine.operations import (
+    Commands,
+    _report_changes,
+    barrier,
+    once_per_run,
+    require_fact,
+)
 from strongbox.engine.run_options import require_on_command_line
 from strongbox.operator_io._change import Change
 from strongbox.roles.volumes.files import LuksVolume, VolumesHost
+from strongbox.roles.volumes.keys import losses
 from strongbox.roles.volumes.keys.header_restore import SnapshotHeader, update_header_of_snapshot
 from strongbox.roles.volumes.keys.script_runner import make_key_action_command
 from strongbox.roles.volumes.keys.step_executor import KeyExecutor
-from strongbox.roles.volumes.operations import ensure_volumes_mounted
+from strongbox.roles.volumes.operations import ensure_volumes_mounted, make_volume_state_probe
 
 _SETTING = "volumes_snapshot_confirm"
 
@@ -84,8 +92,15 @@ def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
         elif not volume.confirmed:
             _get_unconfirmed_volumes(outcome).append(volume.name)
 
-    change = "replace the LUKS header with its newest backup, if it is older"
-    report_change(Change(f"{volume.name}: {change}", is_destructive=True))
+    observed = query_fresh_before_change(make_volume_state_probe(keys))
+    found = require_fact(observed, "the LUKS headers").get_disk(volume.volume).header
+    store = keys.key_backup_store
+    replacement = (
+        f"replace the LUKS header with {losses.name_newest_header_backup(volume, store)}, if it is "
+        f"older; that discards {losses.describe_replaced_header(found)}"
+    )
+    lost = [replacement, *losses.list_kept_header_losses(volume, found, store)]
+    _report_changes([Change(f"{volume.name}: {line}", is_destructive=True) for line in lost])
     yield make_key_action_command(volume, keys, act)
 
 

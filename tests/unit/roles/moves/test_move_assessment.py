@@ -17,6 +17,7 @@ from strongbox.roles.moves.reassignment_assessment import (
     MoveAssessment,
     find_reassignment_problems,
     format_reassignment_plan,
+    list_lower_replication_factors,
 )
 
 NAMES = {1: "kafka1", 2: "kafka2", 3: "kafka3", 4: "kafka4"}
@@ -163,3 +164,12 @@ def test_log_dirs_of_adopted_old_brokers_are_not_rebalanced() -> None:
     uneven = replace(FOUND, seen=replace(SEEN, folders={1: [full, replace(folder(), path="/b")]}))
     assert uneven.target_log_dirs
     assert not replace(uneven, wanted=DesiredPlacement(NAMES, old=[1])).target_log_dirs
+
+
+@pytest.mark.parametrize(
+    ("factor", "lines"),
+    [(2, ["topic orders gets fewer replicas: 2 (so far: 3)"]), (3, []), (4, [])],
+)
+def test_only_a_lower_replication_factor_is_pointed_out(factor, lines):
+    wanted = DesiredPlacement(NAMES, copies={"orders": factor})
+    assert list_lower_replication_factors(replace(FOUND, wanted=wanted)) == lines

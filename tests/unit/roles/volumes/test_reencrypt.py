@@ -10,7 +10,7 @@ import pytest
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.volumes.header_digest_check import ANY_KEY, Pin, check_header
 from strongbox.roles.volumes.host.luks_keyslots import ReencryptionState
-from strongbox.roles.volumes.keys import _reencryption_wait, missing_backups, reencrypt
+from strongbox.roles.volumes.keys import _reencryption_wait, losses, missing_backups, reencrypt
 from strongbox.roles.volumes.keys.header_restore import recover_luks_header
 from strongbox.roles.volumes.scripts import ScriptError
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run
@@ -71,6 +71,48 @@ def test_reencryption_ends_with_both_keys_and_a_current_backup(volume):
     assert volume.volume_keys == ("new",)
     assert set(volume.slots.values()) == keys
     assert run(volume) == []
+
+
+def _list_losses(volume):
+    return losses.list_reencryption_losses(volume.keys, volume.header(), volume.records)
+
+
+def _list_backup_names(volume):
+    context = volume.keys.make_encryption_context("header")
+    backups = volume.records.list_header_backups(context)
+    return {it.file_name for it in (*backups, *volume.records.list_recovery_keys(context))}
+
+
+@pytest.mark.parametrize("killed", ["", "before resume_reencryption", "after resume_reencryption"])
+def test_plan_names_the_key_backups_that_the_rest_of_a_reencryption_deletes(volume, killed):
+    def kill(when):
+        if when == killed:
+            raise Killed
+
+    if killed:
+        volume.at = kill
+        with pytest.raises(Killed):
+            list(_steps(volume))
+        volume.at = lambda _: None
+    before, planned = _list_backup_names(volume), _list_losses(volume)
+    has_old_key = "old" in volume.volume_keys
+    list(_steps(volume))
+    named = planned[-1].removeprefix("delete the key backups ").split(", ")
+    assert set(named) == before - _list_backup_names(volume)
+    assert planned[0].startswith("discard the volume key") is has_old_key
+
+
+def test_plan_of_the_next_reencryption_names_another_volume_key(volume):
+    first = _list_losses(volume)[0]
+    list(_steps(volume))
+    assert _list_losses(volume)[0] != first
+
+
+def test_plan_names_a_foreign_keyslot_that_the_reencryption_removes(volume):
+    volume.slots[5] = b"another program's key"
+    assert "remove keyslot 5, which strongbox does not manage" in _list_losses(volume)
+    list(_steps(volume))
+    assert 5 not in volume.slots
 
 
 def test_header_that_is_lost_while_data_is_reencrypted_is_not_restored(volume):
