@@ -47,6 +47,7 @@ from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.runtime._membership_steps import (
     check_members_for_renewal,
     check_members_for_rotation,
+    report_unrenewed_voters,
 )
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import HostContext, build_rotation_hosts, get_host_context
@@ -77,6 +78,7 @@ def rotate_certs() -> None:
         hosts = _select_renewable_hosts(cluster, hosts, revocations)
         if host.name not in hosts.hosts:
             return
+        report_unrenewed_voters(cluster)
         if rotation.applies_settings(context.certificates):
             record_commit_of_renewal(cluster)
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from functools import partial
 
-from pyinfra import inventory, logger
-from pyinfra.api.exceptions import OperationError
+from pyinfra import host, inventory, logger
+from pyinfra.api.exceptions import OperationError, PyinfraError
 
+from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.next_steps import add_next_step, fail_at_end
 from strongbox.engine.operations import is_host_in_limit, once_per_run, warn_of_destructive_change
 from strongbox.engine.run_options import get_run_options
@@ -30,6 +32,7 @@ from strongbox.wiring._membership_evidence import (
     list_hosts_that_revoke,
     read_removed_subjects,
 )
+from strongbox.wiring.cluster_members import list_undeclared_voters
 from strongbox.wiring.prechecks.stale_folder import CONFIRM as STALE_CONFIRM
 
 
@@ -102,6 +105,17 @@ def check_members_for_renewal(cluster: Cluster) -> tuple[dict[str, str], set[str
     return {it.name: _describe_revoked(cluster, it) for it in revoked}, drained
 
 
+def report_unrenewed_voters(cluster: Cluster) -> None:
+    """Fail a renewal at its end if the current host knows a voter that the inventory lacks."""
+    with suppress(HostCallError, PyinfraError):  # the other hosts must still be renewed
+        for voter in list_undeclared_voters(get_host_context(cluster, host.name)):
+            line = (
+                f"not renewed: {voter} is not in the inventory: run `git pull` or, if this folder "
+                "is the newest, add it to the inventory or finish its removal"
+            )
+            once_per_run(line, partial(fail_at_end, line))
+
+
 def _advise_on_drained_brokers(cluster: Cluster, standings: list[Standing]) -> set[str]:
     drained = _select_in_run(cluster, standings, Membership.DRAINED)
     for item in drained:
@@ -113,8 +127,8 @@ def _advise_on_drained_brokers(cluster: Cluster, standings: list[Standing]) -> s
     return {it.name for it in drained}
 
 
-def _describe(host: Standing) -> str:
-    return ": ".join([host.name, *explain_declared_host(host)])
+def _describe(standing: Standing) -> str:
+    return ": ".join([standing.name, *explain_declared_host(standing)])
 
 
 def _is_in_run(cluster: Cluster, name: str) -> bool:
@@ -127,12 +141,12 @@ def _select_in_run(
     return [it for it in select(standings, *classes) if _is_in_run(cluster, it.name)]
 
 
-def _describe_revoked(cluster: Cluster, host: Standing) -> str:
+def _describe_revoked(cluster: Cluster, standing: Standing) -> str:
     """Name the witnesses of a revocation that the folder lacks, as root on one can invent it."""
-    if host.membership is not Membership.REVOKED_ELSEWHERE:
-        return _describe(host)
-    witnesses = list_hosts_that_revoke(cluster, host.hostname)
-    return f"{_describe(host)} (it is listed on {abbreviate(witnesses)})"
+    if standing.membership is not Membership.REVOKED_ELSEWHERE:
+        return _describe(standing)
+    witnesses = list_hosts_that_revoke(cluster, standing.hostname)
+    return f"{_describe(standing)} (it is listed on {abbreviate(witnesses)})"
 
 
 def _refuse_revoked_hosts(cluster: Cluster, *classes: Membership) -> None:

@@ -135,6 +135,26 @@ def _check_ensemble(context: HostContext) -> CheckResult:
     return _compare_ensemble(members, len(context.cluster.zookeepers))
 
 
+def list_undeclared_voters(here: HostContext) -> list[str]:
+    """Return the voters that a host's quorum or ensemble has, and the inventory lacks.
+
+    Unlike the check, this waits for nothing, and a server that does not respond reports none.
+    """
+    if here.cluster.joins:  # the old cluster's servers are in no inventory
+        return []
+    problems = []
+    if here.name in here.controllers:
+        declared = here.controllers[here.name].declared
+        quorum = CONTROLLER.observe_host_state(here.name, here.controllers).quorum
+        voters = {voter.id for voter in quorum.voters} if quorum else set()
+        problems += [f"the KRaft voter {node}" for node in sorted(voters - {*declared})]
+    if here.name in here.ensemble:
+        answer = ZOOKEEPER.observe_host_state(here.name, here.ensemble).answer
+        if count_reported_members(answer) > len(here.cluster.zookeepers):
+            problems.append("a server of the ZooKeeper ensemble")
+    return problems
+
+
 def _list_parts(context: HostContext) -> list[Callable[[HostContext], CheckResult]]:
     """Return the parts of the check that run on a host. One host of each service runs its part."""
     parts = (
