@@ -67,6 +67,10 @@ from strongbox.roles.volumes.token import ObservedVolumeKeys, Purpose
 T = TypeVar("T")
 _done = "done: {}".format
 _REMOVALS = (plan.KeyChange.KILL, plan.KeyChange.FORGET)
+_PRINT_AGAIN = (
+    "printed copies of the replaced recovery keys open nothing now: print the new ones with "
+    "`strongbox custody recover HOST VOLUME`"
+)
 
 
 def observe_luks_headers(name: str, keys: VolumesHost) -> dict[LuksVolume, LuksHeader]:
@@ -214,6 +218,8 @@ def reconcile_volume_keys(
         add_next_step(keys.commit_reminder)
         yield from executor.fetch_and_pin_header()
         yield from map(_done, executor.run_key_steps_until_done(goal))
+        if 0 < _get_recovery_epoch(observed) < goal.epochs[Purpose.RECOVERY]:
+            add_next_step(_PRINT_AGAIN)
 
     try:
         observed_volumes = read_cached_or_recheck(
@@ -231,6 +237,12 @@ def reconcile_volume_keys(
         host.noop("keys and key backups are up to date")
         return
     yield from _log_and_run_key_steps(volume, keys, steps, act)
+
+
+def _get_recovery_epoch(observed: ObservedVolumeKeys) -> int:
+    """Return the epoch of the current recovery key, or 0 if there is none."""
+    token = observed.get_current_token(Purpose.RECOVERY)
+    return token.epoch if token else 0
 
 
 @operation()

@@ -1,4 +1,4 @@
-"""The plan of a restore names the header, tokens and key backups that it discards."""
+"""The plan of a restore names what it discards, and a rotation what it makes useless."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +10,7 @@ from strongbox.engine._approval import compute_token
 from strongbox.roles.volumes.keys import operations, snapshot_restore
 from strongbox.roles.volumes.token import Purpose
 from tests.unit.roles.volumes.keys_executor_support import in_memory, run
-from tests.unit.roles.volumes.operations_support import Run
+from tests.unit.roles.volumes.operations_support import SETTINGS, Run
 from tests.unit.simulated_volume import SimulatedVolume
 from tests.unit.volumes_support import CLOSED
 
@@ -67,3 +67,18 @@ def test_restore_of_a_confirmed_snapshot_lists_the_key_backups_that_it_sets_asid
     _, *set_aside = plan(snapshot_restore._update_header, snapshot, confirmed=True)
     names = [Path(it.text.split(" set ")[1].split()[0]).name for it in set_aside]
     assert names == ["recovery-2.json", "header-4.sealed"]
+
+
+@pytest.mark.parametrize("rotated", Purpose)
+def test_only_a_new_recovery_key_must_be_printed_again(volume, monkeypatch, rotated):
+    next_steps, disk = [], replace(CLOSED, header=volume.header())
+    observed = SimpleNamespace(get_disk=lambda _: disk)
+    monkeypatch.setattr(operations, "add_next_step", next_steps.append)
+    monkeypatch.setattr(operations, "read_cached_or_recheck", lambda *_: observed)
+    monkeypatch.setattr(operations, "make_volume_state_probe", lambda _: None)
+    monkeypatch.setattr(operations, "make_key_action_command", lambda *arguments: arguments[-1])
+    keys = SimpleNamespace(key_backup_store=volume.records, settings=SETTINGS, commit_reminder="")
+    with Run(CLOSED, executing=False):
+        (act,) = operations.reconcile_volume_keys._inner(volume.keys, keys, frozenset({rotated}))
+    list(act(volume.make_executor()))
+    assert ("custody recover" in next_steps[-1]) is (rotated is Purpose.RECOVERY)
