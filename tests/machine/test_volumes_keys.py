@@ -20,7 +20,7 @@ from strongbox.roles.custody.age import AgeCustody
 from strongbox.roles.custody.age_identity import create_age_identity
 from strongbox.roles.custody.key_backups import KeyBackupStore
 from strongbox.roles.volumes.host import luks_keyslots
-from strongbox.roles.volumes.keys import crypto_erase, header_restore, plan
+from strongbox.roles.volumes.keys import crypto_erase, header_restore, losses, plan
 from strongbox.roles.volumes.keys.header_restore import HeaderRemedy
 from strongbox.roles.volumes.keys.plan import Purpose
 from strongbox.roles.volumes.keys.reencrypt import FINISH, Reencryption
@@ -336,6 +336,27 @@ def test_older_backup_that_would_bring_back_removed_keys_is_not_restored(
     with pytest.raises(OperatorError, match="would bring back removed keys"):
         _restore(replace(complete, records=older))
     assert _restore(complete)[0] is HeaderRemedy.RESTORE
+
+
+@takes_long
+def test_resumed_reencryption_names_the_same_lost_keys_as_its_start(complete: LocalVolume) -> None:
+    def list_lost_keys() -> list[str]:
+        header = fetch_luks_header(local, complete.keys)
+        return losses.list_reencryption_losses(complete.keys, header, complete.records)[:-1]
+
+    cryptsetup(
+        "luksAddKey", "--batch-mode", "--pbkdf", "pbkdf2", "--pbkdf-force-iterations", "1000",
+        "--new-key-slot", "9", "--key-file", "-", "--keyfile-size", "64", "--new-keyfile-size",
+        "32", complete.device, "-", key=complete.key(Purpose.VOLUME) + b"k" * 32,
+    )  # fmt: skip
+    planned = list_lost_keys()
+    assert planned[1:] == ["remove keyslot 9, which strongbox does not manage"]
+    steps = Reencryption(complete.make_executor(), offline=True).run_to_completion()
+    while not fetch_luks_header(local, complete.keys).mandatory_requirements:
+        next(steps)
+    assert list_lost_keys() == planned
+    list(steps)
+    assert not opens(complete.device, b"k" * 32)
 
 
 def test_header_is_not_restored_over_a_file_system(complete: LocalVolume) -> None:

@@ -47,9 +47,10 @@ def _list_lost_keys(volume: LuksVolume, found: LuksHeader, records: KeyBackupSto
     old_key = header_authentication.validate_header_and_compute_pin(
         volume, found, records
     ).volume_key
-    unknown = found.keyslots_and_tokens.unknown_keyslots
-    if reencrypt.is_reencryption_in_progress(found):  # cryptsetup has added keyslots of its own
-        unknown &= {int(it) for it in list_volume_key_digests(found.metadata)[old_key]["keyslots"]}
+    # From the metadata, as the machine key's token has two keyslots during a re-encryption.
+    unknown = {int(it) for it in list_volume_key_digests(found.metadata)[old_key]["keyslots"]}
+    for token in found.keyslots_and_tokens.tokens:
+        unknown -= {token.slot, *map(int, found.metadata["tokens"][str(token.id)]["keyslots"])}
     return [
         f"discard the volume key with the digest {old_key[:_SHOWN_DIGITS]}",
         *(f"remove keyslot {slot}, which strongbox does not manage" for slot in sorted(unknown)),
