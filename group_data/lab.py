@@ -4,6 +4,7 @@ import json as _json
 import os as _os
 from pathlib import Path as _Path
 
+import strongbox as _strongbox
 from lab import classes as _classes
 from lab import state as _state
 
@@ -37,9 +38,8 @@ evidence_dir = str(_lab.evidence)
 metrics_port = 9100
 
 # Tests backdate keys and replace root disks, so a lab has only the periods that `make lab` or a
-# test gives it. The folder of an early release has none, and does not know the setting.
-_for_all = _Path("group_data/all.py")
-if _for_all.is_file() and "evidence_cryptoperiod_days" in _for_all.read_text():
+# test gives it. An early release does not know these settings.
+if _Path(_strongbox.__file__).with_name("compliance").joinpath("cryptoperiods.py").exists():
     _policy = _json.loads(_lab.key_policy.read_text()) if _lab.key_policy.exists() else {}
     evidence_cryptoperiod_days = _policy.get("evidence_cryptoperiod_days", {})
     redaction_log_days = 0

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,7 +11,6 @@ import click
 
 from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError, inventory_option, load_cluster_for_cli
-from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.clients import client_bundle
@@ -67,9 +65,7 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
             "for Prometheus, or --forget to remove it from the list of issued certificates"
         )
     cluster = load_cluster_for_cli(inventory)
-    issuer = ClientCertIssuer.from_settings(
-        cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
-    )
+    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     if forget:
         issuer.records.delete(*_PROMETHEUS)
         click.echo("CA rotations no longer wait for Prometheus")
@@ -99,16 +95,13 @@ def metrics(inventory: str, out: Path | None, location: str, renew: bool, forget
         location, saved_options, config, _LOCATION_PATTERN
     )
     target_dir = client_bundle.resolve_bundle_install_path(folder, location)
-    server_names = _map_server_names(cluster, hosts)
 
     try:
         had_server_name = _checks_server_name(config)
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if needs_certificate:
             client_bundle.write_prometheus_bundle(folder, issuer)
-        files = monitoring_config.render_monitoring_files(
-            cluster.name, hosts, target_dir, server_names
-        )
+        files = monitoring_config.render_monitoring_files(cluster.name, hosts, target_dir)
         for name, content in files.items():
             atomic_write.write_atomically(folder / name, content, 0o644)
         options = RecordedBundleOptions(out=str(out), location=location and target_dir)
@@ -147,18 +140,9 @@ def _require_trusted_options(
     issuer.require_listed_options(record, ["location"] if is_location_given else [])
 
 
-def _map_server_names(cluster: Cluster, targets: Collection[str]) -> dict[str, str]:
-    """Return the name in the certificate of each scrape target."""
-    server_names = {}
-    for node in cluster.nodes.values():
-        target = f"{node.common.hostname}:{node.metrics.port}"
-        if target in targets:
-            server_names[target] = node.metrics.get_server_name(node.common.hostname)
-    return server_names
-
-
 def _checks_server_name(config: Path) -> bool:
-    return config.exists() and EXPORTER_NAME.encode() in config.read_bytes()
+    """Return whether a Prometheus configuration verifies each host by a name of its own."""
+    return config.exists() and f".{EXPORTER_NAME}".encode() in config.read_bytes()
 
 
 def _record_options(
@@ -193,8 +177,8 @@ def _print_next_steps(
         click.echo(f"  {client_bundle.guessed_install_path_warning(folder)}")
     if is_server_name_new:
         echo_advice(
-            f"  The scrape job checks server_name {EXPORTER_NAME}. After an upgrade of strongbox, "
-            "run deploys/site.py before Prometheus loads it: see `strongbox help metrics`"
+            "  Each scrape job checks its host's server_name. After an upgrade of strongbox, run "
+            "deploys/site.py before Prometheus loads them: see `strongbox help metrics`"
         )
     click.echo(f"  prometheus --config.file={shlex.quote(f'{target_dir}/prometheus.yml')}")
     click.echo("  Grafana: Dashboards, New, Import, dashboard.json")

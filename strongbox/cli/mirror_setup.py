@@ -167,7 +167,7 @@ def _write_mirror_files(
             if problem := principal_clash_problem(cluster, _NAME):
                 raise CliError(problem)
             issuers[cluster.name] = ClientCertIssuer.from_settings(
-                cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
+                cluster.any_host.tls, cluster.name
             )
             servers[cluster.name] = listener_addresses(cluster, "CLIENT")
     properties: list[str] = []

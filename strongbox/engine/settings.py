@@ -478,20 +478,6 @@ _ENROLLED_TPM = Recommended(
     page="host-identity",
     note="Without TPM 2.0, encrypt the root disks and accept this item.",
 )
-_NO_TRACKED_SECRETS = Recommended(
-    rank=45,
-    title="Refuse secrets that Git tracks",
-    why="Otherwise, a secret that is committed in clear text causes only a warning.",
-    value=True,
-    page="backup",
-)
-_NO_UNKNOWN_BASTIONS = Recommended(
-    rank=75,
-    title="Refuse unknown keys of bastions",
-    why="Otherwise, your SSH configuration can let another machine pose as a bastion.",
-    value=True,
-    page="ssh-and-offline-hosts",
-)
 
 
 def _validate_approval(tokens: tuple[str, ...] | None) -> tuple[str, ...] | None:
@@ -572,19 +558,6 @@ class CommonSettings(RoleSettings):
         "host's SSH key and address, and can give keys to a thief. Replacing a pin takes "
         "HOST:FINGERPRINT, as the refusal prints it. "
         "For one run: --data common_identity_confirm=kafka1.",
-    )
-    refuse_tracked_secrets: Annotated[bool, _NO_TRACKED_SECRETS] = Field(
-        default=False,
-        description="Refuse deploys while Git tracks one of the folder's secret files in clear "
-        "text (`strongbox help backup` lists them), and write no bundle over tracked files. "
-        "Otherwise, they only warn. If one host sets it, it applies to all. `strongbox new` sets "
-        "it in new folders.",
-    )
-    refuse_unknown_bastions: Annotated[bool, _NO_UNKNOWN_BASTIONS] = Field(
-        default=False,
-        description="Refuse a bastion's unknown key even if the SSH configuration has "
-        "`StrictHostKeyChecking accept-new` or `no` for it. If one host sets it, it applies to "
-        "all. `strongbox new` sets it in new folders.",
     )
     approve: Annotated[Names | None, AfterValidator(_validate_approval)] = Field(
         default=None,

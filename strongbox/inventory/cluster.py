@@ -213,10 +213,6 @@ class Cluster:
         return next(iter(self.nodes.values()))
 
     @property
-    def refuses_tracked_secrets(self) -> bool:
-        return any(node.common.refuse_tracked_secrets for node in self.nodes.values())
-
-    @property
     def kafka(self) -> KafkaSettings | None:
         """The settings of an arbitrary broker, for those that are the same on all; None without
         brokers.

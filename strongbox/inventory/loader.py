@@ -72,7 +72,6 @@ def cluster_from_inventory(inventory: Any, path: str, *, is_essential: bool = Fa
     _warn_once(find_lost_declarations(inventory, path, places))
     # --limit narrows what is done, never what is checked: a role needs to know all hosts.
     hosts = {host.name: RawInventoryHost(host.groups, read_host_data(host)) for host in inventory}
-    hosts = {name: _drop_inherited_pcrs(inventory, name, it) for name, it in hosts.items()}
     try:
         cluster = expand_host_names(build_cluster(hosts, keys))
     except SettingsError as error:
@@ -103,19 +102,6 @@ def _warn_once(lines: Iterable[str]) -> None:
 def _drop_unrelated(host: RawInventoryHost) -> RawInventoryHost:
     data = {key: it for key, it in host.data.items() if not key.startswith(_UNRELATED)}
     return RawInventoryHost(host.groups, data)
-
-
-def _drop_inherited_pcrs(inventory: Any, name: str, host: RawInventoryHost) -> RawInventoryHost:
-    """Let a group or host without a TPM override the PCRs that the group ``all`` sets."""
-    sealed_by, pcrs = "volumes_unlock_sealed_by", "volumes_unlock_pcrs"
-    if host.data.get(sealed_by) != "host":
-        return host
-    own = {*inventory.get_host_data(name), *inventory.get_override_data()}
-    for group in {*host.groups} - {"all"}:
-        own |= {*inventory.get_group_data(group)}
-    if sealed_by not in own or pcrs in own:
-        return host
-    return RawInventoryHost(host.groups, {key: it for key, it in host.data.items() if key != pcrs})
 
 
 def _find_conflicts(inventory: Any, host: Any) -> list[str]:

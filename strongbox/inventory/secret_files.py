@@ -56,7 +56,7 @@ def keep_secrets_out_of_git(cluster: Cluster, hosts: Iterable[Any], only_warn: b
             services = (it for node in cluster.nodes.values() for it in node.per_service)
             paths += [Path(f"{it.unit}.hprof") for it in services]
     git.ignore_secrets(Path(), paths)
-    git.refuse_tracked_secrets(Path(), paths, only_warn or not cluster.refuses_tracked_secrets)
+    git.refuse_tracked_secrets(Path(), paths, only_warn)
     shared = [cluster.ca_folder, locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)]
     shared += {Path(node.custody.records_dir) for node in cluster.nodes.values()}
     # Without CAs, this may be the temporary folder of `strongbox new`.

@@ -85,7 +85,7 @@ def refuse_tracked_secrets(folder: Path, paths: Iterable[Path], only_warn: bool 
     )
     if not only_warn:
         raise OperatorError(problem)
-    _warn(f"{problem}. With common_refuse_tracked_secrets = True, deploys refuse this")
+    _warn(problem)
 
 
 def _list_tracked_secrets(

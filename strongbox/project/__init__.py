@@ -29,15 +29,16 @@ EXAMPLES = {
     "aws": (
         "aws",
         "Tag your instances, and edit the region, SSH user, IAM roles and volume sizes in\n"
-        "   `inventories/CLUSTER.py`: see `strongbox help aws`. Skip step 3 unless you choose\n"
-        "   LUKS. After step 5, create the volumes: `strongbox run ebs`.",
+        "   `inventories/CLUSTER.py`: see `strongbox help aws`. Then run\n"
+        "   `strongbox run ebs --dry`, which stops and prints the tagged instances. Check them,\n"
+        "   and put that line into the inventory. Skip step 3 unless you choose LUKS. After step\n"
+        "   5, create the volumes: `strongbox run ebs`.",
     ),
 }
 #: The tested versions of strongbox's dependencies, with their hashes.
 LOCK = "requirements.lock"
 _HERE = Path(__file__).parent
 _EXAMPLE_CLUSTER = "payments"  # as the examples call it
-_ONLY_IF_NEW = "\n# Stricter than the defaults"  # in group_data/all.py, from here to the end
 _SECRET_RULES = ("/clients/", "/secrets/", "*.hprof")
 _TAKEN = ("all", *GROUPS)
 
@@ -70,7 +71,7 @@ def write(folder: Path, place: str, replaced: Mapping[str, str] | None = None) -
     :return: what was added.
     :raises ProjectError:
     """
-    name, texts = folder.name, [*_shared(has_cluster(folder))]
+    name, texts = folder.name, [*_shared()]
     inventory = folder / f"inventories/{name}.py"
     if inventory.exists() or not any(inventory.parent.glob("*.py")):
         validate_cluster_name(name)
@@ -113,14 +114,12 @@ def names_a_package(folder: Path) -> bool:
     return any(line.partition("#")[0].strip() for line in lines)
 
 
-def _shared(is_existing: bool) -> Iterator[tuple[str, str]]:
+def _shared() -> Iterator[tuple[str, str]]:
     yield ".gitignore", _text("gitignore")
     yield "requirements.txt", f"{requirement()}\n"
     yield LOCK, _text(f"templates/{LOCK}")
-    settings = _text("group_data/all.py")  # before config.py, after which the folder is not new
-    yield "group_data/all.py", settings.partition(_ONLY_IF_NEW)[0] if is_existing else settings
     deploys = sorted(f"deploys/{path.name}" for path in (_HERE / "deploys").glob("*.py"))
-    for path in ("config.py", *deploys, "group_data/brokers.py"):
+    for path in ("config.py", *deploys, "group_data/all.py", "group_data/brokers.py"):
         yield path, _text(path)
 
 
@@ -129,8 +128,6 @@ def _of_cluster(name: str, example: str, first: str) -> Iterator[tuple[str, str]
     for folder, source in (("inventories", example), ("group_data", "onprem")):
         text = _text(f"{folder}/{source}.py")
         text = text.replace(f"{source}.py", f"{name}.py").replace(_EXAMPLE_CLUSTER, name)
-        # Off in the example, as existing clusters may use that file directly from a clone.
-        text = text.replace("_ZONES_AS_RACKS = False", "_ZONES_AS_RACKS = True")
         yield f"{folder}/{name}.py", text
 
 

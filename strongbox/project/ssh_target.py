@@ -156,7 +156,7 @@ class SshTarget:
     def _write_config(self) -> Iterator[str]:
         known_hosts = str(self.known_hosts) if self.known_hosts else None
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
-            yield write_ssh_config(folder, None, "yes", known_hosts, strict=True)
+            yield write_ssh_config(folder, None, known_hosts)
 
     def _list_destination_words(self) -> list[str]:
         words = ["-l", self.user] if self.user else []

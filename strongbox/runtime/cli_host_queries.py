@@ -33,7 +33,6 @@ from strongbox.roles.adoption.plan import PROPERTIES, broker_adoption_phase
 from strongbox.runtime import run_output_lines
 from strongbox.runtime.preflight import find_lax_host_key_checking
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
-from strongbox.runtime.ssh.client import apply_bastion_setting
 from strongbox.wiring._phases.migration_status import server_properties_path
 from strongbox.wiring._phases.takeover_status import infer_adoption_phase
 from strongbox.wiring.access import list_kafka_servers
@@ -196,7 +195,6 @@ def open_inventory_connections(
         cluster, inventory = read_cluster_and_inventory(path, config, is_essential=is_essential)
         remove_passphrase_from_env(cluster)
         state.init(inventory, config)
-        apply_bastion_setting(inventory)
         problems = find_lax_host_key_checking(inventory)
         problems += prepare_pinned_hosts(inventory, BY_UNLOCKING)
         if problems:

@@ -87,7 +87,6 @@ def _inherited_broker_settings(cluster: Cluster) -> dict[str, Any]:
         return {"super_users": [], "of_cluster": {}}
     return {
         "super_users": settings.super_user_principals,
-        "is_config_complete": settings.config_complete,
         "of_cluster": {
             "default.replication.factor": settings.default_replication_factor,
             "min.insync.replicas": settings.effective_min_isr,

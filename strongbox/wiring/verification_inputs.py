@@ -474,7 +474,6 @@ def _build_expected_broker(context: HostContext) -> ExpectedBroker | None:
         owner=owner.rfc4514_string(),
         properties=server_properties,
         levels=context.broker.log.parse_logger_levels(log4j_properties),
-        is_config_complete=context.broker.settings.config_complete,
     )
 
 
@@ -497,7 +496,6 @@ def _build_expected_controller(context: HostContext) -> ExpectedBroker | None:
         owner="",
         properties=properties,
         levels=node.log.parse_logger_levels(log4j_properties),
-        is_config_complete=node.is_config_complete,
     )
 
 

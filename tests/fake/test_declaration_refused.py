@@ -330,8 +330,8 @@ def test_ssh_host_key_checking_cannot_be_relaxed_with_a_data_option(inventory, p
     assert problem.startswith("kafka1, kafka2, kafka3, zk1, zk2, zk3: ssh_strict")
 
 
-def test_projects_group_data_enables_strict_host_key_checking(inventory, pyinfra):
-    """The control for the two tests above: with the project's group_data, the run connects."""
+def test_ssh_host_keys_are_checked_strictly_by_default(inventory, pyinfra):
+    """The control for the two tests above: without the setting, the run connects."""
     inventory.over_ssh()
     output = ended(pyinfra(inventory, SITE, "--dry"), 1, "Could not connect")
     assert "was refused" not in output

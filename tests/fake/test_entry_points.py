@@ -508,23 +508,12 @@ def test_roles_readme_lists_every_role():
     assert sorted(listed) == sorted(file.parent.name for file in packages)
 
 
-def test_jump_host_that_pyinfra_does_not_check_is_named(project):
-    (project.folder / "ssh_config").write_text(
+def test_jump_host_that_pyinfra_does_not_check_is_refused(project):
+    config = project.folder / "ssh_config"
+    config.write_text(
         "Host a\n ProxyJump inner\nHost inner\n ProxyJump me@outer:22\n"
         "Host outer a\n StrictHostKeyChecking accept-new\n"
     )
-    code = """
-from types import SimpleNamespace as Of
-from strongbox.entry_points.session import _warn_of_jump_host
-_warn_of_jump_host(Of(connector=Of(data={"ssh_config_file": "ssh_config", "ssh_hostname": "a"})))
-"""
-    assert re.findall(r"key of the jump host (\w+)", ended(project.call(code), 0)) == ["outer"]
-
-
-def test_jump_host_that_pyinfra_does_not_check_is_refused_if_any_host_asks_for_that(project):
-    config = project.folder / "ssh_config"
-    config.write_text("Host a\n ProxyJump outer\nHost outer\n StrictHostKeyChecking accept-new\n")
-    project.hosts["b"]["common_refuse_unknown_bastions"] = True
     code = """
 from types import SimpleNamespace as Of
 from pyinfra.connectors.ssh import SSHConnector

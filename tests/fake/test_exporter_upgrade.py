@@ -11,7 +11,7 @@ from tests.fake.recorded_certificates import NOW, YEAR, Recorded
 from tests.support.hosts.call_replies import answer, unreadable_host_state
 
 EXPORTER = "/srv/strongbox/kafka/exporter/exporter"
-STEP = "--data metrics_drop_host_sans=true"
+STEP = "give Prometheus the scrape jobs that `strongbox metrics"
 # Only these stages of deploys/site.py, as recorded hosts cannot complete the whole deploy.
 DEPLOY = """\
 from pyinfra import host
@@ -50,16 +50,12 @@ def test_verify_reports_an_exporter_certificate_that_has_host_sans(upgraded, pyi
     assert "is valid for kafka1.fake.test, 10.0.5.1" in line and STEP in line
 
 
-def test_run_names_the_remaining_step_of_the_exporter_certificate_upgrade(
-    upgraded, pyinfra, tmp_path
-):
+def test_run_removes_the_host_sans_from_the_exporter_certificate(upgraded, pyinfra, tmp_path):
     (deploy := tmp_path / "stages.py").write_text(DEPLOY)
     for members in upgraded.groups.values():
         for _, data in members:
             data["fake_responses"]["exporter_probe.probe_exporter"] = answer(
                 ExporterState(True, True, False)
             )
-    output = ended(pyinfra(upgraded, str(deploy), "--dry"), 0, STEP)
-    assert "-DNS:kafka1.fake.test" not in output
-    dropped = pyinfra(upgraded, str(deploy), "--dry", *STEP.split())
-    assert STEP not in ended(dropped, 0, "-DNS:kafka1.fake.test")
+    own_name = "+DNS:kafka1.fake.test.node-exporter.strongbox.invalid"
+    ended(pyinfra(upgraded, str(deploy), "--dry"), 0, "-DNS:kafka1.fake.test", own_name)

@@ -473,20 +473,16 @@ def test_new_does_not_log_in_to_an_unknown_bastion(operator, route):
 
 
 @pytest.mark.parametrize("words", [("status",), ("run", "unlock", "--dry")])
-def test_only_a_new_folder_overrides_lax_checking_of_a_bastion(operator, words):
+def test_lax_checking_of_a_bastion_is_overridden(operator, words):
     ended(operator.new(*DISKS), 0)
     bastion, config = operator.hosts["two"], operator.home / ".ssh/config"
     config.write_text(
         f"Host jump\n Port {bastion.port}\n ProxyJump none\n{config.read_text()} ProxyJump jump\n"
     )
     operator.known.write_text("")
-    bastion.logins, setting = 0, "common_refuse_unknown_bastions = True"
+    bastion.logins = 0
     result = operator.run(*words, cwd=operator.folder)
     assert "No host key" in result.stdout + result.stderr and not bastion.logins
-    settings = operator.folder / "group_data/all.py"
-    settings.write_text(settings.read_text().replace(setting, ""))
-    assert operator.run(*words, cwd=operator.folder).stderr.count(setting) == 1
-    assert bastion.logins
 
 
 def test_hosts_with_a_tpm_are_declared_to_prove_their_identity(operator):

@@ -42,7 +42,10 @@ def run(tmp_path, ready):
             f"in group_data/brokers.py overrides that in the group brokers of {INVENTORY}",
         ),
         (
-            {INVENTORY: "all = ([it[0] for it in brokers], {'tls_store_type': 'pkcs12'})"},
+            {
+                INVENTORY: "all = ([it[0] for it in brokers], {'tls_store_type': 'pkcs12'})",
+                "all": "tls_store_type = 'pem'",
+            },
             "tls_store_type in group_data/all.py overrides that in the group all of",
         ),
         (

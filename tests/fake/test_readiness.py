@@ -36,10 +36,6 @@ from tests.unit.ca_directory import plant
 from tests.unit.simulated_volume import SimulatedVolume
 
 PROJECT = Path(__file__).parents[2]
-FIVE = {
-    "common_refuse_tracked_secrets", "common_refuse_unknown_bastions", "kafka_config_complete",
-    "metrics_name_per_host", "volumes_unlock_pcrs",
-}  # fmt: skip
 INVENTORY = "inventories/payments.py"
 # group_data/all.py of release f72c95e8, without its comments.
 EARLIER = 'tls_key_type = "ec-p256"\ntls_store_type = "pem"\nssh_strict_host_key_checking = "yes"\n'
@@ -99,18 +95,14 @@ def select(items, state):
     return {name for name, item in items.items() if item["state"] == state}
 
 
-def test_folder_of_release_f72c95e8_is_told_of_all_five_protections(folder):
+def test_folder_of_release_f72c95e8_lacks_nothing_that_a_new_one_has(folder):
+    new = folder.items()
     (folder.path / "group_data/all.py").write_text(EARLIER)
-    ended(folder.run("readiness"), 2, *(f" {name}  " for name in FIVE))
-    output = ended(folder.run("readiness", *FIVE), 2)
-    pasted = [line for line in output.splitlines() if line.partition(" = ")[0] in FIVE]
-    folder.append("group_data/all.py", pasted)
-    assert select(folder.items(), "done") >= FIVE
+    assert folder.items() == new
 
 
 def test_new_folder_reaches_no_open_item_by_the_printed_steps(folder):
     items = folder.items()
-    assert select(items, "done") >= FIVE | {"redaction_log_days"}
     assert [name for name in items if name in select(items, "open")][:3] == [
         "common_host_identity", "custody_recipients", "scheduled-renewal",
     ]  # fmt: skip
@@ -153,13 +145,12 @@ def test_pipeline_that_cannot_install_strongbox_does_not_count(folder):
 
 
 def test_lines_take_effect_where_a_group_or_host_overrides_the_setting(folder):
-    folder.add("brokers", kafka_config_complete=False, redaction_log_days=1)
-    folder.add("controllers", redaction_log_days=1)
-    folder.add("payments", metrics_name_per_host=False, access_complete=["topics"])
-    folder.add_to_entry("kafka2", '"common_refuse_unknown_bastions": False,')
+    folder.add("brokers", audit_keep_days=1)
+    folder.add("controllers", audit_keep_days=1)
+    folder.add("payments", access_complete=["topics"])
+    folder.add_to_entry("kafka2", '"metrics_port": None,')
     folder.add_to_entry("kafka3", '"patch_within_days": 30,')
-    names = {"kafka_config_complete", "redaction_log_days", "metrics_name_per_host",
-             "access_complete", "common_refuse_unknown_bastions", "patch_within_days"}  # fmt: skip
+    names = {"audit_keep_days", "access_complete", "metrics_port", "patch_within_days"}
     items = folder.items()
     assert select(items, "open") >= names
     assert items["patch_within_days"]["problems"] == [
@@ -170,20 +161,11 @@ def test_lines_take_effect_where_a_group_or_host_overrides_the_setting(folder):
     assert select(folder.items(), "done") >= names
 
 
-def test_pcrs_are_pasted_only_for_hosts_with_a_tpm(folder):
-    (folder.path / "group_data/all.py").write_text(EARLIER)
+def test_pcrs_are_ignored_on_a_host_without_a_tpm(folder):
+    folder.add(volumes_unlock_pcrs=[0, 7])
     folder.add_to_entry("kafka1", '"volumes_unlock_sealed_by": "host",')
-    folder.paste(folder.items()["volumes_unlock_pcrs"])
-    items = folder.items()
-    assert items["volumes_unlock_pcrs"]["state"] == "done"
-    assert items["volumes_unlock_sealed_by"]["problems"] == ["it is 'host' on kafka1"]
-
-
-def test_host_without_a_tpm_overrides_the_pcrs_of_all_hosts_but_not_its_own(folder):
-    folder.add_to_entry("kafka1", '"volumes_unlock_sealed_by": "host",')
-    assert folder.items()["volumes_unlock_pcrs"]["state"] == "done"
     folder.add_to_entry("kafka1", '"volumes_unlock_pcrs": [7],')
-    ended(folder.run("readiness"), 1, "volumes_unlock_pcrs needs a TPM")
+    assert folder.items()["volumes_unlock_sealed_by"]["problems"] == ["it is 'host' on kafka1"]
 
 
 def test_folder_with_several_clusters_changes_only_the_named_one(folder):
@@ -215,8 +197,6 @@ def test_useless_values_leave_their_items_open(folder):
         "evidence_signing_key": "~/missing",
         "hardening_time_servers": "",
         "patch_within_days": 3650,
-        "redaction_log_days": 1,
-        "volumes_unlock_pcrs": [16, 23],
         "kafka_default_replication_factor": 2,
     }
     folder.add("brokers", **useless, kafka_min_insync_replicas=1)

@@ -136,7 +136,7 @@ def test_secrets_are_protected_without_an_answer_from_git(folder, trouble):
 
 @pytest.mark.parametrize("name", [BILLING, "secrets/.gitlab", "ca pass", "metrics/identity.pem"])
 def test_tracked_secret_stops_a_deploy_until_the_printed_command_has_run(folder, name):
-    folder.inventory.everywhere(tls_passphrase_file="ca pass", common_refuse_tracked_secrets=True)
+    folder.inventory.everywhere(tls_passphrase_file="ca pass")
     folder.write(name)
     folder.add_all()
     ended(folder.read(), 0, f"warning: Git tracks {name}")
@@ -158,13 +158,13 @@ def test_identity_that_is_created_in_the_folder_is_ignored(folder):
     assert "keys/my.age" not in folder.add_all()
 
 
-def test_existing_folder_is_upgraded_and_deployed_with_a_tracked_secret(folder):
+def test_existing_folder_is_upgraded_but_not_deployed_with_a_tracked_secret(folder):
     shutil.copy(PROJECT / "config.py", folder.path)
     folder.write("inventories/old.py", b"")
     folder.write(BILLING)
     folder.add_all()
-    for run in (folder.new, folder.deploy):
-        ended(run(), 0, "warning: Git tracks", "git rm", "common_refuse_tracked_secrets = True")
+    ended(folder.new(), 0, "warning: Git tracks", "git rm")
+    ended(folder.deploy(), 1, "Git tracks", "git rm")
     folder.write("secrets/next")
     assert "secrets/next" not in folder.add_all()
 

@@ -370,18 +370,15 @@ def test_dynamic_broker_config_is_drift_with_a_removal_command_but_is_not_remove
     assert step.endswith("--entity-default --delete-config unclean.leader.election.enable")
 
 
-def test_undeclared_dynamic_config_is_one_warning_or_drift_if_the_config_is_complete(cluster):
+def test_undeclared_dynamic_config_is_drift(cluster):
     retention = [["log.retention.ms", "7200000", False]]
     cluster.state |= {"outdated": [], "dynamic": {"kafka1": retention, "kafka2": retention}}
-
-    def dry_run(is_complete):
-        result = cluster.run("--dry", "--json", "--data", f"kafka_config_complete={is_complete}")
-        plan = json.loads(result.stdout)["plan"]
-        return result.stderr, [host for item in plan for host in item["hosts_with_change"]]
-
-    warning, changed = dry_run(is_complete=False)
-    assert warning.count("log.retention.ms=7200000 was set") == 1 and changed == []
-    assert dry_run(is_complete=True)[1] == ["@fake/kafka1", "@fake/kafka2"]
+    result = cluster.run("--dry", "--json")
+    plan = json.loads(result.stdout)["plan"]
+    lines = [line for line in result.stderr.splitlines() if "at run time" in line]
+    assert lines and all(it.endswith("--delete-config log.retention.ms") for it in lines)
+    changed = [host for item in plan for host in item["hosts_with_change"]]
+    assert changed == ["@fake/kafka1", "@fake/kafka2"]
     heading, step = ended(cluster.run("-y"), 0).splitlines()[-2:]
     assert heading == "to do next:" and step.endswith("--delete-config log.retention.ms")
 

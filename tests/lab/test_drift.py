@@ -108,10 +108,8 @@ def test_undeclared_dynamic_settings_are_reported_with_commands_that_remove_them
     def alter(*words: str) -> None:
         cluster.kafka("configs", "--alter", "--entity-type", "brokers", *words)
 
-    def dry_run(is_complete: bool) -> tuple[list[str], bool]:
-        result = cluster.pyinfra(
-            "--dry", "--json", "--data", f"kafka_config_complete={is_complete}"
-        )
+    def dry_run() -> tuple[list[str], bool]:
+        result = cluster.pyinfra("--dry", "--json")
         assert result.returncode == 0, result.stderr[-3000:]
         assert "CANARY" not in result.stderr + result.stdout
         lines = [line for line in result.stderr.splitlines() if "at run time" in line]
@@ -130,16 +128,16 @@ def test_undeclared_dynamic_settings_are_reported_with_commands_that_remove_them
               "--add-config", "max.connections=5000")  # fmt: skip
         expected.append("max.connections=5000 was set at run time for controller 1001")
 
-    warnings, is_drift = dry_run(is_complete=False)
+    lines, is_drift = dry_run()
     try:
-        assert sorted(line.partition(",")[0] for line in warnings) == sorted(expected)
-        assert not is_drift
-        assert dry_run(is_complete=True)[1]
+        assert all(any(text in line for line in lines) for text in expected), lines
+        assert all(any(text in line for text in expected) for line in lines), lines
+        assert is_drift
     finally:
-        for line in warnings:
-            cluster.ssh("kafka1", line[line.index("sudo kafka-cli") :])
+        for command in {line[line.index("sudo kafka-cli") :] for line in lines}:
+            cluster.ssh("kafka1", command)
         alter("--entity-name", "1", "--delete-config", throttle)
-    assert dry_run(is_complete=True) == ([], False)
+    assert dry_run() == ([], False)
 
 
 @takes_long

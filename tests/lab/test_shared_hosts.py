@@ -145,17 +145,12 @@ def test_forwarder_and_exporter_serve_the_controller_while_the_broker_is_stopped
     assert "kafka2.lab.test kafka-controller" in chains.stdout
 
 
-def test_prometheus_refuses_another_hosts_exporter_certificate_with_metrics_name_per_host(
-    shared, programs, tmp_path
-):
+def test_prometheus_refuses_another_hosts_exporter_certificate(shared, programs, tmp_path):
     def list_hosts(up):
         series = prometheus.asked(f'up{{job="kafka-strongbox"}} == {up}')
         return sorted(item["metric"]["instance"].partition(".")[0] for item in series)
 
-    before, key = shared.pids(), "/srv/strongbox/kafka/exporter/exporter.pem"
-    shared.site("--data", "metrics_name_per_host=False")
-    shared.site()  # group_data/all.py sets it
-    assert shared.pids() == before
+    key = "/srv/strongbox/kafka/exporter/exporter.pem"
     own = shared.ssh("kafka2", f"cat {key}")
     shared.ssh("kafka2", f"cat >{key}", stdin=shared.ssh("kafka1", f"cat {key}"))
     try:

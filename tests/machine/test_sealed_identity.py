@@ -50,7 +50,7 @@ def opened(sealed: Path, environment: dict[str, str]) -> subprocess.CompletedPro
     )  # fmt: skip
 
 
-def seal(here, environment, content, pcrs=files.DEFAULT_PCRS):
+def seal(here, environment, content, pcrs=files.UNBOUND_PCRS):
     """Run the operation's commands with *here* as /etc/strongbox; return whether there were any."""
     identity = here.with_name("credential")
     identity.unlink(missing_ok=True)
@@ -113,6 +113,24 @@ def test_tpm_sealed_credential_is_bound_to_the_chosen_pcrs(tmp_path):
         assert opened(sealed, environment).stdout == SECRET
 
 
+def test_credential_of_an_earlier_release_is_bound_to_the_boot_state_and_opens_after_a_reboot(
+    tmp_path,
+):
+    here, own = tmp_path / "etc", tmp_path / "own"
+    sealed = here / "key-service.tpm2"
+    default = VolumesSettings.load({"volumes_unencrypted": True}).unlock_pcrs
+    with tpm(own) as environment:
+        extend_pcr(own, 7)  # as the firmware does
+        seal(here, environment, SECRET)
+        (here / "key-service.pcrs").unlink()
+        assert seal(here, environment, None, default)
+    with tpm(own) as environment:
+        extend_pcr(own, 7)
+        assert opened(sealed, environment).stdout == SECRET
+    with tpm(own) as environment:  # another system has booted
+        assert opened(sealed, environment).returncode != 0
+
+
 def test_credential_is_not_bound_to_an_extended_pcr_16(tmp_path):
     with tpm(tmp_path / "own") as environment:
         extend_pcr(tmp_path / "own", 16)
@@ -166,11 +184,11 @@ def test_unused_sealed_credential_is_removed_with_the_advice_to_replace_it(tmp_p
     assert remove() == (False, False)
 
 
-def test_pcrs_without_a_tpm_are_refused():
+def test_pcrs_are_ignored_without_a_tpm():
     data = {"volumes_unencrypted": True, "volumes_unlock_sealed_by": "host"}
-    VolumesSettings.load(data)
-    with pytest.raises(SettingsError, match="volumes_unlock_pcrs needs a TPM"):
-        VolumesSettings.load(data | {"volumes_unlock_pcrs": [7]})
+    pcrs = VolumesSettings.load(data | {"volumes_unlock_pcrs": [7]}).unlock_pcrs
+    service = files.BootUnlockConfig("payments", "zk1", {}, Mock(), sealed_by="host", pcrs=pcrs)
+    assert files.is_bound_to_declared_pcrs(service, read_path_state("/nonexistent"))
 
 
 @pytest.mark.parametrize("value", [[7, 0], "0,7", "7+0"])

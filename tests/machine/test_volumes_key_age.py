@@ -69,7 +69,7 @@ def backdate(controller, kind):
 def test_keyslot_keys_are_rotated_only_when_due(controller):
     volume = controller.volume
     controller.pyinfra(controller.complete)
-    no_periods = ("--data", "evidence_cryptoperiod_days={}")  # the clone's group_data has some
+    no_periods = ("--data", "evidence_cryptoperiod_days={}")
     assert "so no key can be due" in controller.pyinfra(*DUE, *no_periods, status=1)
     before = controller.header()
     periods = "{'evidence_cryptoperiod_days': {'machine': 365, 'recovery': 365}, "

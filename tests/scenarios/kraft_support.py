@@ -226,7 +226,7 @@ def samples(cluster, metric, *labels):
     """Scrape all hosts with Prometheus's certificate, and return the matching values."""
     bundle, lines = cluster.folder / "metrics/lab", []
     for host in cluster.hosts:
-        target = f"{exporter_name(cluster, host)}:9100"
+        target = f"{exporter_name(host)}:9100"
         result = cluster.within(
             "curl", "-fsS", "--noproxy", "*", "--resolve", f"{target}:{cluster.address(host)}",
             "--cert", str(bundle / "identity.pem"), "--cacert", str(bundle / "trusted.pem"),

@@ -40,8 +40,6 @@ def openbao(cluster, in_lab, tmp_path_factory):
 def declare_boot_unlock(cluster, openbao, folder):
     """Declare Vault as custody, with the host credentials in *folder*/secrets."""
     cluster.everywhere(forward(VAULT))
-    defaults = cluster.folder / "group_data/all.py"
-    defaults.write_text(defaults.read_text().replace("volumes_unlock_pcrs = [7]", ""))  # no TPM
     cluster.declare(
         custody_kind="vault",
         custody_vault_address=openbao.address,

@@ -49,7 +49,6 @@ class ControllerHost(JavaServiceHost):
     :param of_cluster: the broker properties that controllers apply to the whole cluster.
     :param ensemble: the ZooKeeper ensemble, during a migration to KRaft.
     :param skipped: the brokers and controllers that this run skips, by ID.
-    :param is_config_complete: the brokers' ``kafka_config_complete``.
     """
 
     folders = ControllerLayout
@@ -60,7 +59,6 @@ class ControllerHost(JavaServiceHost):
     of_cluster: Mapping[str, str]
     ensemble: ZookeeperAccess | None = None
     skipped: Mapping[int, str] = field(default_factory=dict)
-    is_config_complete: bool = False
 
     @property
     def properties(self) -> str:

@@ -30,7 +30,7 @@ from strongbox.roles.controller.files import (
 )
 from strongbox.services.broker_controller_common import ADMIN_LIMIT_S, QuorumAccess
 from strongbox.services.dynamic_settings import describe_controller_setting, describe_unread
-from strongbox.services.dynamic_settings_report import DynamicFindings, report_dynamic_settings
+from strongbox.services.dynamic_settings_report import report_dynamic_settings
 from strongbox.services.host.quorum_admin import (
     apply_cluster_min_isr,
     make_quorum_dynamic,
@@ -301,12 +301,12 @@ def report_controller_dynamic_settings(node: ControllerHost) -> Commands:
     The brokers report the cluster-wide defaults.
     """
 
-    def describe() -> DynamicFindings:
+    def describe() -> list[str]:
         observed = CONTROLLER.observe_host_state(host.name, {host.name: node})
         if observed.dynamic_problem:
-            return DynamicFindings([], [describe_unread(host.name, observed.dynamic_problem)])
+            return [describe_unread(host.name, observed.dynamic_problem)]
         if not observed.dynamic:
-            return DynamicFindings([], [])
+            return []
         (file,) = (
             managed for managed in render_controller_files(node) if managed.path == node.properties
         )
@@ -318,9 +318,9 @@ def report_controller_dynamic_settings(node: ControllerHost) -> Commands:
             )
             for name, value, _ in sorted(observed.dynamic, key=lambda item: item.name)
         )
-        return DynamicFindings([], [*filter(None, lines)])
+        return [*filter(None, lines)]
 
-    yield from report_dynamic_settings(describe, node.is_config_complete)
+    yield from report_dynamic_settings(describe)
 
 
 @operation()

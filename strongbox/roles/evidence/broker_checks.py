@@ -217,8 +217,7 @@ def check_no_security_overrides(declared: ExpectedHost, seen: HostState) -> Chec
     ]
     defaults = {name: value for name, value, owner in dynamic if owner is None}
     lines = [describe_override(*it, broker.properties, defaults) for it in dynamic]
-    if broker.is_config_complete:
-        lines += [describe_undeclared(*it, broker.properties, defaults) for it in dynamic]
+    lines += [describe_undeclared(*it, broker.properties, defaults) for it in dynamic]
     findings = [*filter(None, lines)]
     return CheckResult(
         sorted(findings), PassEvidence(len(configs), f"{len(configs)} settings of the broker")
@@ -234,8 +233,7 @@ def _check_controller_settings(
         if item.source != kafka_api.OF_BROKER:
             continue
         setting = (item.name, item.value, node.id)
-        if node.is_config_complete or describe_override(*setting, node.properties):
-            findings.append(describe_controller_setting(*setting, server, node.properties))
+        findings.append(describe_controller_setting(*setting, server, node.properties))
     evidence = PassEvidence(len(configs), f"{len(configs)} settings of the controller")
     return CheckResult(sorted(filter(None, findings)), evidence)
 

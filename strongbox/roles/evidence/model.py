@@ -85,7 +85,6 @@ class ExpectedBroker:
     :param chroot: the brokers' chroot path in ZooKeeper.
     :param owner: the identity that must own the znodes there, as an ACL names it.
     :param levels: log levels by logger name; ``root`` is the default.
-    :param is_config_complete: whether an undeclared dynamic setting is a finding.
     """
 
     id: int
@@ -96,7 +95,6 @@ class ExpectedBroker:
     owner: str
     properties: Mapping[str, str]
     levels: Mapping[str, str]
-    is_config_complete: bool = False
 
 
 @dataclass(frozen=True)

@@ -78,22 +78,20 @@ class AcceptedRisk(Settings):
         return bool(self.until) and today > datetime.date.fromisoformat(self.until)
 
 
-_USUAL_CRYPTOPERIODS = {
+# The kinds whose dates strongbox records. Others need a key service or the operator to date them.
+_DEFAULT_CRYPTOPERIODS = {
     "machine": 365,
     "recovery": 730,
     "volume": 730,
     "certificate": 365,
     "ca": 1825,
     "signing": 730,
-    "wrapping": 730,
-    "ebs": 730,
-    "message": 730,
 }
 _CRYPTOPERIODS = Recommended(
     rank=32,
     title="Set a cryptoperiod for every kind of key",
     why="Verification reports an overdue key only if its kind of key has a cryptoperiod.",
-    value=_USUAL_CRYPTOPERIODS,
+    value=_DEFAULT_CRYPTOPERIODS | {"wrapping": 730, "ebs": 730, "message": 730},
     page="key-inventory",
     judge=lambda days: "",  # which kinds are needed depends on the cluster
     note="Verification then needs credentials for any key service, to read the keys' dates.",
@@ -164,10 +162,10 @@ class EvidenceSettings(RoleSettings):
     cryptoperiod_days: Annotated[
         dict[str, int], AfterValidator(_validate_cryptoperiods), _CRYPTOPERIODS
     ] = Field(
-        default_factory=dict,
+        default=_DEFAULT_CRYPTOPERIODS,
         description=f"Key rotation policy: the maximum age in days for each kind of key "
-        f"({', '.join(KeyKind)}). deploys/verify.py reports an older key. See `strongbox help "
-        "key-inventory`.",
+        f"({', '.join(KeyKind)}). deploys/verify.py reports an older key. Your dictionary replaces "
+        "the default. See `strongbox help key-inventory`.",
     )
     key_dates: dict[str, Annotated[str, BeforeValidator(_validate_key_date)]] = Field(
         default_factory=dict,

@@ -7,7 +7,7 @@ from strongbox.compliance.check_types import (
     InspectionError,
     define_check,
 )
-from strongbox.roles.metrics.role import DROP_HOST_SANS, MetricsHostRole
+from strongbox.roles.metrics.role import MetricsHostRole
 
 
 @define_check(
@@ -21,5 +21,8 @@ def check_exporter_identity(role: MetricsHostRole) -> CheckResult:
         raise InspectionError(
             "node_exporter has no readable certificate: run deploys/site.py to issue one"
         )
-    finding = f"node_exporter's certificate is valid for {', '.join(names)}: {DROP_HOST_SANS}"
+    finding = (
+        f"node_exporter's certificate is valid for {', '.join(names)}: run deploys/site.py, then "
+        "give Prometheus the scrape jobs that `strongbox metrics -i INVENTORY` writes"
+    )
     return CheckResult([finding] if names else [], "no SAN names the host")

@@ -9,34 +9,27 @@ from typing import Any
 
 import yaml
 
-from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
+from strongbox.roles.tls.pki.certificate_profiles import get_exporter_name
 from strongbox.services.java_service import load_role_templates
 
 _TEMPLATE_DIR = Path(__file__).parent / "templates"
 _WIDTH, _HEIGHT = 8, 7  # of a panel, on Grafana's 24 columns
 
 
-def render_monitoring_files(
-    cluster: str,
-    hosts: Mapping[str, str],
-    place: str,
-    server_names: Mapping[str, str] | None = None,
-) -> dict[str, bytes]:
+def render_monitoring_files(cluster: str, hosts: Mapping[str, str], place: str) -> dict[str, bytes]:
     """Return the Prometheus configuration, targets, alert rules and Grafana dashboard, by file
     name.
 
     :param hosts: ``host:port`` -> the host's service.
     :param place: the directory for these files on the Prometheus server.
-    :param server_names: ``host:port`` -> the SAN to verify, if hosts have different ones.
-        Prometheus has one for each scrape job, so each host then gets a job.
     """
     targets = [
         {"targets": [target], "labels": {"cluster": cluster, "service": service}}
         for target, service in hosts.items()
     ]
     template = load_role_templates(_TEMPLATE_DIR).get_template("prometheus.yml.j2")
-    names = server_names or {}
-    jobs = names if {*names.values()} - {EXPORTER_NAME} else {"": EXPORTER_NAME}
+    # Prometheus verifies one name for each scrape job, so each host gets a job.
+    jobs = {target: get_exporter_name(target.rpartition(":")[0]) for target in hosts}
     config = template.render(place=place, jobs=jobs)
     return {
         "prometheus.yml": config.encode(),

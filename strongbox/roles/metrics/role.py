@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
-
-from pyinfra import logger
 
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.host_role import HostRole
-from strongbox.engine.operations import (
-    make_prerequisites_query,
-    once_per_run,
-    require_available_packages,
-)
+from strongbox.engine.operations import make_prerequisites_query, require_available_packages
 from strongbox.engine.settings import CommonSettings
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.roles.metrics import deploy, files
@@ -25,11 +19,6 @@ from strongbox.roles.metrics.operations import check_metrics_port_free, make_exp
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
-
-DROP_HOST_SANS = (
-    "after deploys/site.py has run, give Prometheus the scrape job that `strongbox metrics -i "
-    "INVENTORY` writes, then run deploys/site.py with --data metrics_drop_host_sans=true"
-)
 
 
 @dataclass
@@ -63,12 +52,6 @@ class MetricsHostRole(HostRole):
     def start(self) -> None:
         if not self.is_idle:
             deploy.start_exporter(self.host)
-        if self.host and not self.host.settings.drop_host_sans and self.read_host_sans():
-            warning = (
-                "node_exporter's certificates keep their host's name, so that Prometheus can still "
-                f"scrape, but can be used to impersonate the host's service: {DROP_HOST_SANS}"
-            )
-            once_per_run("node_exporter has host SANs", partial(logger.warning, warning))
 
     def read_host_sans(self) -> list[str] | None:
         """Return the host's names and addresses that are SANs of node_exporter's current
@@ -121,19 +104,14 @@ class MetricsHostRole(HostRole):
     def stores(self) -> Mapping[str, StoreSpec]:
         if self.host is None:
             return {}
-        common = self.common
-        keep_host_sans = not self.host.settings.drop_host_sans
         spec = certificate_profiles.node_exporter_cert_spec(
-            common.cluster, common.hostname, common.addresses, keep_host_sans
+            self.common.cluster, self.common.hostname
         )
-        names = dict.fromkeys(
-            (*spec.dns_names, self.host.settings.get_server_name(common.hostname))
-        )
-        return {self.host.store: StoreSpec(replace(spec, dns_names=(*names,)), pem=True)}
+        return {self.host.store: StoreSpec(spec, pem=True)}
 
     @property
     def listeners(self) -> Iterable[Listener]:
         if self.host is None:
             return ()
-        name = self.host.settings.get_server_name(self.common.hostname)
+        name = certificate_profiles.get_exporter_name(self.common.hostname)
         return (Listener(self.host.port, "https", "cluster", server_name=name),)

@@ -8,7 +8,6 @@ from pydantic import AfterValidator, Field
 
 from strongbox.engine.recommendations import Recommended
 from strongbox.engine.settings import Port, RoleSettings
-from strongbox.roles.tls.pki.certificate_profiles import EXPORTER_NAME
 from strongbox.system.archive_spec import validate_archive_source, validate_digest_setting
 
 _MONITORING = Recommended(
@@ -20,14 +19,6 @@ _MONITORING = Recommended(
     judge=lambda port: "",
     note="This makes a rolling restart. On RHEL or Amazon Linux, also set metrics_archive.",
     then=["strongbox run site", "strongbox metrics"],
-)
-_NAME_PER_HOST = Recommended(
-    rank=76,
-    title="Give each node_exporter its own name",
-    why="Otherwise, one host can serve false metrics for another.",
-    value=True,
-    page="metrics",
-    then=["strongbox run site"],
 )
 
 
@@ -51,19 +42,3 @@ class MetricsSettings(RoleSettings):
         description="SHA-512 checksum of metrics_archive: 128 hex digits, or a file in the format "
         "of sha512sum. Default: the checksum file next to the archive.",
     )
-    name_per_host: Annotated[bool, _NAME_PER_HOST] = Field(
-        default=False,
-        description="Adds a name of its own to each node_exporter's certificate, and makes "
-        "`strongbox metrics` write one scrape job per host that checks it. Otherwise one host's "
-        "exporter can pass as another's. Existing scrape jobs keep working.",
-    )
-    drop_host_sans: bool = Field(
-        default=False,
-        description="Remove the host's name and addresses from the node_exporter certificates of "
-        "an earlier release, once Prometheus has the `server_name` that `strongbox metrics` "
-        "writes. They are never added again. For one run: --data metrics_drop_host_sans=true.",
-    )
-
-    def get_server_name(self, hostname: str) -> str:
-        """Return the SAN by which a scraper verifies a host's node_exporter."""
-        return f"{hostname}.{EXPORTER_NAME}" if self.name_per_host else EXPORTER_NAME

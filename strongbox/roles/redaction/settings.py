@@ -6,17 +6,7 @@ from typing import Annotated, ClassVar
 
 from pydantic import Field
 
-from strongbox.engine.recommendations import Recommended, judge_days
 from strongbox.engine.settings import RoleSettings
-
-_RETENTION = Recommended(
-    rank=68,
-    title="Declare how long service logs are kept",
-    why="Otherwise, nobody notices when rotation deletes lines that an investigation needs.",
-    value=365,
-    page="log-redaction",
-    judge=judge_days(least=90),
-)
 
 
 class RedactionSettings(RoleSettings):
@@ -35,8 +25,8 @@ class RedactionSettings(RoleSettings):
         description="Number of rotated files to keep of each log. A broker has two logs (server "
         "and authorizer), and a ZooKeeper server one or two.",
     )
-    log_days: Annotated[int, _RETENTION] = Field(
-        default=0,
+    log_days: int = Field(
+        default=365,
         ge=0,
         description="Required retention of the service logs on the host, in days. "
         "deploys/verify.py reports a log that has lost lines within that period. 0 turns the "

@@ -49,7 +49,6 @@ def keep_deployed_settings(
         desired.spec,
         dns_names=tuple(str(san.value) for san in sans),
         addresses=(),
-        legacy_names=(),
         key_type=detect_key_type(leaf.public_key()) or desired.spec.key_type,
     )
     days = max(1, (leaf.not_valid_after_utc - leaf.not_valid_before_utc).days)

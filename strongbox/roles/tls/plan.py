@@ -154,7 +154,6 @@ def decide_keystore_action(
     observed: ObservedStore, desired: DesiredStore, now: datetime.datetime
 ) -> StoreDecision:
     """Compare a store's observed and desired state, and return the action to take."""
-    desired = replace(desired, spec=desired.spec.make_renewal_spec(observed.leaf_certificate))
     findings = [*compare_keystore(observed, desired, now), *compare_truststore(observed, desired)]
     if observed.left_over:
         findings.append(StoreDifference(StoreChangeReason.LEFT_OVER))

@@ -8,7 +8,6 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
-from strongbox.engine.recommendations import Recommended
 from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
@@ -155,20 +154,6 @@ class Volume(Settings):
         return self
 
 
-_BOOT_STATE = Recommended(
-    rank=48,
-    title="Bind unlocking at boot to the boot state",
-    why="Otherwise, a host's TPM releases its unlock credential to any system booted there.",
-    value=[7],
-    page="boot-unlock",
-    # Software can reset PCRs 16 and 23.
-    judge=lambda pcrs: "has no PCR that measures the boot" if min(pcrs) > 15 else "",
-    applies=lambda settings: settings.unlock_sealed_by == "tpm2",
-    note="If hosts already unlock at boot, also replace their credentials.",
-    then=["strongbox run site"],
-)
-
-
 class VolumesSettings(RoleSettings):
     prefix: ClassVar[str] = "volumes"
 
@@ -212,11 +197,11 @@ class VolumesSettings(RoleSettings):
         "or, weaker, a key on its root file system (`host`). With `host`, anyone who has a copy "
         "of all disks can request their keys.",
     )
-    unlock_pcrs: Annotated[tuple[int, ...], BeforeValidator(_parse_pcrs), _BOOT_STATE] = Field(
-        default=(16,),
-        description="The TPM's PCRs to which the host's credential is bound, such as [7] for the "
-        "Secure Boot state. If one changes, the host cannot unlock at boot. PCR 16 does not depend "
-        "on what was booted.",
+    unlock_pcrs: Annotated[tuple[int, ...], BeforeValidator(_parse_pcrs)] = Field(
+        default=(7,),
+        description="The TPM's PCRs to which the host's credential is bound. If one changes, the "
+        "host cannot unlock at boot. PCR 7 has the Secure Boot state, and PCR 16 does not depend "
+        "on what was booted. Ignored with volumes_unlock_sealed_by = 'host'.",
     )
     unlock_imds: Annotated[str, AfterValidator(_validate_imds_url)] = Field(
         default="",
@@ -284,15 +269,6 @@ class VolumesSettings(RoleSettings):
         "disable all its services, and remove the boot entries of all its volumes, its boot unlock "
         "service and its host credential. For one run: --data volumes_decommission=True.",
     )
-
-    @model_validator(mode="after")
-    def _require_tpm_for_pcrs(self) -> VolumesSettings:
-        if self.unlock_sealed_by == "host" and "unlock_pcrs" in self.model_fields_set:
-            raise ValueError(
-                "volumes_unlock_pcrs needs a TPM, but volumes_unlock_sealed_by is 'host': remove "
-                "one of them"
-            )
-        return self
 
     @model_validator(mode="after")
     def _validate_consistency(self) -> VolumesSettings:

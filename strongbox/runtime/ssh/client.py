@@ -13,7 +13,7 @@ import socket
 from base64 import b64decode
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any
@@ -36,7 +36,6 @@ from strongbox.runtime.ssh.config import (
     ResolvedSshConfig,
     SshConfigError,
     explain_failed_negotiation,
-    find_lax_jump_host,
     list_hops,
     make_proxy_environment,
     write_ssh_config,
@@ -48,7 +47,6 @@ from strongbox.runtime.ssh.transport import LimitedTransport
 # is waiting for the target host.
 _LOGIN_SLOTS, _LOGIN_SLOT_S = BoundedSemaphore(8), 5
 _TIMEOUT_S = 20
-_STRICT_SETTING = "common_refuse_unknown_bastions"
 _PENDING_PROXIES: set[int] = set()  # process groups that have not reached their host
 _POLICY = ssh_client.get_missing_host_key_policy
 _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requested strict checking")
@@ -57,16 +55,12 @@ _UNKNOWN = re.compile(r"No \S+ host key is known for (\S+) and you have requeste
 def install_ssh_client() -> None:
     """Replace pyinfra's SSH client and host key policy with those of this module."""
     # pyinfra chooses a policy only for the jump hosts that it reaches without OpenSSH.
-    pyinfra_patches.replace_ssh_client(OpenSshClient, _get_jump_host_policy)
+    pyinfra_patches.replace_ssh_client(OpenSshClient, lambda _: _StrictHostKeyPolicy())
+    pyinfra_patches.check_host_keys_by_default()
     pyinfra_patches.replace_jump_host_client(_LimitedClient)
     pyinfra_patches.allow_ssh_login_in_fips_mode()
     # Saved, because pyinfra changes the variable while it connects to a host with its own agent.
     OpenSshClient.usual_agent = os.environ.get("SSH_AUTH_SOCK", "")
-
-
-def apply_bastion_setting(inventory: Any) -> None:
-    """Read the inventory's setting for jump hosts, as pyinfra passes no host data to its client."""
-    OpenSshClient.is_strict = any(host.data.get(_STRICT_SETTING) for host in inventory)
 
 
 def kill_pending_proxies() -> None:
@@ -75,22 +69,6 @@ def kill_pending_proxies() -> None:
     """
     for group in tuple(_PENDING_PROXIES):
         _kill_process_group(group)
-
-
-def _get_jump_host_policy(checking: str | None) -> Any:
-    if OpenSshClient.is_strict or not checking:
-        return _StrictHostKeyPolicy()
-    if checking not in ("yes", "ask"):
-        _warn_once_of_lax_checking("a bastion")
-    return _get_host_key_policy(checking)
-
-
-@cache
-def _warn_once_of_lax_checking(bastion: str) -> None:
-    logger.warning(
-        f"the SSH configuration accepts an unknown key of {bastion}: check its key, and set "
-        f"`StrictHostKeyChecking yes` for it. With {_STRICT_SETTING} = True, such a key is refused"
-    )
 
 
 def _get_host_key_policy(checking: str) -> Any:
@@ -162,7 +140,6 @@ class OpenSshClient(_LimitedClient):
     """
 
     usual_agent = ""
-    is_strict = False
     _known_hosts_file: str | None = None
     # The configuration file, host, user and port of a connection through a proxy.
     _route: tuple[str | None, str, str, int] | None = None
@@ -187,13 +164,7 @@ class OpenSshClient(_LimitedClient):
         checking = strict_host_key_checking or "yes"
         timeout = overrides.get("timeout") or _TIMEOUT_S
         with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
-            file = write_ssh_config(
-                folder,
-                named=ssh_config_file,
-                checking=checking,
-                known=self._known_hosts_file,
-                strict=self.is_strict,
-            )
+            file = write_ssh_config(folder, named=ssh_config_file, known=self._known_hosts_file)
             try:
                 resolved = ResolvedSshConfig(
                     file, hostname, overrides.get("username"), overrides.get("port")
@@ -211,7 +182,7 @@ class OpenSshClient(_LimitedClient):
             )
             if command := resolved.build_proxy_command():
                 self._route = ssh_config_file, hostname, resolved["user"], port
-                config["sock"] = self._start_proxy(command, file, checking, timeout)
+                config["sock"] = self._start_proxy(command, file, timeout)
         if alias := resolved["hostkeyalias"]:
             # known_hosts lists the alias without a port. paramiko connects to the name that it
             # looks up, so give it an open socket.
@@ -252,12 +223,8 @@ class OpenSshClient(_LimitedClient):
                 "configuration for a ProxyJump loop"
             ) from None
 
-    def _start_proxy(self, command: str, config_file: str, checking: str, timeout: float) -> Any:
-        """Return a socket to the host through a proxy command; warn if that trusts unknown keys."""
-        if checking == "yes" and not self.is_strict:
-            lax_jump_host = find_lax_jump_host(command)
-            if lax_jump_host:
-                _warn_once_of_lax_checking(f"the bastion {lax_jump_host}")
+    def _start_proxy(self, command: str, config_file: str, timeout: float) -> Any:
+        """Return a socket to the host through a proxy command."""
         environment = make_proxy_environment(config_file) | {"SSH_AUTH_SOCK": self.usual_agent}
         return _connect_through_proxy(command, timeout, environment)
 
@@ -288,7 +255,7 @@ class OpenSshClient(_LimitedClient):
         lines = []
         if self._route:  # resolved again, so that only a verification pays for it
             with TemporaryDirectory(prefix="strongbox-ssh-") as folder:
-                file = write_ssh_config(folder, self._route[0], "yes", None)
+                file = write_ssh_config(folder, self._route[0], None)
                 try:
                     command = ResolvedSshConfig(file, *self._route[1:]).build_proxy_command()
                 except (SshConfigError, SSHException):

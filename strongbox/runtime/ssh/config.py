@@ -233,14 +233,6 @@ def _split_config_word(word: str) -> tuple[str, str]:
     return (option[1] + option[2], option[3]) if option else ("", word)
 
 
-def find_lax_jump_host(proxy_command: str) -> str:
-    """Return a jump host whose unknown key a plain ``ssh`` command would accept; empty if none."""
-    for hop in list_hops(proxy_command):
-        if hop.options.get("stricthostkeychecking") in ("accept-new", "false"):
-            return hop.name
-    return ""
-
-
 def explain_failed_negotiation(command: str, errors: str, environment: Mapping[str, str]) -> str:
     """Return the lines to add if an ``ssh`` command failed for lack of a weak algorithm, or "".
 
@@ -329,34 +321,30 @@ def _render_algorithm_defaults(ssh: str | None) -> list[str]:
     return lines
 
 
-def write_ssh_config(
-    folder: str, named: str | None, checking: str, known: str | None, strict: bool = False
-) -> str:
+def write_ssh_config(folder: str, named: str | None, known: str | None) -> str:
     """Write an SSH configuration file of the operator's settings and strongbox's options; return
     its path.
 
     The options must be in a file, because ssh passes only the file's name to the ssh that it starts
     for a jump host. SHA-1, MD5 and CBC are left only where the operator's settings name them, also
-    for the ssh of a ``ProxyCommand``. Run proxies with `make_proxy_environment`.
+    for the ssh of a ``ProxyCommand``. Unknown keys are refused whatever those settings say, also
+    those of jump hosts. Run proxies with `make_proxy_environment`.
 
     :param named: the configuration file to use instead of the user's and the system's.
-    :param checking: the default for ``StrictHostKeyChecking``.
     :param known: an additional ``known_hosts`` file.
-    :param strict: refuse unknown keys whatever the operator's settings say, also those of jump
-        hosts.
     """
-    forced = [*_STRICT] if strict else []
+    forced = [*_STRICT]
     if known:
         path = Path(known).expanduser().absolute()
         forced.append(f'GlobalKnownHostsFile="{path}" {_GLOBAL_KNOWN_HOSTS}')
-    proxy_options = shlex.join(f"-o{option}" for option in forced) if strict else ""
-    copier = _ConfigCopier(folder, proxy_options, is_strict=strict)
+    proxy_options = shlex.join(f"-o{option}" for option in forced)
+    copier = _ConfigCopier(folder, proxy_options)
 
     lines = ["BatchMode yes", *forced]  # never prompt
     own_files = [named] if named else [_USER_CONFIG, _SYSTEM_CONFIG]
     lines += copier.include_with_strong_defaults(own_files)
     # Defaults for options that the operator's configuration does not set.
-    lines += ["Match all", f"StrictHostKeyChecking {checking}", "ServerAliveInterval 20"]
+    lines += ["Match all", "ServerAliveInterval 20"]
     if copier.home != copier.passwd_home:
         lines += _render_home_defaults(copier.home)
     file = Path(folder, "config")
@@ -364,7 +352,7 @@ def write_ssh_config(
 
     if copier.ssh:  # a later -F, as for a jump host, replaces this one
         default = shlex.quote(copier.name_default_proxy_config())
-        _write_ssh_wrapper(Path(folder, "bin"), copier.ssh, f"{proxy_options} -F {default}", strict)
+        _write_ssh_wrapper(Path(folder, "bin"), copier.ssh, f"{proxy_options} -F {default}")
     copier.write_proxy_configs()
     return str(file)
 
@@ -384,10 +372,9 @@ class _ConfigCopier:
     they do not name. The ssh of each ``ProxyCommand`` gets such a copy too.
 
     :param proxy_options: the options that are added to the ssh of a ``ProxyCommand``.
-    :param is_strict: see `write_ssh_config`.
     """
 
-    def __init__(self, folder: str, proxy_options: str, *, is_strict: bool) -> None:
+    def __init__(self, folder: str, proxy_options: str) -> None:
         self.home = str(Path.home())
         self.passwd_home = ""
         with suppress(KeyError):
@@ -395,7 +382,6 @@ class _ConfigCopier:
         self.ssh = shutil.which("ssh")
         self._folder = folder
         self._proxy_options = proxy_options
-        self._is_strict = is_strict
         # For each original file, its copy and the files that it includes.
         self._copies: dict[Path, Path] = {}
         self._includes: dict[Path, list[Path]] = defaultdict(list)
@@ -483,7 +469,7 @@ class _ConfigCopier:
         keyword, program, argument_text = line.groups()
         # The wrapper alone misses an absolute path, and cannot run in a folder mounted noexec.
         is_usual = self.ssh and os.path.realpath(program) == os.path.realpath(self.ssh)
-        if is_usual and self._is_strict:
+        if is_usual:
             program = "ssh"
         arguments = _SHELL_WORD.findall(argument_text)
         file_at, _ = _parse_ssh_arguments(arguments)
@@ -492,7 +478,7 @@ class _ConfigCopier:
         else:
             arguments[file_at] = self._rewrite_config_argument(arguments[file_at])
         options = self._proxy_options.replace("%", "%%")
-        return " ".join(filter(None, [keyword + program, options, *arguments]))
+        return " ".join([keyword + program, options, *arguments])
 
     def _rewrite_config_argument(self, argument: str) -> str:
         """Return the argument of a proxy's ``-F`` with a copy, unless its file is unreadable."""
@@ -509,12 +495,12 @@ def _quote_for_proxy(word: str) -> str:
     return shlex.quote(word).replace("%", "%%")
 
 
-def _write_ssh_wrapper(folder: Path, ssh: str, options: str, strict: bool) -> None:
+def _write_ssh_wrapper(folder: Path, ssh: str, options: str) -> None:
     """Write an ``ssh`` with options, for a ``ProxyCommand``, which reads no file of strongbox."""
     # ssh reaches a jump host by running its own argv[0], and passes on only -F. For the strict
     # options, that has to be the wrapper again.
     code = "import os, sys; os.execv(sys.argv[1], sys.argv[2:])"
-    command = shlex.join([sys.executable, "-ISc", code, ssh, "ssh"] if strict else [ssh])
+    command = shlex.join([sys.executable, "-ISc", code, ssh, "ssh"])
     # That ssh may itself be a script, which looks for the next one in PATH.
     with suppress(OSError), Path(ssh).open("rb") as program:
         if program.read(2) == b"#!":

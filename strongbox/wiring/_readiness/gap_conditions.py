@@ -126,13 +126,6 @@ def _lacks_anchor(cluster: Cluster) -> bool:
     return _has_cas(cluster) and not _has_anchor(cluster)
 
 
-def _lacks_own_scram_salts(cluster: Cluster) -> bool:
-    """A cluster without CAs gets its salts with them."""
-    if not (cluster.kafka and cluster.kafka.scram_listeners and _has_cas(cluster)):
-        return False
-    return not trust_anchor.read_scram_salt(_locate_anchor(cluster))
-
-
 def _has_unlisted_records(cluster: Cluster) -> bool:
     records = TrustedRecords(cluster.ca_folder, _locate_anchor(cluster))
     return _has_anchor(cluster) and not records.is_complete
@@ -188,10 +181,6 @@ AWS = _on_a_host(
     "The hosts are on AWS",
     lambda node: node.ebs.instance or any(it.ebs_volume for it in node.volumes.layout.values()),
 )
-AWS_WITHOUT_TPM = _on_a_host(
-    "A host on AWS has no enrolled TPM",
-    lambda node: node.ebs.instance and is_known_by_ssh_key_only(node),
-)
 
 # Certificates
 CA_KEY_FILES = _when("The CA keys are files", _has_ca_key_files)
@@ -222,10 +211,6 @@ MIGRATION_OR_TAKEOVER = _when(
     "A migration to KRaft or a takeover is in progress",
     lambda cluster: cluster.is_migrating_to_kraft or cluster.joins is not None,
 )
-SHARED_SCRAM_SALTS = _when(
-    "A listener accepts SCRAM passwords, and the cluster has no salts of its own",
-    _lacks_own_scram_salts,
-)
 OIDC = _on_a_listener("A listener accepts OIDC tokens", lambda listener: listener.provider)
 OIDC_PEOPLE = _on_a_listener("People log in with OIDC", lambda listener: listener.people)
 OIDC_APPLICATIONS = _on_a_listener(
@@ -253,10 +238,6 @@ ENCRYPTING_CONNECTOR = _when(
 ENCRYPTED_MESSAGES = _on_a_host("Messages are encrypted", lambda node: node.messages.topics)
 
 # Monitoring and reports
-SHARED_EXPORTER_NAME = _on_a_host(
-    "Hosts serve metrics under one name",
-    lambda node: node.metrics.port and not node.metrics.name_per_host,
-)
 NO_SIEM = _when("A host sends its audit log to no SIEM", _lacks_siem)
 NO_SIEM_SEARCH = _on_a_host(
     "Verification cannot search the SIEM",
@@ -267,12 +248,5 @@ UNSIGNED_REPORTS = _when(
 )
 
 # The operator's side
-TRACKED_SECRETS_ALLOWED = _when(
-    "Secrets that Git tracks are not refused", lambda cluster: not cluster.refuses_tracked_secrets
-)
-UNKNOWN_BASTIONS_ALLOWED = _when(
-    "Unknown keys of bastions are not refused",
-    lambda cluster: not any(it.common.refuse_unknown_bastions for it in cluster.nodes.values()),
-)
 PIPELINE = _when("The folder has a CI pipeline", lambda cluster: Path("ci/run").exists())
 SINGLE_ROLES = _when("Your own pyinfra project uses strongbox's roles", _may_import_late)

@@ -62,9 +62,9 @@ _WEAKER = "any other weaker setting"
 _ORDER = (
     FOLDER_IN_GIT, *_UPGRADE_STEPS, EARLIER_RELEASES, _FORMER_HOSTS,
     "kafka_default_replication_factor", _WEAKER,
-    "custody_kind", "custody_recipients", DATES_SETTING, "volumes_unlock_pcrs",
+    "custody_kind", "custody_recipients", DATES_SETTING,
     "common_host_identity", "tls_ca_key_service",
-    "audit_siem", "audit_found", "metrics_port", "metrics_name_per_host",
+    "audit_siem", "audit_found", "metrics_port",
 )  # fmt: skip
 
 

@@ -65,8 +65,6 @@ def test_prepare_the_host(cluster):
     cluster.up("--driver", "uml", "--zookeepers", "1", "--brokers", "0")
     cluster.declare(access_topics=None, access_acls=None)
     cluster.ssh(HOST, forward(lab_key_servers.KMIP))
-    defaults = cluster.folder / "group_data/all.py"
-    defaults.write_text(defaults.read_text().replace("volumes_unlock_pcrs = [7]", ""))  # no TPM
 
 
 def test_unlock_at_boot_through_kmip(cluster, kmip):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import runpy
 import subprocess
 import sys
 from pathlib import Path
@@ -27,15 +26,12 @@ def probe(cluster: Cluster, attempts: list[dict[str, Any]], source: str) -> list
     return list(json.loads(result.stdout))
 
 
-def exporter_name(cluster: Cluster, host: str) -> str:
-    """Return the SAN of the host's node_exporter. In a new cluster folder, each has its own."""
-    settings = runpy.run_path(str(cluster.folder / "group_data/all.py"))
-    prefix = f"{host}.lab.test." if settings.get("metrics_name_per_host") else ""
-    return prefix + certificate_profiles.EXPORTER_NAME
+def exporter_name(host: str) -> str:
+    return certificate_profiles.get_exporter_name(f"{host}.lab.test")
 
 
 def attempt(cluster: Cluster, host: str, port: int, **how: Any) -> dict[str, Any]:
-    name = exporter_name(cluster, host) if port == 9100 else f"{host}.lab.test"
+    name = exporter_name(host) if port == 9100 else f"{host}.lab.test"
     return {
         "address": cluster.address(host), "port": port, "name": name,
         "protocol": PROTOCOLS[port],

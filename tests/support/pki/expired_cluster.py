@@ -74,7 +74,7 @@ def assert_recovers_from_expiry(cluster: Cluster, with_cas: bool) -> None:
                     "lab"
                 )
         exporter = f"{cluster.service(host)}/exporter/exporter"
-        specs[exporter] = certificate_profiles.node_exporter_cert_spec("lab", name, [address])
+        specs[exporter] = certificate_profiles.node_exporter_cert_spec("lab", name)
         for store, spec in specs.items():
             item = loaded.generations[spec.authority][-1]
             made: IssuedLeaf = certificate_profiles.issue_leaf_certificate(

@@ -171,7 +171,6 @@ def site(tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
     monkeypatch.setattr(OpenSshClient, "usual_agent", "")
-    monkeypatch.setattr(OpenSshClient, "is_strict", False)
     monkeypatch.setattr(ssh_client.ssh_client, "get_host_keys", known_hosts.load_known_hosts)
     yield (made := Site(tmp_path))
     for server in made.servers.values():

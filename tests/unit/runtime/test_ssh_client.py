@@ -30,8 +30,6 @@ def home(tmp_path, monkeypatch):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setattr(OpenSshClient, "usual_agent", "")
-    monkeypatch.setattr(OpenSshClient, "is_strict", False)
-    ssh_client._warn_once_of_lax_checking.cache_clear()
     known_hosts.load_known_hosts.cache_clear()
     # With this umask, files need explicit modes: OpenSSH refuses those that others can write.
     umask = os.umask(0)
@@ -352,7 +350,6 @@ def test_jump_host_with_an_unknown_key_is_refused(home, servers):
     ],
 )
 def test_lax_ssh_config_does_not_make_any_jump_host_trusted(home, servers, route, lax):
-    OpenSshClient.is_strict = True
     host, inner, outer = servers
     route = route.format(file=home / ".ssh/config", ssh=shutil.which("ssh"))
     configure(
@@ -371,7 +368,6 @@ def test_lax_ssh_config_does_not_make_any_jump_host_trusted(home, servers, route
 
 
 def test_unknown_jump_host_is_refused_without_the_ssh_program_too(home, servers, monkeypatch):
-    OpenSshClient.is_strict = True
     host, jump, _ = servers
     new_key(home, "id_ed25519")
     text = f"StrictHostKeyChecking no\nHost jump\n HostName 127.0.0.1\n Port {jump.port}\n"
@@ -381,25 +377,6 @@ def test_unknown_jump_host_is_refused_without_the_ssh_program_too(home, servers,
     ssh_client.install_ssh_client()
     with pytest.raises(paramiko.SSHException, match="No host key for"):
         connect(home, host.port, _pyinfra_ssh_config_file=str(file))
-
-
-@pytest.mark.parametrize("checking", ["accept-new", "no", "yes"])
-@pytest.mark.parametrize(
-    "route", ["ProxyJump outer", "ProxyJump outer,inner", "ProxyCommand ssh -F {} -W %h:%p inner"]
-)
-def test_lax_jump_host_only_gets_a_warning_by_default(home, servers, caplog, route, checking):
-    host, inner, outer = servers
-    configure(
-        home,
-        f"UserKnownHostsFile {home}/known\nIdentityFile {new_key(home, 'key')}\n"
-        f"HostName 127.0.0.1\nHost outer\n Port {outer.port}\n StrictHostKeyChecking {checking}\n"
-        f"Host inner\n Port {inner.port}\n ProxyJump outer\n"
-        f"Host 127.0.0.1\n {route.format(home / '.ssh/config')}\n",
-    )
-    known = servers if checking == "yes" else servers[:2]
-    (home / "known").write_text("".join(f"[127.0.0.1]:{it.port} {it.known}" for it in known))
-    assert connect(home, host.port) and connect(home, host.port)
-    assert caplog.text.count("common_refuse_unknown_bastions = True") == (checking != "yes")
 
 
 def test_proxy_jump_loop_is_refused_with_the_fix(home):

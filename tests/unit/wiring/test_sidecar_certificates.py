@@ -65,10 +65,9 @@ def handshake(tmp_path):
     return run
 
 
-def server_name():
-    written = yaml.safe_load(
-        monitoring_config.render_monitoring_files(CLUSTER, {}, "/etc")["prometheus.yml"]
-    )
+def server_name(host=HOST):
+    files = monitoring_config.render_monitoring_files(CLUSTER, {f"{host}:9100": "kafka"}, "/etc")
+    written = yaml.safe_load(files["prometheus.yml"])
     return written["scrape_configs"][0]["tls_config"]["server_name"]
 
 
@@ -78,7 +77,7 @@ def test_exporter_and_forwarder_certificates_cannot_be_used_as_a_broker_certific
 ):
     assert handshake(BROKER, name) == ""
     assert "mismatch" in handshake(
-        certificate_profiles.node_exporter_cert_spec(CLUSTER, HOST, [ADDRESS]), name
+        certificate_profiles.node_exporter_cert_spec(CLUSTER, HOST), name
     )
     assert "purpose" in handshake(
         certificate_profiles.audit_forwarder_cert_spec(CLUSTER, HOST), name
@@ -135,15 +134,13 @@ def test_new_exporter_certificate_is_not_valid_for_the_host_name(handshake):
     assert decided(spec).is_up_to_date
 
 
-def test_upgraded_exporter_certificate_is_valid_for_the_old_and_the_new_name(handshake):
+def test_upgraded_exporter_certificate_loses_the_host_name(handshake):
     old = replace(OLD_EXPORTER, common_name="kafka1", dns_names=("kafka1",), addresses=())
     upgrade = decided(old)
-    both = upgrade.desired.spec
-    assert upgrade.issue and decided(both).is_up_to_date
-    assert handshake(both, "kafka1", PROMETHEUS) == handshake(both, server_name(), PROMETHEUS) == ""
-    dropped = decided(both, metrics_drop_host_sans=True)
-    assert dropped.issue and "mismatch" in handshake(dropped.desired.spec, "kafka1")
-    assert decided(dropped.desired.spec).is_up_to_date, "without the setting too"
+    new = upgrade.desired.spec
+    assert upgrade.issue and decided(new).is_up_to_date
+    assert handshake(new, server_name("kafka1"), PROMETHEUS) == ""
+    assert "mismatch" in handshake(new, "kafka1")
 
 
 @pytest.mark.parametrize(
@@ -177,25 +174,22 @@ def test_external_forwarder_certificate_that_is_valid_for_a_cluster_host_is_repo
     assert f"certificate for {reported}, so" in found[0] if reported else not found
 
 
-def test_exporter_certificate_is_valid_only_for_its_own_host_with_metrics_name_per_host(
-    handshake, tmp_path
-):
-    shared = declare_shared(tmp_path, metrics_port=9100, metrics_name_per_host=True)
+def test_exporter_certificate_is_valid_only_for_its_own_host(handshake, tmp_path):
+    shared = declare_shared(tmp_path, metrics_port=9100)
     roles = [get_host_context(shared, it).get_role(MetricsHostRole) for it in ("node1", "node2")]
     own, other = (store.spec for role in roles for store in role.stores.values())
-    targets = {
-        f"{role.common.hostname}:9100": port.server_name
-        for role in roles
-        for port in role.listeners
-    }
-    files = monitoring_config.render_monitoring_files(CLUSTER, {}, "/etc", targets)
+    targets = {f"{role.common.hostname}:9100": "kafka" for role in roles}
+    files = monitoring_config.render_monitoring_files(CLUSTER, targets, "/etc")
     job, _ = yaml.safe_load(files["prometheus.yml"])["scrape_configs"]
     assert job["relabel_configs"][0]["regex"] == "node1[.]test:9100"
     assert handshake(own, job["tls_config"]["server_name"], PROMETHEUS) == ""
     assert "mismatch" in handshake(other, job["tls_config"]["server_name"], PROMETHEUS)
-    assert handshake(own, server_name(), PROMETHEUS) == ""  # the scrape job of earlier releases
+    assert [it.server_name for it in roles[0].listeners] == [job["tls_config"]["server_name"]]
+    # The scrape job of earlier releases.
+    assert handshake(own, certificate_profiles.EXPORTER_NAME, PROMETHEUS) == ""
     assert "mismatch" in handshake(own, "node1.test")
 
 
-def test_enabling_metrics_name_per_host_reissues_the_exporter_certificate():
-    assert not decided(decided(None).desired.spec, metrics_name_per_host=True).is_up_to_date
+def test_exporter_certificate_with_only_the_shared_name_is_reissued():
+    shared = replace(decided(None).desired.spec, dns_names=(certificate_profiles.EXPORTER_NAME,))
+    assert decided(shared).issue

@@ -9,7 +9,7 @@ from __future__ import annotations
 import datetime
 import ipaddress
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import partial
 
@@ -38,8 +38,8 @@ LEAST_LIFETIME = datetime.timedelta(days=1)
 
 SERVER_AUTH = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT_AUTH = ExtendedKeyUsageOID.CLIENT_AUTH
-# The SAN of every node_exporter. Prometheus takes one `server_name` for all targets of a job, and
-# no host is reached by a name under .invalid (RFC 6761).
+# A SAN of every node_exporter, and the domain of each one's own: see `get_exporter_name`. No host
+# is reached by a name under .invalid (RFC 6761).
 EXPORTER_NAME = "node-exporter.strongbox.invalid"
 
 
@@ -86,8 +86,7 @@ class LeafSpec:
     """The required contents of a leaf certificate, and the CA that issues it.
 
     ``usages`` are the extended key usages. ``dns_names`` and ``addresses`` are the SANs, which a
-    client-only certificate may lack. ``legacy_names`` are SANs of an earlier release that peers may
-    still check: see `make_renewal_spec`.
+    client-only certificate may lack.
     """
 
     authority: CaName
@@ -99,7 +98,6 @@ class LeafSpec:
     addresses: tuple[str, ...] = ()
     key_type: KeyType = KeyType.EC_P256
     backdated: datetime.timedelta = CLOCK_SKEW
-    legacy_names: tuple[str, ...] = ()
 
     @property
     def subject(self) -> x509.Name:
@@ -113,19 +111,6 @@ class LeafSpec:
         DNS SANs.
         """
         return list(dict.fromkeys(map(parse_san, (*self.dns_names, *self.addresses))))
-
-    def make_renewal_spec(self, current: x509.Certificate | None) -> LeafSpec:
-        """Return the desired contents for the renewal of the certificate *current*.
-
-        SANs that only earlier releases issued are included only if *current* still has one of them.
-        """
-        if (
-            current is None
-            or not self.legacy_names
-            or not find_matching_sans(current, self.legacy_names)
-        ):
-            return self
-        return replace(self, dns_names=(*self.dns_names, *self.legacy_names), legacy_names=())
 
 
 def find_matching_sans(certificate: x509.Certificate, names: Iterable[str]) -> list[str]:
@@ -187,28 +172,26 @@ worker = partial(_host_cert_spec, CaName.CLUSTER, "workers")
 broker_client_listener = partial(_host_cert_spec, CaName.CLIENTS, "brokers", logs_in=False)
 
 
-def node_exporter_cert_spec(
-    cluster: str, hostname: str, addresses: Iterable[str] = (), keeps_host_sans: bool = False
-) -> LeafSpec:
+def get_exporter_name(hostname: str) -> str:
+    """Return the SAN by which a scraper verifies a host's node_exporter."""
+    return f"{hostname}.{EXPORTER_NAME}"
+
+
+def node_exporter_cert_spec(cluster: str, hostname: str) -> LeafSpec:
     """Return the desired contents of the server certificate that node_exporter presents to
     Prometheus.
 
     It has none of the host's SANs: Kafka nodes check only the CA and the host name, so the
     exporter's key could otherwise impersonate the host's broker or controller. They ignore the
     common name, as the certificate has a DNS SAN.
-
-    :param keeps_host_sans: whether a certificate that already has the host's SANs is renewed with
-        them.
     """
-    legacy = (hostname, *addresses) if keeps_host_sans else ()
     return LeafSpec(
         authority=CaName.CLUSTER,
         common_name=hostname,
         unit="metrics",
         organization=cluster,
         usages=(SERVER_AUTH,),
-        dns_names=(EXPORTER_NAME,),
-        legacy_names=legacy,
+        dns_names=(EXPORTER_NAME, get_exporter_name(hostname)),
     )
 
 

@@ -36,11 +36,11 @@ CONFIG = "/etc/strongbox/key-service.json"
 MODULES = "/usr/local/lib/strongbox-custody.zip"
 IDENTITIES = {kind: f"/etc/strongbox/key-service.{kind}" for kind in ("tpm2", "host")}
 IDENTITY_DIGEST = "/etc/strongbox/key-service.sha256"
-#: The PCRs to which the credential is bound. Without this file, it is `DEFAULT_PCRS`.
+#: The PCRs to which the credential is bound. Without this file, it is `UNBOUND_PCRS`.
 IDENTITY_PCRS = "/etc/strongbox/key-service.pcrs"
 #: PCR 16 is for debugging and measures nothing, so no update of the firmware or of the Secure Boot
 #: lists keeps a host down. systemd 252 cannot decrypt a credential that is bound to no PCR.
-DEFAULT_PCRS = (16,)
+UNBOUND_PCRS = (16,)
 #: The service records here when the key service last rejected the host credential.
 REFUSED = "/run/strongbox/refused"
 SOCKET_UNIT = "/etc/systemd/system/strongbox-key.socket"
@@ -76,12 +76,12 @@ class BootUnlockConfig:
     custody: BootUnwrapConfig
     identity: str = ""
     sealed_by: str = "tpm2"
-    pcrs: Sequence[int] = DEFAULT_PCRS
+    pcrs: Sequence[int] = UNBOUND_PCRS
 
     @property
     def pcr_list(self) -> str:
         """The PCRs as systemd takes them. A key on the host's disk is bound to none."""
-        return "+".join(map(str, self.pcrs if self.sealed_by == "tpm2" else DEFAULT_PCRS))
+        return "+".join(map(str, self.pcrs if self.sealed_by == "tpm2" else UNBOUND_PCRS))
 
     @property
     def sealed_credential_path(self) -> str:
@@ -131,7 +131,7 @@ def render_pcr_file(service: BootUnlockConfig) -> ManagedFile:
 def is_bound_to_declared_pcrs(service: BootUnlockConfig, found: PathState) -> bool:
     """Return whether the installed credential has the declared PCRs, going by `IDENTITY_PCRS`."""
     if found.kind is PathKind.ABSENT:
-        return service.pcr_list == "+".join(map(str, DEFAULT_PCRS))
+        return service.pcr_list == "+".join(map(str, UNBOUND_PCRS))
     return found.sha256 == render_pcr_file(service).sha256
 
 

@@ -368,12 +368,9 @@ def test_check_ids_are_unique_and_cite_known_requirements():
     assert {like for item in REQUIREMENTS.values() for like in item.like} <= ids | set(REQUIREMENTS)
 
 
-@pytest.mark.parametrize("is_complete", [False, True])
-def test_undeclared_dynamic_config_is_a_finding_only_if_the_config_is_complete(
-    monkeypatch, is_complete
-):
+def test_undeclared_dynamic_config_is_a_finding(monkeypatch):
     entries = [kafka_api.ConfigEntry("log.retention.ms", "7200000", max(kafka_api.DYNAMIC))]
     monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: entries)
-    declared = MagicMock(broker=MagicMock(id=3, properties={}, is_config_complete=is_complete))
+    declared = MagicMock(broker=MagicMock(id=3, properties={}))
     judged = broker_checks.check_no_security_overrides.judge(declared, {})
-    assert ["and is not declared" in line for line in judged.wrong] == [True] * is_complete
+    assert ["and is not declared" in line for line in judged.wrong] == [True]

@@ -35,12 +35,13 @@ def test_each_format_lists_the_risks_that_apply_and_no_others(report):
 #: A general limit, a high and a low question, and a medium and a high risk to act on.
 FEW = (
     "redaction-misses-secrets", "keys-in-sudo-recordings", "weak-ssh-algorithms",
-    "tracked-secrets-only-warn", "stolen-root-disk",
+    "unsigned-reports", "stolen-root-disk",
 )  # fmt: skip
 
 
-@pytest.fixture
-def few(report):
+@pytest.fixture(scope="module")
+def few(tmp_path_factory):
+    report = verify(tmp_path_factory.mktemp("few"))
     return replace(report, risks=[it for it in report.risks if it.gap.id in FEW])
 
 
@@ -67,7 +68,7 @@ def test_question_that_readiness_accepts_leaves_the_first_screen(few, name, reas
 def test_questions_and_general_limits_are_collapsed_after_the_risks_to_act_on(few):
     parts = few.as_html("").split('<details class="more-risks">')
     assert [re.findall(r'<li id="([\w-]+)"', it) for it in parts] == [
-        ["stolen-root-disk", "tracked-secrets-only-warn"],
+        ["stolen-root-disk", "unsigned-reports"],
         ["keys-in-sudo-recordings", "weak-ssh-algorithms"],
         ["redaction-misses-secrets"],
     ]

@@ -119,9 +119,8 @@ def test_rerun_of_the_metrics_command_keeps_the_previous_location(site):
 
 def test_scrape_config_uses_only_tls_keys_that_old_prometheus_knows():
     """Prometheus before 2.35 does not start with `min_version`. Hosts accept only TLS 1.3."""
-    written = yaml.safe_load(
-        monitoring_config.render_monitoring_files("payments", {}, "/etc")["prometheus.yml"]
-    )
+    rendered = monitoring_config.render_monitoring_files("payments", {"a:9100": "kafka"}, "/etc")
+    written = yaml.safe_load(rendered["prometheus.yml"])
     keys = {"ca_file", "cert_file", "key_file", "server_name"}
     assert written["scrape_configs"][0]["tls_config"].keys() == keys
 
@@ -129,7 +128,7 @@ def test_scrape_config_uses_only_tls_keys_that_old_prometheus_knows():
 def test_replacing_an_older_scrape_config_prints_a_notice(site):
     site.settings["metrics_port"] = 9100
     site.write()
-    notice = "run `strongbox run site -i cluster.py` before Prometheus loads it"
+    notice = "run `strongbox run site -i cluster.py` before Prometheus loads them"
     assert notice not in site.run("metrics", *INVENTORY).output
     config = site.folder / "metrics/payments/prometheus.yml"
     config.write_text(re.sub(r" +server_name: .*\n", "", config.read_text()))
