@@ -64,6 +64,7 @@ from strongbox.wiring.departed_services import remove_departed_services, stop_de
 from strongbox.wiring.prechecks.all_hosts import run_prechecks
 from strongbox.wiring.prechecks.host_self_test import self_test_new_host
 from strongbox.wiring.prechecks.kafka_4_client_warnings import warn_of_incompatible_clients
+from strongbox.wiring.scram_salt import save_missing_scram_salt
 
 NEEDS = SITE_NEEDS
 
@@ -227,6 +228,8 @@ def _apply_passwords_and_revoked_principals(
     cluster: Cluster, context: HostContext, confirmations: list[Confirmation]
 ) -> None:
     """Do this before a new Connect worker starts, which must know the revoked operators."""
+    if cluster.kafka and cluster.kafka.users:
+        save_missing_scram_salt(name="Kafka: SCRAM salt in the trust anchor", cluster=cluster)
     kafka.set_scram_passwords(context.brokers, confirmations)
     if not cluster.brokers:
         return

@@ -16,10 +16,11 @@ from strongbox.roles.kafka.supported_releases import (
     list_unknown_version_warnings,
 )
 from strongbox.roles.migration.plan import MigrationPhase
-from strongbox.roles.tls.pki import certificate_profiles, trust_anchor
+from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.services import record_size_limit
 from strongbox.wiring import shared_role_inputs
+from strongbox.wiring.scram_salt import get_scram_salt
 
 # This module is the service's `host_context.ServiceWiring`: these two names, `build_role_input` and
 # `stores`.
@@ -44,7 +45,6 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
     warnings = find_open_kafka_cves(archive, node.kafka.apache_classes)
     if cluster.is_migrating_to_kraft:
         warnings += list_unknown_version_warnings(archive)
-    anchor = trust_anchor.locate_anchor(cluster.ca_folder, node.tls.trust_dir)
     broker = BrokerHost(
         **shared_role_inputs.java_service_arguments(
             cluster, node, layout, *(f"{mount}/kafka" for mount in volumes)
@@ -74,7 +74,7 @@ def build_role_input(cluster: Cluster, node: DeclaredHost) -> BrokerHost:
         default_record_limit=_default_record_limit(cluster),
         skipped=cluster.excluded_node_ids,
         new_properties=tuple(node.kafka.new_config),
-        read_scram_salt=partial(trust_anchor.read_scram_salt, anchor),
+        read_scram_salt=partial(get_scram_salt, cluster),
     )
     return replace(broker, faults=[*warnings, *_list_unsafe_record_limits(cluster, broker)])
 

@@ -64,13 +64,18 @@ def test_password_too_short_for_fips_clients_is_set_with_a_note(
     assert password not in caplog.text
 
 
-@pytest.mark.parametrize("is_older", [False, True])
-def test_another_ca_changes_no_salt(tmp_path, monkeypatch, is_older):
+def test_another_ca_changes_no_salt(tmp_path, monkeypatch):
     cluster = declare(tmp_path)
     create_ca(cluster)
-    if is_older:
-        (trust_anchor.locate_anchor(cluster.ca_folder, None) / "salts/scram.list").unlink()
     before = derive(cluster, monkeypatch)
     create_ca(cluster, tuple(CaName))
     assert derive(cluster, monkeypatch) == before
-    assert (before == derive_credential(cluster.name, *SLOT, PASSWORD)) == is_older
+
+
+def test_cluster_without_a_salt_does_not_use_the_one_that_follows_from_its_name(
+    tmp_path, monkeypatch
+):
+    cluster = declare(tmp_path)
+    create_ca(cluster)
+    (trust_anchor.locate_anchor(cluster.ca_folder, None) / "salts/scram.list").unlink()
+    assert derive(cluster, monkeypatch) != derive_credential(cluster.name, *SLOT, PASSWORD)
