@@ -33,6 +33,8 @@ pytestmark = [takes_long, pytest.mark.own_kernel]
 INVENTORY = "inventories/payments.py"
 MESSAGES = 300
 LUKS_ON_EBS = '\nbrokers[0][1]["volumes_layout"]["main"]["encryption"] = "luks"\n'
+# A single broker is in a single zone, which would be a finding.
+WITHOUT_RACK = 'del brokers[0][1]["kafka_rack"]\n'
 
 
 def tags(role):
@@ -109,9 +111,8 @@ class Operator:
         self.succeeds("strongbox", "new", "payments", "--on", "aws", cwd=self.home)
         inventory = self.folder / INVENTORY
         text = re.sub(r'("main"|"data1"): \d+', r"\1: 1", inventory.read_text())
-        # A single broker is in a single zone, which would be a finding.
-        text = text.replace("_ZONES_AS_RACKS = True", "_ZONES_AS_RACKS = False")
-        inventory.write_text(text.replace('"admin"', f'"{USER}"') + LUKS_ON_EBS)
+        inventory.write_text(text.replace('"admin"', f'"{USER}"') + LUKS_ON_EBS + WITHOUT_RACK)
+        self.list_instances()
         (self.folder / "dist").symlink_to(lab.archives)
         printed = self.succeeds("strongbox", "custody", "init", "--identity", "../strongbox.age")
         self.declare("payments", *re.findall(r"(?m)^\s+(custody_\w+ = .*)$", printed))
@@ -131,6 +132,14 @@ class Operator:
             kafka_allow_acks_from_one_replica=True, kafka_allow_unsafe_restart=True,
         )  # fmt: skip
         self.succeeds("strongbox", "ca", "init", "-i", INVENTORY)
+
+    def list_instances(self):
+        """Put the line that the refusal prints into the inventory."""
+        refusal = self.run("strongbox", "run", "ebs", "--dry")
+        assert refusal.returncode == 1
+        line = re.search(r"_INSTANCES = \{.*\}", refusal.stderr)[0]
+        inventory = self.folder / INVENTORY
+        inventory.write_text(re.sub(r"(?m)^_INSTANCES\b.*", line, inventory.read_text()))
 
     def declare(self, group, *lines, **settings):
         lines += tuple(f"{name} = {value!r}" for name, value in settings.items())
@@ -198,6 +207,7 @@ def test_replaced_instance_gets_its_ebs_volumes_reattached(operator, role):
     (old,) = [name for name, host in instances.hosts.items() if host.role == f"{role}s"]
     instances.terminate(old)
     (new,) = instances.launch(tags(role))
+    operator.list_instances()
     # The service's account gets another ID than the one that owns the volumes' files.
     instances.ssh(new, "useradd --system first && useradd --system second")
 

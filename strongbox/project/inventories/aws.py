@@ -12,8 +12,8 @@ from strongbox.roles.ebs.aws_resource_types import VolumeRef
 
 _CLUSTER = _os.environ.get("STRONGBOX_CLUSTER", "payments")
 _REGION = _os.environ.get("AWS_REGION", "eu-central-1")
-# The instance of each host, such as {"kafka1": "i-0123456789abcdef0"}. While this is empty, whoever
-# may set EC2 tags can make a broker of any instance that SSH trusts.
+# The instance of each host, such as {"kafka1": "i-0123456789abcdef0"}. Tags alone make no host: a
+# command that finds another tagged instance stops, and prints the line to put here.
 _INSTANCES: dict[str, str] = {}
 # Volume sizes in GiB. A broker stores its partitions on the volumes other than `main`.
 _VOLUMES = {
@@ -24,9 +24,6 @@ _VOLUMES = {
 }
 # "ebs", or "luks" for LUKS on top of EBS. Choose before the volumes are formatted.
 _ENCRYPTION = "ebs"
-# Whether a broker's rack is its availability zone. On an existing cluster, a change restarts every
-# broker: see "Rack awareness" in `strongbox help scaling`.
-_ZONES_AS_RACKS = False
 # The ID setting and offset of each role. Brokers and controllers share one ID space.
 _NUMBERED = {
     "controller": ("controller_id", 1000),
@@ -50,7 +47,7 @@ def _host(item: ec2_host_discovery.DiscoveredHost) -> tuple[str, dict[str, objec
             "ssh_hostname": item.address,
             "ssh_user": "admin",
             **({identifier: base + item.number} if identifier else {}),
-            **({"kafka_rack": item.zone} if _ZONES_AS_RACKS and item.role == "broker" else {}),
+            **({"kafka_rack": item.zone} if item.role == "broker" else {}),
             "common_cluster": _CLUSTER,
             "common_hostname": item.dns,
             "common_addresses": [item.address],

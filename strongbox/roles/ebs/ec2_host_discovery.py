@@ -8,10 +8,12 @@ whose host also runs a ``controller`` or ``zookeeper`` names them in ``strongbox
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from strongbox.operator_io.text import abbreviate
 from strongbox.roles.ebs.aws_client import EbsAwsClient
 from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import (
@@ -132,21 +134,21 @@ def build_volumes_layout(
 
 
 def discover_cluster_hosts(
-    aws: EbsAwsClient, cluster: str, instances: Mapping[str, str] | None = None
+    aws: EbsAwsClient, cluster: str, instances: Mapping[str, str]
 ) -> list[DiscoveredHost]:
     """Query EC2 for the cluster's hosts; raise `AwsError` if that fails or their tags are wrong.
 
-    :param instances: the instance ID of each host, by its name. Unless it is empty, tags alone make
-        no instance a host.
+    :param instances: the instance ID of each host, by its name. Any other instance with the
+        cluster's tags is refused, as whoever sets tags could otherwise make it a super user.
     """
     found = hosts_from_instances(cluster, aws.list_cluster_instances(cluster))
-    problems = [
-        f"{host.instance} is tagged as {host.name}, but the inventory's list of instances has "
-        f"{instances.get(host.name, 'no such host')}: remove its strongbox tags or, if it belongs "
-        f'to the cluster, list it as "{host.name}": "{host.instance}"'
-        for host in found
-        if instances and instances.get(host.name) != host.instance
-    ]
-    if problems:
-        raise AwsError("\n".join(problems))
+    unlisted = {it.name: it.instance for it in found if instances.get(it.name) != it.instance}
+    if unlisted:
+        names = abbreviate([f"{instance} as {name}" for name, instance in unlisted.items()])
+        complete = json.dumps({**instances, **unlisted})
+        raise AwsError(
+            f"AWS: tags alone make no host, and the inventory does not list {names}: remove the "
+            "strongbox tags from any instance that does not belong to the cluster. If all do, "
+            f"replace the inventory's list with: _INSTANCES = {complete}"
+        )
     return found

@@ -1,9 +1,13 @@
 """A cluster on simulated EC2, for several test files."""
 
+import re
 import runpy
 from pathlib import Path
 
+import pytest
+
 from strongbox.inventory.cluster import RawInventoryHost, build_cluster
+from strongbox.roles.ebs.aws_error_messages import AwsError
 from strongbox.roles.ebs.aws_resource_types import CLUSTER
 from tests.support.aws.simulated import REGION
 
@@ -23,8 +27,17 @@ def launch(cloud, role, number, **more):
 
 
 def load_inventory(tmp_path, **more):
-    """Return the cluster that inventories/aws.py declares, with what group_data would add."""
-    made = runpy.run_path(str(PROJECT / "inventories" / "aws.py"))
+    """Return the cluster that inventories/aws.py declares once it has the line that its refusal
+    prints, with what group_data would add.
+    """
+    text = (PROJECT / "inventories" / "aws.py").read_text()
+    (file := tmp_path / "aws.py").write_text(text)
+    with pytest.raises(AwsError) as refusal:
+        runpy.run_path(str(file))
+    if not (line := re.search("_INSTANCES = .*", str(refusal.value))):
+        raise refusal.value
+    file.write_text(re.sub(r"(?m)^_INSTANCES\b.*", line[0], text))
+    made = runpy.run_path(str(file))
     archive = tmp_path / "kafka.tgz"
     archive.touch()
     groups = {"brokers": "kafka", "controllers": "kafka", "zookeepers": "zookeeper"}

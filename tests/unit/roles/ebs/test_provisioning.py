@@ -1,13 +1,11 @@
 """deploys/ebs.py against the simulated AWS: the key, new volumes and replaced instances."""
 
-import runpy
 import shlex
 from dataclasses import replace
 from datetime import timedelta
 
 import pytest
 
-from strongbox import project
 from strongbox.engine.settings import SettingsError
 from strongbox.roles.ebs import operations, reconcile
 from strongbox.roles.ebs.aws_client import EbsAwsClient
@@ -421,11 +419,7 @@ def test_aws_inventory_is_built_from_instance_and_volume_tags(
     assert layout["main"].device.endswith(volume.replace("-", ""))
     assert layout["data1"].ebs_volume == "vol-00000000000000000"
     assert nodes["kafka1"].ebs.instance == first["InstanceId"]
-
-    assert not nodes["kafka1"].kafka.rack, "existing clusters may use the example directly"
-    project.write(tmp_path / "new", "aws")
-    new = dict(runpy.run_path(str(tmp_path / "new/inventories/new.py"))["brokers"])
-    assert new["kafka1"]["kafka_rack"] == first["Placement"]["AvailabilityZone"]
+    assert nodes["kafka1"].kafka.rack == first["Placement"]["AvailabilityZone"]
 
     monkeypatch.setenv("STRONGBOX_CLUSTER", "absent")
     with pytest.raises(AwsError, match="no instance has the tag strongbox:cluster=absent"):
