@@ -516,6 +516,4 @@ def _list_specs(
 ) -> list[profiles.LeafSpec]:
     """Return the servers' certificates that would come with the CA's chain."""
     is_used = cluster.any_host.tls.uses_ca_chain(ca.name)
-    specs = [store.spec for store in stores if is_used and store.spec.authority is ca.name]
-    # Only the hosts know whether their certificates still have an earlier release's names.
-    return [replace(spec, dns_names=(*spec.dns_names, *spec.legacy_names)) for spec in specs]
+    return [store.spec for store in stores if is_used and store.spec.authority is ca.name]

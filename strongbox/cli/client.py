@@ -256,9 +256,7 @@ def _require_deliverable(bundle_name: str, recipient: BundleClient, *, has_csr: 
 
 
 def _create_issuer(cluster: Cluster, keyring: CaKeyring | None) -> ClientCertIssuer:
-    issuer = ClientCertIssuer.from_settings(
-        cluster.any_host.tls, cluster.name, cluster.refuses_tracked_secrets
-    )
+    issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     return replace(issuer, keyring=keyring or issuer.keyring)
 
 

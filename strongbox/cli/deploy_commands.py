@@ -64,8 +64,7 @@ def drift(
     """Show what a deploy would change on the hosts.
 
     Runs DEPLOY as a dry run and changes nothing. DEPLOY is a file or a name as for `strongbox run`;
-    the default is site. A broker property that was set at run time, and is not declared, gets a
-    warning. With kafka_config_complete, it is drift.
+    the default is site. A broker property that was set at run time, and is not declared, is drift.
 
     \b
     Exit codes:

@@ -107,6 +107,11 @@ def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:
     ssh_client.get_missing_host_key_policy = get_host_key_policy
 
 
+def check_host_keys_by_default() -> None:
+    """Make hosts refuse an unknown SSH key, as pyinfra's default trusts the first one it sees."""
+    ssh.connector_data_meta["ssh_strict_host_key_checking"].default = "yes"
+
+
 def replace_jump_host_client(client: type) -> None:
     """Replace the client with which pyinfra reaches jump hosts, as it offers SHA-1, MD5 and CBC."""
     ssh_client.SSHClient = client  # type: ignore[misc, assignment]

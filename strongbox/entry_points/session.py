@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable
-from functools import partial
 from pathlib import Path
 from typing import Any, ParamSpec
 
@@ -49,7 +48,6 @@ P = ParamSpec("P")
 _GIT_LOCK = BoundedSemaphore()
 # pyinfra has a deploy's data at hand while it plans or executes the deploy's operations.
 _MARKER = "_strongbox_entry_point"
-_STRICT_BASTIONS = "common_refuse_unknown_bastions"
 _BY_APPLYING = "apply a role, without check_only, with {}"
 # The roles run as root and stop at the first failure, whatever the project's defaults are.
 _FIXED_ARGUMENTS = {
@@ -192,15 +190,12 @@ def _require_known_host_key(target: Any) -> None:
 
 
 def _check_jump_hosts(target: Any) -> None:
-    """Refuse a jump host whose key may be unchecked if any host's data asks for that, else warn.
+    """Refuse a jump host whose key may be unchecked.
 
     pyinfra may have logged in there already, but strongbox has sent nothing.
     """
-    if isinstance(target.connector, SSHConnector):
-        _warn_of_jump_host(target, any(it.data.get(_STRICT_BASTIONS) for it in inventory))
-
-
-def _warn_of_jump_host(target: Any, refuse: bool = False) -> None:
+    if not isinstance(target.connector, SSHConnector):
+        return
     data = target.connector.data
     if not (config := get_ssh_config(data["ssh_config_file"])):
         return
@@ -208,15 +203,11 @@ def _warn_of_jump_host(target: Any, refuse: bool = False) -> None:
     for name in route:
         options = config.lookup(name)
         if name != route[0] and options.get("stricthostkeychecking", "yes") not in ("yes", "ask"):
-            text = (
+            raise SessionError(
                 f"pyinfra accepts an unknown key of the jump host {name}: set "
-                "`StrictHostKeyChecking yes` for it in the SSH configuration, and check its key"
+                "`StrictHostKeyChecking yes` for it in the SSH configuration, and check its key. "
+                "Do so also if known_hosts has one: pyinfra may just have added it"
             )
-            if refuse:
-                raise SessionError(
-                    f"{text}. Do so also if known_hosts has one: pyinfra may just have added it"
-                )
-            once_per_run(text, partial(logger.warning, text))
         hops = options.get("proxyjump", "none").split(",")
         route += {it.rpartition("@")[2].partition(":")[0] for it in hops} - {"none", *route}
 

@@ -101,7 +101,6 @@ _FLAGS = {
         "common_approve",
         "common_identity_confirm",
         "kafka_allow_unsafe_restart",
-        "metrics_drop_host_sans",
         "volumes_header_confirm",
         "volumes_wipe_confirm",
     ),

@@ -109,7 +109,6 @@ def _check_and_connect(
     context.with_resource(set_operator_deploy_tag(Path(operations[0]).name if operations else ""))
     _register_final_messages(state, context, at_exit)
     deploys = deploys_on_command_line.load_deploy_needs(operations)
-    client.apply_bastion_setting(state.inventory)
     state.strongbox_options = None  # tells `get_run_options` that config.py was read
     has_own_deploy = any(deploy.name for deploy in deploys)
     has_own_group = not state.inventory.groups.keys().isdisjoint(GROUPS)

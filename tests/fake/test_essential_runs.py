@@ -177,7 +177,6 @@ def test_unrelated_problems_of_the_folder_are_warnings(site, deploy):
     site.hosts.give("orders")
     (site.hosts.authorities.folder / "issued/client-orders.pem").write_text("damaged")
     site.inventory.everywhere(
-        common_refuse_tracked_secrets=True,
         access_topics={"orders": {"partitions": "many"}},
         evidence_typo=1,
         kafka_config={"no.such.property": "1"},

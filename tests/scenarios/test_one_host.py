@@ -4,7 +4,6 @@ cut. `make test` runs it. Its steps include those of docs/tutorial.md, run as th
 import json
 import os
 import re
-import runpy
 import shlex
 import sys
 
@@ -13,6 +12,8 @@ import pytest
 from lab.__main__ import write_key_policy
 from lab.state import READER, WRITER
 from lab.summary import summarize
+from strongbox.roles.evidence.settings import EvidenceSettings
+from strongbox.roles.redaction.settings import RedactionSettings
 from tests.scenarios.scenario_support import applied_deploy
 from tests.support.cluster.run_results import changed, nothing_lost
 from tests.support.disks import at_rest
@@ -189,10 +190,11 @@ def test_unlock_after_a_power_cut(cluster, follow):
 
 
 def test_verify(cluster):
-    """With a new folder's periods, which the lab's own settings switch off."""
-    defaults = runpy.run_path(str(cluster.folder / "group_data/all.py"))
-    names = ("evidence_cryptoperiod_days", "redaction_log_days")
-    cluster.declare(**{name: defaults[name] for name in names})
+    """With the default periods, which the lab's own settings switch off."""
+    cluster.declare(
+        evidence_cryptoperiod_days=EvidenceSettings().cryptoperiod_days,
+        redaction_log_days=RedactionSettings().log_days,
+    )
     cluster.assert_in_step()
     at_rest.assert_verified_after_power_cut(cluster)
 

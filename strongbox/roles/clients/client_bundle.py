@@ -193,7 +193,6 @@ class ClientCertIssuer:
     """Issues certificates to applications, users and operators, and records who has which.
 
     :param unanchored: has no effect; earlier releases accept it.
-    :param refuses_tracked: refuse, and not only warn, if Git tracks the files of a bundle.
     """
 
     authorities: ClusterCas
@@ -202,19 +201,15 @@ class ClientCertIssuer:
     now: datetime.datetime
     key_type: KeyType = KeyType.EC_P256
     unanchored: bool = False
-    refuses_tracked: bool = False
 
     @classmethod
-    def from_settings(
-        cls, settings: TlsSettings, cluster: str, refuses_tracked: bool = False
-    ) -> ClientCertIssuer:
+    def from_settings(cls, settings: TlsSettings, cluster: str) -> ClientCertIssuer:
         return cls(
             cluster_cas.load_cluster_cas(settings.ca_dir, cluster),
             CaKeyring.from_settings(settings),
             datetime.timedelta(days=settings.leaf_days),
             datetime.datetime.now(datetime.UTC),
             settings.key_type,
-            refuses_tracked=refuses_tracked,
         )
 
     def issuing_ca(self, spec: LeafSpec) -> CertificateAuthority:
@@ -413,7 +408,7 @@ def create_bundle(
             issuer.require_key_may_be_generated(client)
         kept_files = _read_own_key_file(client, target)
         _check_bundle_may_be_written(target, renew, previous is not None, owner, [*kept_files])
-        _refuse_secrets_in_git(target, issuer)
+        _refuse_secrets_in_git(target)
 
         # 2. A renewal keeps the options and edits of the previous bundle.
         if renew:
@@ -498,10 +493,10 @@ def _read_own_key_file(client: BundleClient, target: Path) -> dict[str, bytes]:
     return {}
 
 
-def _refuse_secrets_in_git(target: Path, issuer: ClientCertIssuer) -> None:
+def _refuse_secrets_in_git(target: Path) -> None:
     private = {*FILES, SIGNING_KEY} - {IGNORE, CHECK, TRUSTSTORE, TRUSTSTORE_12}
     paths = [target / name for name in private]
-    git.refuse_tracked_secrets(target, paths, not issuer.refuses_tracked)
+    git.refuse_tracked_secrets(target, paths)
 
 
 def _validate_lifetime(client: BundleClient, days: int | None) -> None:
@@ -594,7 +589,7 @@ def _keep_edits_from_old_bundle(
 
 def write_prometheus_bundle(folder: Path, issuer: ClientCertIssuer) -> None:
     """Issue a client certificate for Prometheus, and write it and the trusted CAs into *folder*."""
-    git.refuse_tracked_secrets(folder, [folder / IDENTITY], not issuer.refuses_tracked)
+    git.refuse_tracked_secrets(folder, [folder / IDENTITY])
     spec = certificate_profiles.prometheus(issuer.authorities.cluster)
     trusted = issuer.trusted_certificates(spec.authority)
     leaf = issuer.issue(spec)

@@ -69,7 +69,7 @@ from strongbox.services.dynamic_settings import (
     describe_undeclared,
     describe_unread,
 )
-from strongbox.services.dynamic_settings_report import DynamicFindings, report_dynamic_settings
+from strongbox.services.dynamic_settings_report import report_dynamic_settings
 from strongbox.services.host.own_broker import BrokerReport
 from strongbox.services.lifecycle import (
     BatchRestartHooks,
@@ -460,15 +460,15 @@ def check_restarts_possible(
 def report_dynamic_overrides(node: BrokerHost) -> Commands:
     """Report the dynamic settings that override declared or enforced ones, or are undeclared."""
     describe = partial(_describe_dynamic_settings, node)
-    yield from report_dynamic_settings(describe, node.settings.config_complete)
+    yield from report_dynamic_settings(describe)
 
 
-def _describe_dynamic_settings(node: BrokerHost) -> DynamicFindings:
+def _describe_dynamic_settings(node: BrokerHost) -> list[str]:
     observed = KAFKA.observe_host_state(host.name, {host.name: node})
     if observed.dynamic_problem:
-        return DynamicFindings([describe_unread(host.name, observed.dynamic_problem)], [])
+        return [describe_unread(host.name, observed.dynamic_problem)]
     if not observed.dynamic:
-        return DynamicFindings([], [])
+        return []
     declared = parse_java_properties(render_server_properties(node).decode())
     defaults = {name: value for name, value, is_own in observed.dynamic if not is_own}
     settings = [
@@ -477,10 +477,9 @@ def _describe_dynamic_settings(node: BrokerHost) -> DynamicFindings:
         # The controllers keep this default, and a run sets it to the declared value.
         if is_own or name != MIN_ISR or not node.is_kraft_mode
     ]
-    return DynamicFindings(
-        [line for item in settings if (line := describe_override(*item))],
-        [line for item in settings if (line := describe_undeclared(*item))],
-    )
+    lines = [describe_override(*item) for item in settings]
+    lines += [describe_undeclared(*item) for item in settings]
+    return [*filter(None, lines)]
 
 
 @operation()

@@ -415,13 +415,6 @@ _ONLY_DECLARED_USERS = Recommended(
     note="Declare every SCRAM user first, as the run deletes the others.",
     then=["strongbox run site --dry", "strongbox run site"],
 )
-_ONLY_DECLARED_PROPERTIES = Recommended(
-    rank=64,
-    title="Count undeclared broker properties as drift",
-    why="Otherwise, a property that someone sets at run time causes only a warning.",
-    value=True,
-    page="operations",
-)
 
 
 class KafkaSettings(KafkaNodeSettings):
@@ -565,11 +558,6 @@ class KafkaSettings(KafkaNodeSettings):
         'as `{"log.retention.hours": 72}`. Unknown properties, '
         "invalid values, and other values than strongbox enforces are refused. Controllers get "
         "those that concern them, and then restart too.",
-    )
-    config_complete: Annotated[bool, _ONLY_DECLARED_PROPERTIES] = Field(
-        default=False,
-        description="Count a broker or controller property that was set at run time, and is not "
-        "declared, as drift. Otherwise it gets a warning. It is never removed.",
     )
 
     joins: AdoptedCluster | None = Field(

@@ -101,8 +101,8 @@ _GAPS = (
         title="Disks unlock without a verified boot",
         statement="The TPM releases the credential that unlocks a host's volumes to any system "
         "that is booted on it.",
-        fix="Set `volumes_unlock_pcrs = [7]`, as new folders do, and use Secure Boot with an "
-        "encrypted or verified root disk.",
+        fix="Remove `volumes_unlock_pcrs`, and use Secure Boot with an encrypted or verified "
+        "root disk.",
         page="boot-unlock.md#bind-the-credential-to-the-boot-state",
         settings=("volumes_unlock_pcrs",),
     ),
@@ -231,21 +231,6 @@ _GAPS = (
         "and core dumps.",
         fix="Run `strongbox run verify` after reboots.",
         page="hardening.md#controls",
-    ),
-    KnownGap(
-        "ec2-tags-choose-brokers",
-        Severity.MEDIUM,
-        GapKind.CLOSABLE,
-        when.unknown(
-            "A host on AWS has no enrolled TPM, and the inventory does not list its instances",
-            when.AWS_WITHOUT_TPM,
-        ),
-        title="Permission to tag instances can grant administrator access",
-        statement="Unless the inventory lists its instances, whoever sets EC2 tags can make any "
-        "instance that the operator's SSH trusts a broker, with a super user's certificate.",
-        fix="List the instances in the inventory's `_INSTANCES`, or set `common_host_identity = "
-        '"tpm2"` for all hosts.',
-        page="threat-model.md#someone-who-sets-ec2-tags-but-may-not-use-the-kms-key",
     ),
     KnownGap(
         "ec2-tags-choose-volumes",
@@ -395,17 +380,6 @@ _GAPS = (
         page="ca-keys.md#limits",
     ),
     KnownGap(
-        "exporters-share-a-name",
-        Severity.LOW,
-        GapKind.CLOSABLE,
-        when.SHARED_EXPORTER_NAME,
-        title="One host can falsify another's monitoring data",
-        statement="One host's node_exporter can pass as another's, and serve false metrics for it.",
-        fix="Set `metrics_name_per_host = True`, as new folders do.",
-        page="metrics.md#set-up-prometheus-and-grafana",
-        settings=("metrics_name_per_host",),
-    ),
-    KnownGap(
         "classical-key-exchange",
         Severity.LOW,
         GapKind.INHERENT,
@@ -463,17 +437,6 @@ _GAPS = (
         "expires.",
         fix="Revoke it in the cluster too.",
         page="revocation.md#revoke-an-oidc-account",
-    ),
-    KnownGap(
-        "scram-passwords-across-clusters",
-        Severity.LOW,
-        GapKind.CLOSABLE,
-        when.SHARED_SCRAM_SALTS,
-        title="Stored passwords also work in another cluster",
-        statement="Root on a broker can obtain the salted SCRAM passwords. They suffice to log "
-        "in, also to another cluster with the same name and passwords.",
-        fix="Give the cluster its own salts, as the manual describes. New clusters have them.",
-        page="authentication.md#saslscram-users",
     ),
     KnownGap(
         "revocation-per-cluster",
@@ -853,18 +816,6 @@ _GAPS = (
         page="backup.md#keep-secrets-out-of-git",
     ),
     KnownGap(
-        "tracked-secrets-only-warn",
-        Severity.MEDIUM,
-        GapKind.CLOSABLE,
-        when.TRACKED_SECRETS_ALLOWED,
-        title="Secrets in version control do not stop a deployment",
-        statement="A secret that Git tracks causes only a warning, even when a renewal writes a "
-        "new key over it.",
-        fix="Set `common_refuse_tracked_secrets = True`, as new folders do.",
-        page="backup.md#keep-secrets-out-of-git",
-        settings=("common_refuse_tracked_secrets",),
-    ),
-    KnownGap(
         "tracked-secrets-missed",
         Severity.LOW,
         GapKind.DEFECT,
@@ -874,18 +825,6 @@ _GAPS = (
         "or under an unusual name in a partly encrypted SOPS file.",
         fix="Use a secret scanner.",
         page="backup.md#keep-secrets-out-of-git",
-    ),
-    KnownGap(
-        "unknown-bastion-key",
-        Severity.LOW,
-        GapKind.CLOSABLE,
-        when.UNKNOWN_BASTIONS_ALLOWED,
-        title="Unknown SSH jump hosts are trusted",
-        statement="With `StrictHostKeyChecking accept-new` or `no`, a bastion's unknown key is "
-        "accepted, not always with a warning.",
-        fix="Set `common_refuse_unknown_bastions = True`, as new folders do.",
-        page="ssh-and-offline-hosts.md#trust-host-keys",
-        settings=("common_refuse_unknown_bastions",),
     ),
     KnownGap(
         "bastion-key-unchecked",

@@ -104,7 +104,7 @@ def roll_back_and_upgrade(cluster, commit, tree):
     for line in failed.get(("files.foreign", "kafka1"), ()):
         assert line == "of another user or group: /srv/strongbox/kafka/exporter"
 
-    restart_under_load(cluster, metrics_drop_host_sans=True)
+    restart_under_load(cluster)
     assert observe_clients(cluster) == cluster.state["clients"]
     cluster.assert_verified()
     cluster.assert_in_step()

@@ -59,8 +59,7 @@ def test_upgrade_under_load_pins_the_headers_and_leaves_them_unchanged(cluster, 
     assert _read_header(cluster) == header
 
 
-def test_upgrade_the_certificates_of_node_exporter(cluster):
-    cluster.deploy("site", metrics_drop_host_sans=True)
+def test_upgraded_cluster_has_no_drift_and_passes_verification(cluster):
     cluster.assert_in_step()
     cluster.assert_verified()
 

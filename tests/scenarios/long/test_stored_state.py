@@ -73,6 +73,7 @@ def test_new_host_gets_the_snapshot(cluster):
 
 def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
     cluster.strongbox("new", ".")
+    (cluster.folder / "group_data/all.py").write_text("")  # it has settings that were removed
     unlock = ("run", "unlock", "-y", "--volumes-snapshot-confirm", "lab")
     refusal = failure_output(cluster.python("-m", "strongbox", *unlock))
     assert "header backup is not listed" in refusal

@@ -609,7 +609,4 @@ def test_new_private_key_is_not_written_to_a_file_that_git_tracks(cluster, words
     git("init", "-q")
     works(cluster, *words, "--out", "safe")
     git("add", "--force", "safe")
-    assert "warning: Git tracks safe/" in works(cluster, *renewal(words)).stderr
-    cluster.settings["common_refuse_tracked_secrets"] = True
-    cluster.declare(orders=ORDERS)
     refused(cluster, "Git tracks safe/", *renewal(words))

@@ -22,20 +22,20 @@ IN_THREAT_MODEL = {
     "someone-who-writes-to-a-luks-data-disk": "extra-keyslot",
     "someone-who-writes-to-the-reports": "unsigned-reports reports-can-be-removed",
     "someone-with-a-revoked-or-expired-client-certificate": "host-misses-revocation",
-    "a-compromised-node_exporter-or-audit-forwarder": "exporters-share-a-name former-sidecar-keys",
-    "root-on-one-host": "connect-beside-broker scram-passwords-across-clusters",
+    "a-compromised-node_exporter-or-audit-forwarder": "former-sidecar-keys",
+    "root-on-one-host": "connect-beside-broker",
     "an-operator-with-an-outdated-clone": "outdated-clone",
 }
 #: Gaps whose row already says when they apply.
 WITHOUT_CONDITION = """
     bastion-key-unchecked ca-key-permissions ca-rollback-without-git connector-errors-quote-data
     copied-virtual-tpm ebs-copies-not-seen ec2-tags-choose-volumes exit-code-without-a-run
-    exporters-share-a-name external-ca-poses-as-broker extra-keyslot former-ca-passphrase
+    external-ca-poses-as-broker extra-keyslot former-ca-passphrase
     former-plaintext kmip-shared-key no-disk-integrity one-host-misleads-takeover
     pipeline-edit-skips-approval plugins-not-sandboxed readers-cache-keys readers-forge-messages
     replaced-csr revocation-per-cluster siem-delivery-unconfirmed sudo-password-visible
     swap-key-replaced takeover-plaintext timers-run-on-substituted-disk token-outlives-account
-    tpm-serves-any-system tracked-secrets-only-warn unattended-boot unknown-bastion-key
+    tpm-serves-any-system unattended-boot
     unlisted-client-records unlock-credential-on-disk unrecognized-connector-secrets
     unsigned-reports untested-application-proof unverified-email unwanted-message-readers
     user-token-as-application weak-ssh-algorithms wildcard-acls-control-connect writer-repeats-nonce

@@ -1,7 +1,6 @@
 """The catalogue of known gaps, and which of them apply to a cluster folder."""
 
 import re
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -70,7 +69,7 @@ def test_risks_are_sorted_by_severity():
 
 CLOSED_BY_SETTINGS = [
     ("stolen-root-disk", {}, {"common_host_identity": "tpm2"}),
-    ("tpm-serves-any-system", BOOT, {"volumes_unlock_pcrs": [7]}),
+    ("tpm-serves-any-system", {**BOOT, "volumes_unlock_pcrs": [16]}, {"volumes_unlock_pcrs": [7]}),
     (
         "unlock-credential-on-disk",
         {**BOOT, "volumes_unlock_sealed_by": "host"},
@@ -81,7 +80,6 @@ CLOSED_BY_SETTINGS = [
         {**LUKS, "volumes_extra_keyslots": ["main/5"]},
         {"volumes_extra_keyslots": []},
     ),
-    ("exporters-share-a-name", {"metrics_port": 9100}, {"metrics_name_per_host": True}),
     ("user-token-as-application", oidc(), oidc(application_proof={"sub": "{client_id}"})),
     ("connect-beside-broker", CONNECT, {"connect_beside_broker": False}),
     (
@@ -94,8 +92,6 @@ CLOSED_BY_SETTINGS = [
     ("siem-delivery-unconfirmed", SIEM, {"audit_found": ["search", "{id}"]}),
     ("unsigned-reports", {}, {"evidence_signing_key": "~/.ssh/id_ed25519"}),
     ("swap-key-replaced", {"hardening_swap": "encrypted"}, {"hardening_swap": "off"}),
-    ("tracked-secrets-only-warn", {}, {"common_refuse_tracked_secrets": True}),
-    ("unknown-bastion-key", {}, {"common_refuse_unknown_bastions": True}),
 ]
 
 
@@ -137,16 +133,6 @@ def test_pins_close_the_stolen_root_disk_only_if_every_host_has_one():
     assert "stolen-root-disk" not in risks()
 
 
-def test_one_host_on_aws_without_a_tpm_opens_the_gap_of_tags():
-    cluster = declare_shared(Path(), common_host_identity="tpm2")
-    node = cluster.nodes["node3"]
-    node = replace(node, ebs=node.ebs.model_copy(update={"instance": "i-0123456789abcdef0"}))
-    for identity, applies in (("tpm2", False), ("ssh", True)):
-        node = replace(node, common=node.common.model_copy(update={"host_identity": identity}))
-        found = find_risks(replace(cluster, nodes={**cluster.nodes, "node3": node}))
-        assert ("ec2-tags-choose-brokers" in {it.gap.id for it in found}) is applies
-
-
 def test_older_ca_directory_is_a_risk_until_the_anchor_covers_it():
     older = {"unconverted-ca-directory", "unlisted-client-records"}
     assert not older & {*risks()}
@@ -164,17 +150,6 @@ def test_unreadable_file_makes_a_condition_unknown():
     Path("ca-trust/payments/complete/records.list").mkdir(parents=True)
     Path("ca-trust/payments", trust_anchor.MAIN_FILE).touch()
     assert risks()["unlisted-client-records"] is False
-
-
-def test_scram_passwords_are_a_risk_in_an_existing_cluster_without_its_own_salts():
-    name = "scram-passwords-across-clusters"
-    scram = {"kafka_listeners": {"SASL": {"port": 9097, "auth": "scram"}}}
-    assert name not in risks(**scram)
-    Path("ca/payments/cluster").mkdir(parents=True)
-    assert name not in risks()
-    assert risks(**scram)[name] is True
-    trust_anchor.create_scram_salt(Path("ca-trust/payments"))
-    assert name not in risks(**scram)
 
 
 @pytest.mark.parametrize("pcrs", [[23], [16, 23]])

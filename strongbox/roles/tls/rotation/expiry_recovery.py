@@ -100,7 +100,7 @@ def _check_and_print_recovery_plan(rotation: RotationHosts, serves: Callable[[],
 def _reject_forbidden_names(certificates: HostCertificates, cas: ClusterCas) -> None:
     now, observed = get_renewal_reference_time(), get_keystores_at_run_start(certificates).stores
     for base in filter(certificates.presents_ca_chain, observed):
-        spec = certificates.stores[base].spec.make_renewal_spec(observed[base].leaf_certificate)
+        spec = certificates.stores[base].spec
         if cas.is_issuer_expired(spec.authority, now):
             continue
         for ca in (

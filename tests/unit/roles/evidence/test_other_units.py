@@ -75,8 +75,7 @@ def test_controller_is_asked_for_its_settings_and_loggers(tmp_path):
     }
 
 
-@pytest.mark.parametrize("is_complete", [False, True])
-def test_controller_reports_only_the_settings_for_its_own_id(tmp_path, monkeypatch, is_complete):
+def test_controller_reports_only_the_settings_for_its_own_id(tmp_path, monkeypatch):
     (of_all,) = {*DYNAMIC} - {OF_BROKER}
     entries = [
         ConfigEntry("listener.name.controller.ssl.client.auth", "none", OF_BROKER),
@@ -84,9 +83,9 @@ def test_controller_reports_only_the_settings_for_its_own_id(tmp_path, monkeypat
         ConfigEntry("min.insync.replicas", "9", of_all),
     ]
     monkeypatch.setattr(broker_checks, "_parse_broker_response", lambda *_: entries)
-    expected = hosts(tmp_path, ("controllers", "brokers"), kafka_config_complete=is_complete)
+    expected = hosts(tmp_path, ("controllers", "brokers"))
     result = broker_checks.check_no_security_overrides.judge(expected["controllers1"], None)
-    assert [it.split()[-1] for it in result.wrong] == [it.name for it in entries[: 1 + is_complete]]
+    assert [it.split()[-1] for it in result.wrong] == [it.name for it in entries[:2]]
 
 
 @pytest.mark.parametrize("is_takeover", [False, True])
