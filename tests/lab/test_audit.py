@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.clients.scram_passwords import set_password_by_hand
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
@@ -64,7 +65,9 @@ def test_audit_events_contain_no_secret_or_message_content(cluster: Cluster, sie
     cluster.site("--limit", siem.sender, *siem.given)
     scram = f"SCRAM-SHA-512=[iterations=4096,password={password}]"
     user = ("configs", "--entity-type", "users", "--entity-name", "guest", "--alter")
-    cluster.kafka(*user, "--add-config", scram, host=siem.sender)
+    typed = f"kafka-cli {' '.join(user)} --add-config '{scram}' 2>&1"
+    assert "an argument holds a secret" in cluster.ssh(siem.sender, typed, check=False)
+    set_password_by_hand(cluster, "guest", password, siem.sender)
     here = str(cluster.brokers.index(siem.sender) + 1)
     cluster.kafka("topics", "--create", "--topic", "canaries", "--replica-assignment", here,
                   "--config", "min.insync.replicas=1")  # fmt: skip

@@ -9,6 +9,7 @@ from typing import Any
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.roles.clients.application_token_rules import render_listener_token_rules
 from strongbox.roles.kafka import principal_mapping
+from strongbox.roles.kafka.cli_secret_arguments import SECRET_ARGUMENT
 from strongbox.roles.kafka.cli_tool_list import explain_missing_tools
 from strongbox.roles.kafka.layout import CLI, BrokerHost, broker_directories
 from strongbox.roles.kafka.oidc_settings import MECHANISM
@@ -189,6 +190,7 @@ def _make_template_renderer(host: BrokerHost) -> ServiceFileRenderer:
         "store_type": store_type(host.stores.internal),
         "reference": password_reference,
         "providers": PROVIDER,
+        "secret_argument": SECRET_ARGUMENT,
         "tls13": TLS13,
         "controller_principal": CONTROLLER_PRINCIPAL,
         "super_users": settings.super_user_principals,

@@ -215,11 +215,12 @@ def test_oidc_listener_accepts_tokens_of_one_issuer():
     assert "allowed.urls" not in file(host(), "kafka.service").content.decode()
     assert file(of, "applications").content == (
         b"STAFF billing 9c1e\nSTAFF @example.com preferred_username\n"
+        b"STAFF:proof sub service-{azp}\n"
     )
     # Applications can be added and removed without a restart.
     assert expected_start_digests(declared()) == expected_start_digests(of)
     # A name with an e-mail address is never an application, even without `people`.
-    assert file(declared(), "applications").content == b"STAFF @ preferred_username\n"
+    assert file(declared(), "applications").content.startswith(b"STAFF @ preferred_username\n")
 
 
 def test_pem_stores_need_no_password_settings():
@@ -431,23 +432,60 @@ def test_cli_puts_the_sudo_user_into_the_client_id(cli, person, name):
 
 
 @pytest.mark.parametrize(
-    ("argument", "warns"),
+    "arguments",
     [
-        ("listener.name.client.ssl.key.password=kettle", True),
-        ("SCRAM-SHA-512=[iterations=8192,password=kettle]", True),
-        ("--producer-property=sasl.jaas.config=kettle", True),
-        ("retention.ms=1,PLUGIN_API_KEY = kettle", True),
-        ("ssl.key.password=${dir:/srv:file}", False),
-        ("ssl.key.password", False),
-        ("print.key=true", False),
-        ("password-resets", False),
+        ("configs", "--add-config", "listener.name.client.ssl.key.password=kettle"),
+        ("configs", "--add-config", "SCRAM-SHA-512=[iterations=8192,password=kettle]"),
+        ("configs", "--add-config=SCRAM-SHA-256=[password=${kettle:1}]"),
+        ("configs", "--add-config", "SCRAM-SHA-512=[salt=a2V0,saltedpassword=kettle]"),
+        ("configs", "--add-config", "retention.ms=1,PLUGIN_API_KEY = kettle"),
+        ("configs", "--add-config", "ssl.key.password=$kettle"),
+        ("configs", "--add-config", "ssl.key.password=${dir:/srv:file}kettle"),
+        ("configs", "--add-config", "ssl.key.password=\nkettle"),
+        ("configs", "--add-config", "ssl.key.password=\udcffkettle"),
+        ("configs", "--add-config", "delegation.token.master.key=kettle"),
+        ("kafka-console-producer.sh", "--producer-property=sasl.jaas.config=kettle"),
+        ("console-consumer", "--property", "schema.registry.url=https://me:kettle@registry"),
+        ("console-consumer", "--formatter-property", 'options={"clientSecret": "kettle"}'),
+        ("producer-perf-test", "--producer-props", "acks=1", "ssl.keystore.key=kettle"),
+        ("topics", "--config", "x=-----BEGIN PRIVATE KEY-----kettle"),
+        ("topics", "--password", "kettle"),
+        ("zookeeper-shell", "addauth", "digest", "me:kettle"),
+        ("zookeeper-shell", "setAcl", "/a", "digest:me:kettle:cdrwa"),
     ],
 )
-def test_cli_warns_of_a_secret_in_its_arguments_and_still_runs(cli, argument, warns):
+def test_cli_refuses_a_secret_in_its_arguments(cli, arguments):
+    result = cli.run(*arguments)
+    assert (result.returncode, result.stdout) == (64, "")
+    assert "--add-config-file /srv/strongbox/kafka/tmp/secret" in result.stderr
+    assert "kettle" not in result.stderr
+
+
+@pytest.mark.parametrize(
+    "argument",
+    [
+        "ssl.key.password=${dir:/srv:file}",
+        "ssl.key.password=${dir:/srv:file},retention.ms=1",
+        "ssl.key.password",
+        "SCRAM-SHA-512",
+        "print.key=true",
+        "password-resets",
+        "--topic=api-token",
+        "secret:0,1",
+        "delegation.token.max.lifetime.ms=1",
+        "ssl.keystore.location=/srv/secret",
+        "sasl.oauthbearer.token.endpoint.url=https://login.example.com:8443/token",
+        "User:CN=anna@example.com,OU=pass",
+    ],
+)
+def test_cli_runs_with_an_argument_that_only_names_a_secret(cli, argument):
     result = cli.run("configs", "--add-config", argument)
     assert result.returncode == 42 and argument in result.stdout
-    assert ("--add-config-file /srv/strongbox/kafka/tmp/secret" in result.stderr) is warns
-    assert "kettle" not in result.stderr
+
+
+def test_cli_refuses_a_secret_before_it_advises_sudo(tmp_path):
+    result = Cli(tmp_path, "anna", 1000).run("configs", "--add-config", "password=kettle")
+    assert result.returncode == 64 and "needs root" not in result.stderr
 
 
 def test_cli_refuses_an_unknown_tool(cli):
