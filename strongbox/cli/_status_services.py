@@ -97,6 +97,7 @@ def describe_service(
         clock_ahead_s=observed.clock_ahead_s,
         pending_change=_describe_pending_change(context, state),
         has_data=state.has_data,
+        disk_failures=state.disk_failures,
     )
 
 

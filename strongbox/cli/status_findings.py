@@ -25,6 +25,8 @@ from strongbox.roles.tls.expiry_report import (
     CertificateStatus,
 )
 from strongbox.roles.tls.pki.certificate_profiles import CLOCK_SKEW
+from strongbox.services.disk_failure_report import advise_on_disk_failure, describe_disk_failure
+from strongbox.services.host.disk_failures import DiskFailure
 from strongbox.services.host.service_state import NEARLY_FULL
 from strongbox.wiring._membership import (
     Membership,
@@ -50,7 +52,7 @@ FindingId = Literal[
     "host.unreachable", "host.identity", "host.unknown", "clock.host", "clock.operator",
     "host.undeclared", "host.drained", "host.revoked", "folder.foreign",
     "volume.locked", "volume.unusable", "volume.size", "volume.keys", "volume.rotation",
-    "volume.reencryption", "disk.full", "disk.low",
+    "volume.reencryption", "disk.failed", "disk.full", "disk.low",
     "service.absent", "service.stopped", "service.failing", "service.outdated",
     "quorum.lost", "quorum.degraded",
     "partitions.offline", "partitions.below", "partitions.under-replicated", "partitions.unknown",
@@ -97,6 +99,7 @@ class HostStatus:
     :param has_faulty_store: an outdated store is unusable, or may have been tampered with.
     :param identity_fix: set if the host is unknown because it does not match its pin.
     :param start_blockers: the lost keystores and truststores of a service that is down.
+    :param disk_failures: the service's I/O errors that no operator has dealt with yet.
     """
 
     name: str
@@ -125,6 +128,7 @@ class HostStatus:
     has_faulty_store: bool = False
     identity_fix: str = ""
     start_blockers: Sequence[str] = ()
+    disk_failures: Sequence[DiskFailure] = ()
 
     @property
     def has_closed_volume(self) -> bool:
@@ -477,6 +481,9 @@ def _find_host_faults(status: ClusterStatus) -> Iterator[Finding]:
                 )
             problem = f"cannot be reached: {host.unreachable}"
             yield Finding("host.unreachable", "critical", [host.name], problem, fix)
+        for failure in host.disk_failures:
+            problem, fix = describe_disk_failure(failure), advise_on_disk_failure(failure)
+            yield Finding("disk.failed", "critical", [host.name], problem, fix)
     unlock = _without_dead_hosts(status, UNLOCK)
     restore = _advise_restore(status) if _may_be_restored(status) else ""
     for host in status.hosts:

@@ -69,6 +69,7 @@ from strongbox.runtime.cli_host_queries import (
     open_inventory_connections,
 )
 from strongbox.runtime.ssh.login_failures import advise_on_login_failure
+from strongbox.services.host.disk_failures import read_disk_failures
 from strongbox.services.host.service_state import RELOAD_S, measure_disk_usage
 from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring._membership import Membership, Standing, classify_hosts, select
@@ -354,7 +355,23 @@ def _describe_services(hosts: HostConnections, survey: _Survey) -> list[HostStat
         else:
             state = _describe_unread_service(service, survey)
         states.append(_add_failed_proof(state, hosts))
-    return states
+    return _add_failed_disks_of_unread_hosts(hosts, survey, states)
+
+
+def _add_failed_disks_of_unread_hosts(
+    hosts: HostConnections, survey: _Survey, states: Sequence[HostStatus]
+) -> list[HostStatus]:
+    """Ask the hosts whose probes failed only for their records, as a dead disk may be the cause."""
+    replies = hosts.query_all(
+        survey.probe_errors, host_call(read_disk_failures).within(_LIMIT_S).run_on
+    )
+    completed = []
+    for state in states:
+        reply = replies.get(state.name)
+        if isinstance(reply, tuple):
+            state = replace(state, disk_failures=[it for it in reply if it.unit == state.unit])
+        completed.append(state)
+    return completed
 
 
 def _describe_unread_service(service: HostContext, survey: _Survey) -> HostStatus:

@@ -21,6 +21,7 @@ from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.engine.settings import WEAKER, CommonSettings, Names, RoleSettings
 from strongbox.engine.templates import CachingEnvironment
 from strongbox.services import jvm_option_validation, replaced_classes
+from strongbox.services.host.disk_failures import UNITS_WITH_DATA, locate_record
 from strongbox.services.host.service_state import RENEWED as RENEWED
 from strongbox.services.host.service_state import STORES as STORES
 from strongbox.services.log4j_redaction import RedactedLogConfig
@@ -254,6 +255,19 @@ class JavaServiceHost(ABC):
     def writable_folders(self) -> Sequence[str]:
         """The folders that the service writes to."""
         return self.layout.data, self.layout.logs, self.layout.tmp
+
+    @property
+    def data_folders(self) -> Sequence[str]:
+        """The folders whose I/O errors the service records: one on each of its disks."""
+        if self.layout.service not in UNITS_WITH_DATA:
+            return ()
+        temporary = (self.layout.logs, self.layout.tmp)
+        return [folder for folder in self.writable_folders if folder not in temporary]
+
+    @property
+    def disk_failure_records(self) -> dict[str, str]:
+        """The file in which an I/O error is recorded, by data folder."""
+        return {folder: locate_record(self.layout.service, folder) for folder in self.data_folders}
 
     @property
     @abstractmethod

@@ -80,6 +80,7 @@ class HealthyHosts(Recorded):
                 **data["fake_responses"],
                 "keystore_probe.probe_stores": answer(stores),
                 ".probe_paths": answer(own.get("files", {})),
+                ".read_disk_failures": answer(own.get("disk_failures", [])),
                 ".probe_volumes": answer(parts[1]),
                 ".probe_broker": answer(parts[3]),
                 ".probe_zookeeper": answer(parts[3]),

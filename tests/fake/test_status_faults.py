@@ -91,6 +91,21 @@ def test_wrong_clock_is_named(hosts, status):
     assert "ahead of" in finding["problem"]
 
 
+@pytest.mark.parametrize("state", ["running", "crash loop", "unreadable"])
+def test_failed_disk_is_named_whatever_its_host_does(hosts, status, state):
+    failures = FAULTS["failed disk"].observed.hosts[4].disk_failures
+    own = {"disk_failures": tuple(failures)}
+    if state == "crash loop":
+        own |= {"running": False, "under_way": True}
+    hosts.differences["kafka2"]["service"] = own
+    if state == "unreadable":
+        hosts.differences["kafka2"]["volumes"] = "no reply of this type"
+        hosts.differences["kafka2"]["disk_failures"] = failures
+    finding = status()[0]
+    assert (finding["id"], finding["hosts"]) == ("disk.failed", ["@fake/kafka2"])
+    assert "/srv/a (/dev/b)" in finding["problem"] and "Input/output error" in finding["problem"]
+
+
 def test_revoked_certificate_that_gets_in_is_critical(hosts, status, plan_fix, pyinfra):
     hosts.give("demo")
     subject, start = f"CN=demo,OU=clients,O={CLUSTER}", int(NOW.timestamp()) - 86400

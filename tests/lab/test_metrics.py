@@ -55,6 +55,9 @@ FIRES = {
         2, {f"kafka_controller_kafkacontroller_activecontrollercount{{{OF}}}": "0x600"}
     ),
     "LogDirectoryOffline": (0, {f"kafka_log_logmanager_offlinelogdirectorycount{{{OF}}}": "1x600"}),
+    "DiskFailed": (  # node_exporter restarts with a broker in a crash loop
+        0, {f'strongbox_disk_failure_timestamp_seconds{{folder="/d",{OF}}}': "1 stale _ 1x600"}
+    ),
     "BackgroundTaskStalled": (
         1, {f'strongbox_task_success_age_seconds{{task="flush",{OF}}}': "601+60x600"}
     ),

@@ -216,7 +216,8 @@ def test_node_exporter_cannot_see_the_services_tls_directory(
     redhat: tuple[Cluster, list[str]],
 ) -> None:
     seen = "ls /proc/$(systemctl show -P MainPID host-metrics)/root/srv/strongbox/kafka"
-    assert redhat[0].ssh(HOST, seen).split() == ["data", "exporter", "logs", "metrics"]
+    visible = ["data", "exporter", "logs", "metrics", "metrics-disks"]
+    assert redhat[0].ssh(HOST, seen).split() == visible
 
 
 def test_ca_rotation_and_rpm_updates_with_a_reboot_succeed(

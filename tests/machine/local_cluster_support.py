@@ -86,7 +86,7 @@ class LocalCluster(ExitStack):
         self._admin = self._issue(folder / "admin", profiles.operator(CLUSTER, "admin"))
         self._application = self._issue(folder / "orders", profiles.client(CLUSTER, APPLICATION))
 
-    def start_controller(self) -> None:
+    def start_controller(self) -> subprocess.Popen[bytes]:
         folder = self._folder / "controller"
         store = self._issue(folder / "controller", profiles.controller(CLUSTER, NAME))
         settings = {"controller_id": _CONTROLLER_ID, "controller_port": self._port}
@@ -100,7 +100,7 @@ class LocalCluster(ExitStack):
         command = self._install(folder, render_controller_files(node))
         user = f"SCRAM-SHA-512=[name={APPLICATION},password={self._password}]"
         self._format(command[-1], "--standalone", "--add-scram", user)
-        self._start(folder, [JAVA[1], *command])
+        return self._start(folder, [JAVA[1], *command])
 
     def start_broker(
         self,
@@ -111,6 +111,7 @@ class LocalCluster(ExitStack):
         properties: Mapping[str, object] | None = None,
         options: Sequence[str] = (),
         client_port: int = 0,
+        data_volumes: Sequence[str] = (),
         **settings: object,
     ) -> LocalBroker:
         """Start a broker, without waiting for it.
@@ -121,6 +122,7 @@ class LocalCluster(ExitStack):
         :param properties: these override the rendered ones.
         :param options: further JVM options.
         :param client_port: the port of CLIENT; by default, a free one.
+        :param data_volumes: the names of the folders, in its own, that stand in for data disks.
         """
         folder, names = self._folder / f"broker{number}", ["INTERNAL", "CLIENT", *listeners]
         ports = dict(zip(names, free_ports(len(names)), strict=True))
@@ -138,6 +140,7 @@ class LocalCluster(ExitStack):
         )
         node = replace(
             node, ensemble=None, release=self._release, brokers=[f"{NAME}:{ports['INTERNAL']}"],
+            data_volumes=[str(folder / name) for name in data_volumes],
             metrics=str(folder / "metrics"), **self._shared_inputs(folder, internal, number),
         )  # fmt: skip
         command = self._install(folder, render_broker_files(node))
@@ -252,7 +255,7 @@ class LocalCluster(ExitStack):
         with (folder / "console").open("w") as console:
             process = subprocess.Popen(
                 [self._java, *arguments], stdout=console, stderr=console, cwd=folder,
-                env=os.environ | {"RUNTIME_DIRECTORY": str(folder)},
+                env=os.environ | {"RUNTIME_DIRECTORY": str(folder), "STATE_DIRECTORY": str(folder)},
             )  # fmt: skip
         self.callback(process.wait)
         self.callback(process.kill)

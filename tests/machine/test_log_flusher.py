@@ -17,6 +17,7 @@ from strongbox.roles.common._background_tasks import evaluate_tasks
 from strongbox.roles.common.host import _background_tasks
 from strongbox.roles.common.host._background_tasks import HostTasks
 from tests.machine.access_support import HEAP
+from tests.machine.disk_failures_support import read_records
 from tests.machine.local_cluster_support import LocalCluster
 from tests.support.execution.speed import JAVA, WAIT_S, until
 from tests.support.execution.thorough import takes_long
@@ -38,7 +39,7 @@ class _TracedBroker:
             cluster.create_topics(broker, [topic], topic_config={"flush.ms": str(interval)})
         self.config = cluster.client_config(broker, "INTERNAL", "ssl")
         self._producer, self._trace = Producer(self.config), folder / "trace"
-        self.process, self._cluster, self._folder = broker.process, cluster, broker.folder
+        self.process, self._cluster, self.folder = broker.process, cluster, broker.folder
         self._tracer = None
         self.trace("-e", "fsync,fdatasync")
 
@@ -77,10 +78,10 @@ class _TracedBroker:
             return _background_tasks._read_thread("kafka", name)
 
     def _read_file(self, _unit, name):
-        return (self._folder / name).read_text()
+        return (self.folder / name).read_text()
 
     def read_metrics(self):
-        file = self._folder / "metrics"
+        file = self.folder / "metrics"
         return file.read_text() if file.exists() else ""
 
     def wait_for_a_whole_pass(self):
@@ -164,3 +165,5 @@ def test_a_failed_flush_takes_the_log_directory_offline(broker):
     assert re.match(
         "kafka: the periodic flush has failed .* is offline after .*Input/output error", finding
     )
+    (failure,) = read_records(broker.folder)
+    assert (failure.folder, failure.error) == (f"{broker.folder}/kafka/data", "Input/output error")

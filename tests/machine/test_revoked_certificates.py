@@ -231,6 +231,18 @@ def test_hybrid_only_listener_refuses_a_revoked_certificate(ours, tmp_path):
         assert not held[1].can_connect()
 
 
+@pytest.mark.parametrize("name", ["revoked", "client.pem", "client-trust.pem"])
+def test_failed_reload_is_no_success(server, name):
+    file = server.folder / name
+    content = file.read_bytes()
+    file.write_text("damaged")
+    try:
+        until(lambda: str(file) in server.read("task-stores"), "the task's error")
+    finally:
+        file.write_bytes(content)
+    until(lambda: server.read("task-stores").endswith(" running \n"), "the task's success")
+
+
 def test_damaged_list_lifts_nothing_and_prevents_a_start(server):
     """This ends the broker, so it comes last."""
     leaked, java = server.issue("damaged"), server.java

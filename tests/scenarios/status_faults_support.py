@@ -22,6 +22,7 @@ from strongbox.operator_io._problem import Problem
 from strongbox.roles.kafka.restart_safety import PartitionStatus
 from strongbox.roles.tls.certificates_in_use import CertificateInUse
 from strongbox.roles.tls.expiry_report import SITE, CertificateLocation, CertificateStatus
+from strongbox.services.host.disk_failures import DiskFailure
 from strongbox.wiring._membership import Membership, Standing
 from tests.scenarios import status_causes_support as causes
 from tests.support.execution.speed import until
@@ -96,6 +97,7 @@ def _quorum(in_sync, leader):
 
 
 _STOPPED = {"service": "stopped"}
+_FAILED_DISK = DiskFailure("kafka", "srv-a.prom", "/srv/a", "/dev/b", "Input/output error", 60)
 _BEHIND = {"missed_revocations": ["lacks 1 certificate revocation"]}
 _PENDING = {"pending_change": "kafka runs with other settings"}
 _UNLOCK, _SITE = ("strongbox run unlock",), ("strongbox run site",)
@@ -253,6 +255,16 @@ FAULTS = {
         "volume.unusable", "critical", "not authentic", (),
         observe({"kafka1": _STOPPED | {"volume_problems": ["not authentic: attach the original"]}}),
         also_in="tests/support/disks/substitution.py::close_as_printed",
+    ),
+    "failed disk": Fault(
+        "disk.failed", "critical", "the disk of /srv/a (/dev/b)", ("sudo rm /var/lib/",),
+        observe({"kafka2": {"disk_failures": [_FAILED_DISK]}}),
+        also_in="tests/scenarios/long/test_lost_disks.py::test_replace_a_failed_data_disk",
+    ),
+    "failed disk in a crash loop": Fault(
+        "disk.failed", "critical", "Input/output error", ("sudo rm /var/lib/",),
+        observe({"kafka2": {"service": "restarting", "disk_failures": [_FAILED_DISK]}}),
+        also_in=f"{_RECORDED}failed_disk_is_named_whatever_its_host_does",
     ),
     "full disk": Fault(
         "disk.full", "critical", "/srv is full", _UNLOCK,

@@ -66,7 +66,9 @@ public final class RestGate implements ConnectRestExtension {
         tlsConfigs.put("ssl.cipher.suites", List.of());
         tlsConfigs.put("ssl.enabled.protocols", List.of());
         RevokedCertificates.reloadIfChanged();
-        callers = new RestCallers(Path.of((String) configs.get("strongbox.operators")));
+        Path operators = Path.of((String) configs.get("strongbox.operators"));
+        callers = new RestCallers(operators);
+        BackgroundTask.named("lists").watch(operators, () -> Files.readAllLines(operators));
         rules = new ConnectorRules(
                 Path.of((String) configs.get("strongbox.secrets")),
                 Path.of((String) tlsConfigs.get("ssl.keystore.location")).getParent());

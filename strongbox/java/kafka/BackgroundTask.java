@@ -7,6 +7,7 @@ import java.nio.file.StandardCopyOption;
 import java.util.Collection;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 
 /**
@@ -18,10 +19,17 @@ import java.util.concurrent.TimeUnit;
  * monotonic clock, then "running" or "failed", then the last error.
  */
 final class BackgroundTask {
+    /** Throws if something that the process depends on is unusable. */
+    interface Check {
+        void run() throws Exception;
+    }
+
+    private static final long CHECK_INTERVAL_S = 5;
     private static final long PUBLISH_INTERVAL_NS = TimeUnit.SECONDS.toNanos(10);
     private static final Map<String, BackgroundTask> TASKS = new ConcurrentHashMap<>();
 
     final String name;
+    private final Map<Object, Check> checks = new ConcurrentHashMap<>();
     private volatile long lastSuccessNs = System.nanoTime();
     private long lastPublishedNs;
     private String error = "";
@@ -39,6 +47,37 @@ final class BackgroundTask {
 
     static Collection<BackgroundTask> all() {
         return TASKS.values();
+    }
+
+    /**
+     * Repeats a check, for work that has no loop of its own. The task succeeds while all its checks
+     * do. Only the first check of each subject counts.
+     */
+    synchronized void watch(Object subject, Check check) {
+        boolean isFirst = checks.isEmpty();
+        checks.putIfAbsent(subject, check);
+        if (isFirst) {
+            Executors.newSingleThreadScheduledExecutor(this::createThread)
+                    .scheduleWithFixedDelay(this::runChecks, 0, CHECK_INTERVAL_S, TimeUnit.SECONDS);
+        }
+    }
+
+    private Thread createThread(Runnable work) {
+        Thread thread = new Thread(work, "strongbox-" + name);
+        thread.setDaemon(true);
+        return thread;
+    }
+
+    private void runChecks() {
+        for (var check : checks.entrySet()) {
+            try {
+                check.getValue().run();
+            } catch (Exception failed) {
+                recordError(check.getKey() + ": " + failed);
+                return;
+            }
+        }
+        recordSuccess();
     }
 
     long secondsSinceSuccess() {

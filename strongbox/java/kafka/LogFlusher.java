@@ -26,7 +26,8 @@ import org.slf4j.LoggerFactory;
  * rebuilds the indexes after a crash. Partitions with their own flush.ms are left to Kafka.
  *
  * <p>A failed flush takes the log directory offline, as one of Kafka's own does. Trying again would
- * prove nothing, as the kernel may have dropped the pages that it could not write.
+ * prove nothing, as the kernel may have dropped the pages that it could not write. Kafka logs the
+ * error, and so {@link DiskFailures} records it.
  *
  * <p>Kafka has no API for its logs. They are read by reflection, as their classes are in different
  * packages in Kafka 3 and 4.
@@ -103,12 +104,12 @@ final class LogFlusher {
         } catch (NoSuchFileException | InvocationTargetException deleted) {
             return; // the partition is being deleted, truncated or moved
         } catch (IOException failed) {
-            // The file cannot be opened, as for lack of descriptors. That says nothing of the disk.
+            // The file cannot be opened, as for lack of descriptors. No written page is lost.
             hasPassFailed = true;
             task.recordError(failed.toString());
             if (start - lastWarningNs >= WARNING_INTERVAL_NS) {
                 lastWarningNs = start;
-                LOG.warn("Cannot flush {}: {}", log, failed.toString());
+                LOG.warn("Cannot flush {}", log, failed);
             }
         }
         sleepUntil(start + flushIntervalNs);

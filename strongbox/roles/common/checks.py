@@ -70,7 +70,7 @@ def check_keys_isolated(it: CheckInput) -> CheckResult:
 
 @define_check(
     "service.tasks",
-    "Background tasks, such as the periodic flush and the reload of revocations, keep succeeding",
+    "No disk has failed, and background tasks, such as the reload of revocations, keep succeeding",
     "CM-6",
 )
 def check_background_tasks(it: CheckInput) -> CheckResult:

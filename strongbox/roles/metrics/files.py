@@ -11,6 +11,7 @@ from pathlib import Path
 from strongbox.engine.file_plan import ManagedDirectory, ManagedFile
 from strongbox.operator_io.mask_secrets import mask_text_secrets
 from strongbox.roles.metrics.settings import MetricsSettings
+from strongbox.services.host.disk_failures import UNITS_WITH_DATA, locate_records
 from strongbox.services.java_service import load_role_templates
 from strongbox.system.archive_spec import Archive, describe_archive
 from strongbox.system.distros import PackageNeed
@@ -77,6 +78,22 @@ class MetricsHost:
     def get_textfile_directory(self, service: str) -> str:
         return exporter_directory_paths(self.get_root(service))[1]
 
+    def get_textfile_pattern(self, service: str) -> str:
+        """Return a pattern for the service's textfile directory, and its disks' records beside."""
+        return f"{self.get_textfile_directory(service)}*"
+
+    @property
+    def services_with_data(self) -> list[str]:
+        return [name for name in (self.service, *self.other_services) if name in UNITS_WITH_DATA]
+
+    @property
+    def disk_record_mounts(self) -> dict[str, str]:
+        """Where node_exporter sees each folder with records of failed disks."""
+        return {
+            locate_records(name): f"{self.get_textfile_directory(name)}-disks"
+            for name in self.services_with_data
+        }
+
     @property
     def exporter_archive(self) -> Archive | None:
         """The node_exporter release archive to install instead of a package, if one is declared."""
@@ -127,6 +144,8 @@ def exporter_directories(host: MetricsHost) -> list[ManagedDirectory]:
             ManagedDirectory(host.get_textfile_directory(it), it, it, "750")
             for it in host.other_services
         ),
+        # The service's unit creates it too, but node_exporter may start first.
+        *(ManagedDirectory(locate_records(it), it, it, "750") for it in host.services_with_data),
     ]
 
 
@@ -135,7 +154,7 @@ def exporter_command(host: MetricsHost) -> str:
     collectors = ("cpu", "diskstats", "filesystem", "loadavg", "meminfo", "netdev", "time")
     units = "|".join(f"{name}[.]service" for name in (host.service, *host.running_other_services))
     units += "|host-(audit-keep|metrics-look).+"  # for the alert TimerFailing
-    directory = _LABELLED if host.other_services else host.textfile_directory
+    directory = _LABELLED if host.other_services else host.get_textfile_pattern(host.service)
     parts = (
         # Before version 1.5, as in Ubuntu 22.04, the option has another name.
         f"tls=--web.config.file; {host.exporter_binary_path} $tls= --version >/dev/null 2>&1 ||",
@@ -143,7 +162,7 @@ def exporter_command(host: MetricsHost) -> str:
         f"--web.listen-address=:{host.port} $tls={_CONFIG} --collector.disable-defaults",
         *(f"--collector.{name}" for name in collectors),
         f'--collector.systemd "--collector.systemd.unit-include={units}"',
-        f"--collector.textfile --collector.textfile.directory={directory}",
+        f'--collector.textfile "--collector.textfile.directory={directory}"',
     )
     return " ".join(parts)
 
@@ -153,10 +172,9 @@ def _label_command(host: MetricsHost) -> str:
 
     If it ends, it kills node_exporter, so that systemd starts both again.
     """
-    folders = [
-        f"{name}={host.get_textfile_directory(name)}" for name in host.running_other_services
-    ]
-    program = f"/usr/bin/python3 -I {SERVICE_LABELS_SCRIPT} {_LABELLED} {host.textfile_directory}"
+    folders = [f'"{host.get_textfile_pattern(host.service)}"']
+    folders += [f'"{it}={host.get_textfile_pattern(it)}"' for it in host.running_other_services]
+    program = f"/usr/bin/python3 -I {SERVICE_LABELS_SCRIPT} {_LABELLED}"
     return f"{{ {' '.join((program, *folders))}; kill -KILL $$; }} & "
 
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from strongbox.engine.host.path_probes import open_nofollow, sha256_of_file
 from strongbox.engine.host.probe_helpers import command_stdout
+from strongbox.services.host.disk_failures import DiskFailure, read_disk_failures
 
 STORES = "stores"
 """The name of the digest of the keystores and truststores that a unit records at its start."""
@@ -38,6 +39,7 @@ class ServiceState:
     :param askable: the host has the keystore and truststore that are needed to query it.
     :param full: the percentage used of each nearly full mount point of its data.
     :param under_way: systemd is starting or stopping it right now, as in a crash loop.
+    :param disk_failures: the I/O errors that no operator has dealt with yet.
     """
 
     running: bool = False
@@ -49,6 +51,7 @@ class ServiceState:
     askable: bool = True
     full: Mapping[str, int] = field(default_factory=dict)
     under_way: bool = False
+    disk_failures: tuple[DiskFailure, ...] = ()
 
     @property
     def configuration(self) -> dict[str, str]:
@@ -84,6 +87,7 @@ def read_common_service_state(unit: str, data: list[str], stores: list[str]) -> 
         "stores": compute_keystores_digest(stores),
         "askable": all(Path(file).exists() and Path(file).stat().st_size for file in stores),
         "full": dict(filter(None, map(find_nearly_full_mount, data))),
+        "disk_failures": read_disk_failures((unit,)),
     }
 
 

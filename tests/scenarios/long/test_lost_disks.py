@@ -35,7 +35,8 @@ def test_replace_a_failed_data_disk(cluster):
     fail = f'echo "0 $(blockdev --getsz /dev/mapper/{volume}) error" | dmsetup load {volume}'
     with cluster.loses_nothing():
         cluster.ssh(host, f"{fail} && dmsetup resume --nolockfs {volume}")
-        until(lambda: host in str(revocation.list_findings(cluster)), "a finding", 5)
+        failed = "the disk of /srv/strongbox-data1/kafka"
+        until(lambda: failed in str(revocation.list_findings(cluster)), "a finding", 5)
         cluster.ssh(host, "systemctl stop kafka; umount /srv/strongbox-data1")
         cluster.ssh(host, f"cryptsetup close {volume}")
         cluster.tool("unplug", host, disk.name)

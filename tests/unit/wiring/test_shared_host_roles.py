@@ -53,7 +53,7 @@ def test_audit_and_metrics_units_hide_each_services_folder_and_do_not_stop_with_
     assert not list_values(unit, "PartOf")
     bound = list_values(unit, "BindReadOnlyPaths")
     assert {path.rpartition("/")[2] for path in bound} <= {
-        "audit", "metrics", "exporter", "data", "logs",
+        "audit", "metrics", "metrics-disks", "exporter", "data", "logs",
     }  # fmt: skip
     # A unit does not start if a folder that it binds is missing.
     created = {item.path for item in here.host_prerequisites.directories}

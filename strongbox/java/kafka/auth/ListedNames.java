@@ -50,6 +50,29 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
     @Override
     public void configure(Map<String, ?> configs) {
         listFile = Path.of((String) configs.get("strongbox.applications"));
+        watchList(listFile);
+    }
+
+    /** Has an unusable list reported, as otherwise only the clients that it locks out see that. */
+    static void watchList(Path listFile) {
+        BackgroundTask.named("lists").watch(listFile, () -> validateList(listFile));
+    }
+
+    private static void validateList(Path listFile) throws GeneralSecurityException, IOException {
+        for (String line : Files.readAllLines(listFile)) {
+            String[] fields = line.split(" ", 3);
+            if (fields.length == 1 && !line.isEmpty()) {
+                throw new IOException("it has an invalid line");
+            }
+            if (fields.length == 2 && !fields[0].contains(":")) {
+                decodeCertificate(fields[1]);
+            }
+        }
+    }
+
+    private static Certificate decodeCertificate(String base64) throws CertificateException {
+        var encoded = new ByteArrayInputStream(Base64.getDecoder().decode(base64));
+        return CertificateFactory.getInstance("X.509").generateCertificate(encoded);
     }
 
     @Override
@@ -110,9 +133,8 @@ public final class ListedNames extends DefaultKafkaPrincipalBuilder implements C
             if (fields.length == 3) {
                 namesBySubject.put(fields[2], fields[1]);
             } else {
-                var encoded = new ByteArrayInputStream(Base64.getDecoder().decode(fields[1]));
-                issuers.setCertificateEntry(String.valueOf(issuers.size()),
-                    CertificateFactory.getInstance("X.509").generateCertificate(encoded));
+                issuers.setCertificateEntry(
+                        String.valueOf(issuers.size()), decodeCertificate(fields[1]));
             }
         }
     }

@@ -3,8 +3,12 @@ package strongbox;
 import java.io.IOException;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 import javax.security.auth.callback.Callback;
 import javax.security.auth.callback.UnsupportedCallbackException;
 import javax.security.auth.login.AppConfigurationEntry;
@@ -28,7 +32,19 @@ public final class Tokens implements AuthenticateCallbackHandler {
     // then rejects every token. Adding this count to the settings makes them differ after a
     // failure.
     private static final AtomicInteger FAILURES = new AtomicInteger();
+    private static final String REFRESH_LOGGER =
+            "org.apache.kafka.common.security.oauthbearer.internals.secured.RefreshingHttpsJwks";
+    private static final Pattern REFRESH_RESULT =
+            Pattern.compile("OAuth JWKS refresh of (\\S+) (complete|encountered an error)");
+    // Why the last download of a provider's keys failed, by their URL.
+    private static final Map<String, String> ERRORS = new ConcurrentHashMap<>();
     private static String lastMessage = "";
+
+    static {
+        // Kafka reports its periodic refresh of the keys only in its log.
+        LogTap.attach(REFRESH_LOGGER, Tokens::onRefreshLogLine);
+        LogTap.pinAtInfo(REFRESH_LOGGER);
+    }
 
     private volatile OAuthBearerValidatorCallbackHandler validator;
     private volatile boolean closed;
@@ -52,10 +68,37 @@ public final class Tokens implements AuthenticateCallbackHandler {
     @Override
     public void configure(
             Map<String, ?> configs, String mechanism, List<AppConfigurationEntry> jaas) {
+        String url = getKeysUrl(configs, mechanism);
+        BackgroundTask.named("keys").watch(url, () -> checkLastDownload(url));
         Thread thread =
                 new Thread(() -> configureUntilReady(configs, mechanism, jaas), "strongbox-tokens");
         thread.setDaemon(true);
         thread.start();
+    }
+
+    private static String getKeysUrl(Map<String, ?> configs, String mechanism) {
+        String name = "sasl.oauthbearer.jwks.endpoint.url";
+        Object ofMechanism = configs.get(mechanism.toLowerCase(Locale.ROOT) + "." + name);
+        return String.valueOf(ofMechanism == null ? configs.get(name) : ofMechanism);
+    }
+
+    private static void checkLastDownload(String url) throws IOException {
+        String error = ERRORS.get(url);
+        if (error != null) {
+            throw new IOException(error);
+        }
+    }
+
+    private static void onRefreshLogLine(String line) {
+        Matcher result = REFRESH_RESULT.matcher(line);
+        if (!result.find()) {
+            return;
+        }
+        if (result.group(2).equals("complete")) {
+            ERRORS.remove(result.group(1));
+        } else {
+            ERRORS.put(result.group(1), "the previous keys stay in use until the next refresh");
+        }
     }
 
     private void configureUntilReady(
@@ -65,6 +108,7 @@ public final class Tokens implements AuthenticateCallbackHandler {
             try {
                 configureValidator(candidate, configs, mechanism, jaas);
                 validator = candidate;
+                ERRORS.remove(getKeysUrl(configs, mechanism));
                 logOnce("Tokens are accepted");
             } catch (RuntimeException unreachable) {
                 candidate.close();
@@ -72,6 +116,7 @@ public final class Tokens implements AuthenticateCallbackHandler {
                 while (cause.getCause() != null) {
                     cause = cause.getCause();
                 }
+                ERRORS.put(getKeysUrl(configs, mechanism), "no token is accepted: " + cause);
                 logOnce("No token is accepted until the provider's keys have come: " + cause);
                 synchronized (FAILURES) {
                     try {

@@ -142,17 +142,38 @@ public class RenewedTls implements SslEngineFactory {
         while (true) {
             try {
                 Thread.sleep(POLL_INTERVAL_MS);
-                RevokedCertificates.reloadIfChanged();
+                Set<String> errors = new TreeSet<>();
+                errors.add(RevokedCertificates.reloadIfChanged());
                 RevokedCertificates revoked = RevokedCertificates.current();
                 publish("stores", reloadAll(), published);
                 publish("certificates-in-use", CertificatesInUse.render(revoked), published);
                 publish("revocations", revoked.digest, published);
-                task.recordSuccess();
+                errors.addAll(listStoreErrors());
+                errors.remove("");
+                if (errors.isEmpty()) {
+                    task.recordSuccess();
+                } else {
+                    task.recordError(String.join("; ", errors));
+                }
             } catch (Throwable failed) {
                 // The state files are not updated, so a deploy waits for them and reports that.
                 task.recordError(failed.toString());
             }
         }
+    }
+
+    /** Returns the error of each instance's last reload, which is empty after a success. */
+    private static List<String> listStoreErrors() {
+        return List.copyOf(INSTANCES).stream()
+                .filter(instance -> !instance.isOfRemovedConnector())
+                .map(instance -> instance.lastError)
+                .toList();
+    }
+
+    /** A connector's stores may be deleted before its clients are closed. */
+    private boolean isOfRemovedConnector() {
+        String keystorePath = (String) configs.get("ssl.keystore.location");
+        return keystorePath.contains("/connector-") && Files.notExists(Path.of(keystorePath));
     }
 
     /** Writes a state file in the service's folder under /run, if its text has changed. */

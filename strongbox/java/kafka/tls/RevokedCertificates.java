@@ -130,8 +130,12 @@ final class RevokedCertificates {
         return current;
     }
 
-    /** Reads the file if it has changed, and throws if no version is in force afterwards. */
-    static synchronized void reloadIfChanged() {
+    /**
+     * Reads the file if it has changed, and throws if no version is in force afterwards.
+     *
+     * @return why the previous version stays in force, or an empty string.
+     */
+    static synchronized String reloadIfChanged() {
         try {
             Map<String, Object> attributes = readAttributes();
             if (!attributes.equals(loadedAttributes)) {
@@ -154,6 +158,7 @@ final class RevokedCertificates {
             }
             lastError = error;
         }
+        return lastError;
     }
 
     private static Map<String, Object> readAttributes() throws IOException {

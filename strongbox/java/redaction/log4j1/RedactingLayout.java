@@ -54,6 +54,10 @@ public final class RedactingLayout extends PatternLayout {
 
     @Override
     public String format(LoggingEvent event) {
+        if (event.getThrowableInformation() != null) {
+            DiskFailures.inspect(
+                    event.getRenderedMessage(), event.getThrowableInformation().getThrowable());
+        }
         if (isBelowLevelLimit(event)) {
             return "";
         }

@@ -91,6 +91,9 @@ public final class RedactingLayout extends AbstractStringLayout {
 
     @Override
     public String toSerializable(LogEvent event) {
+        if (event.getThrown() != null) {
+            DiskFailures.inspect(event.getMessage().getFormattedMessage(), event.getThrown());
+        }
         if (isBelowLevelLimit(event)) {
             return "";
         }

@@ -7,10 +7,11 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from strongbox.services.host.disk_failures import DiskFailure, read_disk_failures
 from strongbox.services.host.service_state import read_runtime_file, read_unit_properties
 
 _JAVA_UNITS = ("kafka", "kafka-controller", "kafka-connect")
-_THREADS = ("flush", "stores", "uses")
+_THREADS = ("flush", "stores", "uses", "lists", "keys")
 # The units that timers start, by the service that starts the timer.
 _PERIODIC_UNITS = {"host-audit": "host-audit-keep", "host-metrics": "host-metrics-look"}
 
@@ -20,6 +21,7 @@ class TaskState:
     """:param thread: its name in BackgroundTask.java; empty for a unit that a timer starts.
     :param age_s: since its last success or, without any, since it was due to begin.
     :param has_failed: it cannot succeed again before its service is restarted.
+    :param error: that of its last attempt.
     """
 
     unit: str
@@ -31,14 +33,17 @@ class TaskState:
 
 @dataclass(frozen=True)
 class HostTasks:
-    """:param without_report: the running services that report no task."""
+    """:param without_report: the running services that report no task.
+    :param disk_failures: also those of services that do not run.
+    """
 
     tasks: tuple[TaskState, ...] = ()
     without_report: tuple[str, ...] = ()
+    disk_failures: tuple[DiskFailure, ...] = ()
 
 
 def probe_background_tasks() -> HostTasks:
-    """Return the tasks of the services that run."""
+    """Return the tasks of the services that run, and the recorded failures of disks."""
     tasks, without_report = [], []
     for unit in _JAVA_UNITS:
         if read_unit_properties(unit, "ActiveState")["ActiveState"] == "active":
@@ -52,7 +57,7 @@ def probe_background_tasks() -> HostTasks:
             without_report.append(service)
         else:
             tasks += states
-    return HostTasks(tuple(tasks), tuple(without_report))
+    return HostTasks(tuple(tasks), tuple(without_report), read_disk_failures())
 
 
 def _read_thread(unit: str, name: str) -> TaskState | None:

@@ -9,6 +9,7 @@ from Prometheus, as on any host.
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 import stat
@@ -42,11 +43,11 @@ def label_samples(text: bytes, service: str) -> bytes:
 def copy_changed_files(target: Path, folders: Mapping[str, str]) -> None:
     """Make *target* hold a labelled copy of each file, with its modification time, and no other.
 
-    :param folders: by service; the main service's has the key "".
+    :param folders: patterns, by service; the main service's has the key "".
     """
     current = set()
     for service, folder in folders.items():
-        for source in Path(folder).glob("*.prom"):
+        for source in map(Path, glob.glob(f"{folder}/*.prom")):  # noqa: PTH207
             copy = target / f"{service}.{source.name}".lstrip(".")
             with suppress(OSError):  # the service may remove it at any time
                 _copy_if_changed(source, copy, service)

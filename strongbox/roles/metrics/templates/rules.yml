@@ -64,13 +64,20 @@ groups:
     annotations:
       summary: 'The broker on {{ $labels.instance }} has {{ $value }} offline log directories'
       description: A disk has failed, and its partitions have lost a replica. To replace the disk, see `strongbox help volumes`.
+  - alert: DiskFailed
+    # The range bridges the scrapes that fail while node_exporter restarts with its service.
+    expr: last_over_time(strongbox_disk_failure_timestamp_seconds{job="kafka-strongbox"}[5m])
+    labels: {severity: critical}
+    annotations:
+      summary: '{{ $labels.service }} on {{ $labels.instance }} had an I/O error on the disk {{ $labels.device }} of {{ $labels.folder }}: {{ $labels.error }}'
+      description: The disk may have lost acknowledged data, even if the service runs again. Replace it; see `strongbox help volumes`. If you have found it sound, `strongbox status` prints the command that acknowledges the error.
   - alert: BackgroundTaskStalled
     expr: strongbox_task_success_age_seconds{job="kafka-strongbox"} > 600
     for: 1m
     labels: {severity: warning}
     annotations:
       summary: 'The task {{ $labels.task }} of {{ $labels.service }} on {{ $labels.instance }} has not succeeded for {{ $value | humanizeDuration }}'
-      description: Without flush, a power cut loses more records. Without stores, new certificates and revocations do not take effect. Without uses, ACLs that are in use seem unused. Run deploys/verify.py, whose check service.tasks names the cause.
+      description: Without flush, a power cut loses more records. Without stores, new certificates and revocations do not take effect. Without uses, ACLs that are in use seem unused. Without lists or keys, logins fail, or a key that the identity provider has withdrawn stays trusted. Run deploys/verify.py, whose check service.tasks names the cause.
   - alert: TimerFailing
     # A unit is not in the state failed while it tries again.
     expr: avg_over_time(node_systemd_unit_state{name=~"host-(audit-keep|metrics-look).*service",state="failed",job="kafka-strongbox"}[15m]) > 0.5 or node_systemd_unit_state{name="host-metrics-look.timer",state="active",job="kafka-strongbox"} == 0

@@ -7,6 +7,7 @@ import pytest
 
 from strongbox.roles.common._background_tasks import evaluate_tasks
 from strongbox.roles.common.host import _background_tasks
+from strongbox.services.host.disk_failures import DiskFailure
 
 _NOW = 100_000
 _ADDITIONAL_UNIT = "host-audit-keep@kafka-controller"
@@ -21,7 +22,7 @@ def host(monkeypatch, tmp_path):
         for unit in ("host-audit-keep", _ADDITIONAL_UNIT, "host-metrics-look")
     }
     started = dict.fromkeys(("kafka", "host-audit", "host-metrics"), _NOW - 86_400)
-    outdated = set()
+    outdated, failures = set(), []
 
     def read_properties(unit, *_):
         return {
@@ -36,11 +37,12 @@ def host(monkeypatch, tmp_path):
     for name, value in {
         "read_unit_properties": read_properties,
         "read_runtime_file": lambda *key: files.get(key, ""),
+        "read_disk_failures": lambda: tuple(failures),
         "time": SimpleNamespace(monotonic=lambda: _NOW),
         "Path": lambda path: tmp_path / Path(path).name,
     }.items():
         monkeypatch.setattr(_background_tasks, name, value)
-    return SimpleNamespace(files=files, started=started, outdated=outdated)
+    return SimpleNamespace(files=files, started=started, outdated=outdated, failures=failures)
 
 
 def check():
@@ -61,6 +63,14 @@ def test_tasks_that_succeed_pass(host):
          "kafka: the periodic flush has not succeeded for 11 minutes"),
         (("kafka", "task-uses"), f"{_NOW - 660} running disk full",
          "kafka: the record of used ACLs has not succeeded for 11 minutes (disk full)"),
+        *(
+            (("kafka", f"task-{name}"), f"{_NOW} running damaged", f"kafka: {what} fails (damaged)")
+            for name, what in {
+                "stores": "the reload of keystores and revocations",
+                "lists": "the reading of the list of applications or operators",
+                "keys": "the download of the identity provider's keys",
+            }.items()
+        ),
         ((_ADDITIONAL_UNIT, "succeeded"), f"{_NOW - 1860}.00 7.00",
          f"{_ADDITIONAL_UNIT}: the retention of audit logs has not succeeded for 31 minutes"),
         (("host-metrics-look", "succeeded"), "",
@@ -73,11 +83,20 @@ def test_a_failed_or_stalled_task_is_a_finding(host, file, text, finding):
     assert line.startswith(f"{finding}: ")
 
 
-def test_a_recent_error_or_a_timer_that_has_just_begun_is_no_finding(host):
-    host.files["kafka", "task-stores"] = f"{_NOW - 300} running unreadable"
+def test_a_slow_thread_or_a_timer_that_has_just_begun_is_no_finding(host):
+    host.files["kafka", "task-stores"] = f"{_NOW - 300} running "
     del host.files["host-metrics-look", "succeeded"]
     host.started["host-metrics"] = _NOW - 900
     assert check().wrong == []
+
+
+def test_a_failed_disk_is_a_finding_also_while_its_service_is_down(host):
+    host.failures.append(DiskFailure("kafka", "a.prom", "/a", "/dev/b", "Input/output error", 60))
+    host.started.clear()
+    (line,) = check().wrong
+    assert line.startswith("kafka had an I/O error on the disk of /a (/dev/b) at 1970-01-01 00:01")
+    assert "Input/output error: replace the disk" in line
+    assert line.endswith("sudo rm /var/lib/strongbox-kafka/a.prom")
 
 
 def test_a_service_that_reports_no_task_is_unknown(host):

@@ -1,0 +1,27 @@
+"""Makes a local server's system calls fail, and reads the failures that it has recorded."""
+
+import subprocess
+from contextlib import contextmanager
+from unittest.mock import patch
+
+from strongbox.services.host import disk_failures
+
+
+@contextmanager
+def failing(process, calls, *paths, error="EIO"):
+    """Fail these system calls of a process during the block: on these files, or on all."""
+    selection = [word for path in paths for word in ("-P", path)]
+    command = ["strace", "-f", "-o", "/dev/null", "-e", f"trace={calls}", *selection]
+    command += ["-e", f"inject={calls}:error={error}", "-p", str(process.pid)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
+        try:
+            assert "attached" in tracer.stderr.readline()
+            yield
+        finally:
+            tracer.kill()  # after SIGTERM, it would wait for a process that is exiting
+
+
+def read_records(folder):
+    """Return the failures in the folder that stands in for a unit's StateDirectory."""
+    with patch.object(disk_failures, "locate_records", lambda _: folder):
+        return disk_failures.read_disk_failures(("kafka",))

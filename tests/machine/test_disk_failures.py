@@ -1,0 +1,110 @@
+"""Real brokers, controllers and ZooKeeper servers record which of their disks has failed."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from lab.dist.__main__ import KAFKA_3, KAFKA_4
+from strongbox.roles.redaction.redactor_sources import Redactor
+from strongbox.roles.redaction.rules import load_redaction_rules
+from strongbox.roles.redaction.settings import RedactionSettings
+from strongbox.services.host.disk_failures import locate_record
+from tests.machine.access_support import HEAP
+from tests.machine.conftest import free_ports
+from tests.machine.disk_failures_support import failing, read_records
+from tests.machine.local_cluster_support import LocalCluster
+from tests.machine.software import compiled, jars
+from tests.support.execution.speed import JAVA, until
+from tests.support.execution.thorough import takes_long
+
+pytestmark = takes_long
+_EIO = "Input/output error"
+_DISKS = ("append", "flush", "checkpoint", "full", "sound")
+
+
+def _list_errors(folder):
+    return {failure.folder: failure.error for failure in read_records(folder)}
+
+
+@pytest.mark.parametrize("release", [KAFKA_4, KAFKA_3], ids=lambda release: release.version)
+def test_each_failed_log_directory_and_metadata_log_is_recorded(tmp_path, release):
+    with LocalCluster(tmp_path, release) as cluster:
+        controller = cluster.start_controller()
+        broker = cluster.start_broker(
+            1, {}, options=[JAVA[1]], data_volumes=_DISKS[::-1], kafka_heap=HEAP,
+            properties={"log.initial.task.delay.ms": 0},
+        )  # fmt: skip
+        cluster.create_topics(broker, ["orders"], 10, topic_config={"flush.messages": "1"})
+        producer = Producer(cluster.client_config(broker, "INTERNAL", "ssl"))
+        log_dirs = {name: broker.folder / name / "kafka" for name in _DISKS}
+
+        def fail_while_producing(disk, calls, error="EIO"):
+            segment = next(log_dirs[disk].glob("orders-*/*.log"))
+            partition = int(segment.parent.name.partition("-")[2])
+            with failing(broker.process, calls, segment, error=error):
+                producer.produce("orders", b"order", partition=partition)
+                wait_until_offline(disk)
+
+        def wait_until_offline(disk):
+            line = f"Stopping serving logs in dir {log_dirs[disk]}"
+            log = broker.folder / "kafka/logs/server.log"
+            until(lambda: line in log.read_text(), f"the failure of {disk}")
+
+        fail_while_producing("full", "write", "ENOSPC")
+        assert _list_errors(broker.folder) == {}
+        fail_while_producing("append", "write")
+        fail_while_producing("flush", "fsync,fdatasync", "EDQUOT")
+        checkpoint = log_dirs["checkpoint"] / "replication-offset-checkpoint.tmp"
+        with failing(broker.process, "openat", checkpoint, error="EROFS"):
+            wait_until_offline("checkpoint")
+        assert _list_errors(broker.folder) == {
+            str(log_dirs["append"]): _EIO,
+            str(log_dirs["flush"]): "Disk quota exceeded",
+            str(log_dirs["checkpoint"]): "Read-only file system",
+        }
+        for failure in read_records(broker.folder):
+            assert failure.device
+            assert failure.file_name == Path(locate_record("kafka", failure.folder)).name
+
+        folder = tmp_path / "controller"
+        data = folder / "kafka-controller/data"
+        with failing(controller, "fsync,fdatasync", *data.glob("*/*.log")):
+            until(lambda: _list_errors(folder), "the controller's record")
+        assert _list_errors(folder) == {str(data): _EIO}
+
+
+def test_failed_transaction_log_of_zookeeper_is_recorded(tmp_path):
+    redactor, libs = Redactor(load_redaction_rules(), 1), jars(KAFKA_3)
+    classes = redactor.directory.replace("/opt", compiled(redactor, libs))
+    log = redactor.make_log4j_config("zookeeper", RedactionSettings())
+    log_file, config, data = (tmp_path / name for name in ("log", "log4j.properties", "data"))
+    lines = f"{log.logger('', 'INFO', 'file')}\n{log.appender('file', str(log_file))}\n"
+    config.write_text(lines.replace("/run/strongbox-zookeeper", str(tmp_path)))
+    for path in (log_file, tmp_path / "started-with"):
+        path.touch()
+    (port,) = free_ports(1)
+    (tmp_path / "zoo.cfg").write_text(
+        f"dataDir={data}\nclientPortAddress=127.0.0.1\nclientPort={port}\n"
+        "admin.enableServer=false\n"
+    )
+    java = [*JAVA, "-cp", f"{libs}/*:{classes}"]
+    command = [*java, log.option(str(config)), f"-Dstrongbox.data.folders={data}"]
+    command += ["org.apache.zookeeper.server.quorum.QuorumPeerMain", tmp_path / "zoo.cfg"]
+    shell = [*java, "org.apache.zookeeper.ZooKeeperMain", "-server", f"127.0.0.1:{port}"]
+    with subprocess.Popen(command, env={"STATE_DIRECTORY": str(tmp_path)}) as server:
+        try:
+            until(lambda: "ContainerManager" in log_file.read_text(), "ZooKeeper's start")
+            subprocess.run([*shell, "create", "/a"], check=True)
+            with (
+                failing(server, "fsync,fdatasync", *data.glob("*/log.*")),
+                subprocess.Popen([*shell, "create", "/b"]) as client,
+            ):
+                try:
+                    until(lambda: _list_errors(tmp_path), "the record")
+                finally:
+                    client.kill()
+        finally:
+            server.kill()
+    assert _list_errors(tmp_path) == {str(data): _EIO}
