@@ -68,6 +68,11 @@ class Keycloak:
         words = (sys.executable, __file__, self.authorities, self.person, self.secret(self.person))
         return f"env PYTHONPATH={PROJECT} {' '.join(map(str, words))} %s"
 
+    @property
+    def application_proof(self) -> dict[str, str]:
+        """The one that docs/oidc.md gives."""
+        return {"client_id": "{azp}"}
+
     def declared(self, **more: str) -> dict[str, str]:
         """Return the value of a listener's `provider` setting."""
         return {

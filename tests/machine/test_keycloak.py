@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from lab.dist.__main__ import KAFKA_4
-from strongbox.roles.clients.application_token_rules import render_listener_token_rules
 from strongbox.roles.clients.standalone.oauth import decode_jwt_claims
 from tests.machine.access_support import Ours, ours
 from tests.machine.keycloak import Keycloak
@@ -62,16 +61,10 @@ def test_users_token_is_not_accepted_as_the_applications(broker: Running) -> Non
 
     The tokens of the client 77aa have no user name.
     """
-    provider, listed = broker.provider, broker.list.read_text()
+    provider = broker.provider
     login = {"grant_type": "password", "username": provider.person}
     login["password"] = provider.secret(provider.person)
     assert "client_id" not in decode_jwt_claims(provider.token("9c1e", **login))
-    broker.list.write_text(
-        listed + render_listener_token_rules("STAFF", {"client_id": "{azp}"}, "")
-    )
-    try:
-        assert broker.is_let_in(provider.token("9c1e"))
-        assert broker.is_let_in(provider.token("77aa"))
-        assert not broker.is_let_in(provider.token("77aa", **login))
-    finally:
-        broker.list.write_text(listed)
+    assert broker.is_let_in(provider.token("9c1e"))
+    assert broker.is_let_in(provider.token("77aa"))
+    assert not broker.is_let_in(provider.token("77aa", **login))

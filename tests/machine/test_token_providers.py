@@ -59,7 +59,7 @@ def test_claim_comparison_refuses_tokens_with_missing_or_empty_claims(broker):
 
 def test_token_with_a_claim_that_must_be_absent_is_refused(broker):
     there, token = listener_of(broker, "PINGONE")
-    assert not there.is_let_in(token({"sid": "1"}))
+    assert not there.is_let_in(token({"sub": "0b77"}))
 
 
 def test_token_needs_the_declared_scope_if_the_listener_has_no_audience(broker):

@@ -58,6 +58,7 @@ def broker(alone: Running) -> Running:
     token = alone.provider.token("9c1e")
     # Successive connections go to different network threads, and each thread needs the keys.
     until(lambda: all(alone.is_let_in(token) for _ in range(3)), "the provider's keys")
+    until(lambda: alone.read_task("keys").endswith(" running \n"), "the task's success")
     return alone
 
 
@@ -67,6 +68,7 @@ def test_broker_starts_while_the_identity_provider_is_unreachable(alone: Running
     assert not alone.is_let_in(alone.provider.token("9c1e"))
     message = "No token is accepted until the provider's keys have come"
     until(lambda: message in alone.log.read_text(), "the reason in its log")
+    until(lambda: "no token is accepted" in alone.read_task("keys"), "the task's error")
 
 
 def test_listed_applications_and_users_are_mapped_to_their_principals(broker: Running) -> None:
@@ -132,14 +134,7 @@ REFUSED: dict[str, Any] = {
     "of a person whose name only looks like another's": {
         "preferred_username": "\N{KELVIN SIGN}ate@example.com"
     },
-    "of a person who is not named": {"sid": "1"},
-    "of a person whom Entra does not name": {"scp": "kafka"},
-    "of a person with an address in another claim": {
-        "sub": "0b77",
-        "email": "anna@example.org",
-        "auth_time": NOW,
-        "acr": "1",
-    },
+    "of a person who is not named": {"sub": "0b77"},
     "of a person whose name only looks like a service account's": {
         "preferred_username": "\N{LATIN SMALL LETTER LONG S}ervice-account-9c1e",
         "sid": "1",
@@ -167,17 +162,40 @@ def test_invalid_token_is_refused(broker: Running, what: str) -> None:
     assert broker.is_let_in(good)
 
 
-def test_service_account_token_with_a_session_is_accepted_but_a_users_is_not(
-    broker: Running,
+def test_application_token_with_a_session_is_accepted_but_a_users_is_not(broker: Running) -> None:
+    """With refresh tokens, Keycloak gives a service account a session."""
+    token = broker.provider.token
+    assert broker.is_let_in(token("9c1e", sid="1", preferred_username="service-account-9c1e"))
+    assert not broker.is_let_in(token("9c1e", sid="1", sub="0b77"))
+
+
+def test_failed_refresh_of_the_keys_is_reported_until_one_succeeds(
+    ours: Ours, tmp_path: Path
 ) -> None:
-    """With refresh tokens, Keycloak gives a service account a session but no e-mail address."""
-    listed, token = broker.list.read_text(), broker.provider.token
-    broker.list.write_text(listed.replace(" preferred_username\n", " email\n"))
+    provider = Provider(tmp_path)
+    provider.start()
+    prefix = "listener.name.staff.oauthbearer.sasl.oauthbearer.jwks.endpoint"
+    often = f"{prefix}.refresh.ms=2000\n{prefix}.retry.backoff.max.ms=500\n"
     try:
-        assert broker.is_let_in(token("9c1e", sid="1", preferred_username="service-account-9c1e"))
-        assert not broker.is_let_in(token("9c1e", sid="1", preferred_username="anna@example.com"))
+        with started(tmp_path, ours, provider, overrides=often) as running:
+            until(lambda: running.is_let_in(provider.token("9c1e")), "the provider's keys")
+            provider.stop()
+            until(lambda: "previous keys stay in use" in running.read_task("keys"), "the error")
+            provider.start()
+            until(lambda: running.read_task("keys").endswith(" running \n"), "a success")
+    finally:
+        provider.stop()
+
+
+def test_unusable_list_is_reported_until_it_is_repaired(broker: Running) -> None:
+    listed = broker.list.read_text()
+    try:
+        for content, error in ((b"\xff", "MalformedInput"), (b"STAFF\n", "an invalid line")):
+            broker.list.write_bytes(content)
+            until(lambda error=error: error in broker.read_task("lists"), "the error")
     finally:
         broker.list.write_text(listed)
+    until(lambda: broker.read_task("lists").endswith(" running \n"), "a success")
 
 
 def test_broker_picks_up_a_rotated_signing_key_of_the_provider(broker: Running) -> None:

@@ -76,6 +76,11 @@ class Running:
     release: KafkaRelease
     listener: str = "STAFF"
 
+    def read_task(self, name: str) -> str:
+        """Return what the broker reports of a background task."""
+        file = self.log.parent / "run0" / f"task-{name}"
+        return file.read_text() if file.exists() else ""
+
     @property
     def port(self) -> int:
         return self.ports[self.listener.lower()]
@@ -127,7 +132,8 @@ def started(
 
     :param overrides: lines that are appended to its properties.
     """
-    listeners = listeners or {"STAFF": {**STAFF, "provider": provider.declared(**PEOPLE)}}
+    declared = provider.declared(**PEOPLE) | {"application_proof": provider.application_proof}
+    listeners = listeners or {"STAFF": {**STAFF, "provider": declared}}
     names = ("controller", "internal", *map(str.lower, listeners))
     ports = dict(zip(names, free_ports(len(names)), strict=True))
     listeners = {name: item | {"port": ports[name.lower()]} for name, item in listeners.items()}

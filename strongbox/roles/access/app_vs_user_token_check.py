@@ -13,17 +13,15 @@ from strongbox.roles.clients.application_token_rules import Proof, render_listen
 
 
 def check_application_token_rules(
-    listed: Sequence[str], proofs: Mapping[str, Proof], unproven: Sequence[str]
+    listed: Sequence[str], proofs: Mapping[str, Proof]
 ) -> CheckResult:
     """Check that a broker requires the declared token claims (``application_proof``) that tell
     applications from users.
 
     :param listed: the lines of the broker's file that maps OIDC tokens to principals.
     :param proofs: the declared claims, by OIDC listener that has applications.
-    :param unproven: findings to include, one for each listener for which no such claims are
-        declared.
     """
-    findings = list(unproven)
+    findings = []
     for listener, proof in proofs.items():
         proof_lines = [line for line in listed if line.startswith(f"{listener}:proof ")]
         if proof_lines != render_listener_token_rules(listener, proof, "").splitlines():

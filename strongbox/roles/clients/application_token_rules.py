@@ -26,6 +26,8 @@ _SHARED = {
 _CLIENT_IDS = {"azp", "client_id"}
 # With one of these as `claim`, `applications` lists the accounts themselves and not their clients.
 _SUBJECTS = {"sub", "oid"}
+# The claims that some provider puts into every user's token, and into no application's.
+_OF_USERS = {"sub", "sid", "amr", "uid", "upn"}
 # By the issuer's host name, for the providers that document a proof which no tenant can change.
 _DOCUMENTED = {
     r"sts\.windows\.net|login\.microsoftonline\.(com|us)": "{oid}",
@@ -74,9 +76,14 @@ def default_app_claims_for_issuer(issuer: str, claim: str) -> Proof:
     return {}
 
 
-def can_tell_app_from_user_tokens(proof: Proof, claim: str) -> bool:
-    """Whether brokers can tell every user's token from an application's."""
-    return bool(proof) or claim in _SUBJECTS
+def can_tell_app_from_user_tokens(proof: Proof, claim: str, person_claim: str) -> bool:
+    """Whether brokers can tell every user's token from an application's.
+
+    An absent claim proves that only if users' tokens have it: a misspelt one is absent too.
+    """
+    if claim in _SUBJECTS or any(proof.values()):
+        return True
+    return not proof.keys().isdisjoint({*_OF_USERS, person_claim})
 
 
 def may_lack_sub_claim(issuer: str, proof: Proof, of_user: bool = False) -> bool:
@@ -101,14 +108,3 @@ def render_listener_token_rules(listener: str, proof: Proof, scope: str) -> str:
     lines = [f"{listener}:proof {name} {value or ''}" for name, value in sorted(proof.items())]
     lines += [f"{listener}:scope {name}" for name in scope.split()]
     return "".join(f"{line.rstrip()}\n" for line in lines)
-
-
-def user_token_as_app_warning(listener: str, applications: str) -> str:
-    """Return the warning for an OIDC listener that may accept a user's token as an
-    application's.
-    """
-    return (
-        f"kafka_listeners: {listener}: a user who logs in through the OIDC client of "
-        f"{applications} may be accepted as that application, with its ACLs: set "
-        "'application_proof' in 'provider' (see `strongbox help oidc`)"
-    )

@@ -90,7 +90,8 @@ class OidcProvider(Settings):
     application_proof: dict[str, str | None] = Field(
         default={},
         description="Claims that only tokens of the client credentials grant have, such as "
-        '`{"sub": "{client_id}"}`. Without them, a user\'s token may pass as an application\'s. '
+        '`{"sub": "{client_id}"}`. A listener with `applications` needs them, unless `claim` is '
+        "`sub` or `oid`. "
         "Default: the documented ones for Entra ID, Auth0 and Cognito. See `strongbox help oidc`.",
     )
     person_claim: Word = Field(
@@ -139,6 +140,13 @@ class OidcProvider(Settings):
         """
         return self.application_proof or application_token_rules.default_app_claims_for_issuer(
             self.issuer, self.claim
+        )
+
+    @property
+    def has_application_proof(self) -> bool:
+        """Whether no user's token can pass as an application's."""
+        return application_token_rules.can_tell_app_from_user_tokens(
+            self.required_app_token_claims, self.claim, self.person_claim
         )
 
     @property

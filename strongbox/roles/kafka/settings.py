@@ -33,7 +33,6 @@ from strongbox.engine.settings import (
     raise_problems,
 )
 from strongbox.operator_io.text import abbreviate
-from strongbox.roles.clients import application_token_rules
 from strongbox.roles.kafka.cluster_to_join_settings import AdoptedCluster
 from strongbox.roles.kafka.declared_classes import find_missing_classes
 from strongbox.roles.kafka.oidc_settings import Domains, OidcProvider
@@ -841,18 +840,18 @@ class KafkaSettings(KafkaNodeSettings):
         return frozenset(chain(*self.oidc_email_domains_by_listener.values()))
 
     @property
-    def oidc_impersonation_warnings(self) -> list[str]:
-        """A warning for each OIDC listener on which a user may pass as an application."""
+    def oidc_proof_problems(self) -> list[str]:
+        """An error for each OIDC listener on which a user could pass as an application.
+
+        They are no validation errors, as unlocking and renewal must go on.
+        """
         return [
-            application_token_rules.user_token_as_app_warning(
-                name, abbreviate(sorted(item.applications))
-            )
+            f"kafka_listeners: {name}: a user who logs in through the OIDC client of "
+            f"{abbreviate(sorted(item.applications))} would get that application's ACLs: set "
+            "'application_proof' in 'provider' to the value under 'Settings for each provider' in "
+            "`strongbox help oidc`"
             for name, item in self.listeners.items()
-            if item.provider
-            and item.applications
-            and not application_token_rules.can_tell_app_from_user_tokens(
-                item.provider.required_app_token_claims, item.provider.claim
-            )
+            if item.provider and item.applications and not item.provider.has_application_proof
         ]
 
     @property

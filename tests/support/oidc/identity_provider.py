@@ -59,6 +59,7 @@ class Provider:
         self.issuer = f"https://{name}:{self.port}"
         self.claims: dict[str, dict[str, Any]] = {}
         self.lifetime_s, self.pending, self.interval_s = 300, 0, 1
+        self.application_proof = {"sub": "service-{azp}"}
         self.person = "Anna@example.com"
         self.keys: list[tuple[str, rsa.RSAPrivateKey]] = []
         self._given: dict[str, dict[str, str]] = {}  # the grant of each code and refresh token

@@ -6,11 +6,9 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.attribute.FileTime;
 import java.util.Base64;
-import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
-import java.util.Set;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.apache.kafka.common.Configurable;
@@ -45,7 +43,6 @@ import org.jose4j.lang.JoseException;
  * it at each login.
  */
 public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Configurable {
-    private static final Set<String> USER_LOGIN_CLAIMS = Set.of("sid", "amr", "uid", "upn");
     private static final Pattern CLAIM_REFERENCE = Pattern.compile("\\{([^{}]+)}");
 
     private Path listFile;
@@ -60,6 +57,7 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
     @Override
     public void configure(Map<String, ?> configs) {
         listFile = Path.of((String) configs.get("strongbox.applications"));
+        ListedNames.watchList(listFile);
     }
 
     @Override
@@ -104,8 +102,6 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
         List<String[]> proof = ListedNames.readEntries(listFile, listener + ":proof");
         String application = null;
         String person = null;
-        // Keycloak's service accounts can have sessions as users do.
-        boolean isService = isServiceAccount(claims, "preferred_username");
         for (String[] fields : ListedNames.readEntries(listFile, listener)) {
             if (!fields[1].startsWith("@")) {
                 application = fields[2].equals(token.principalName()) ? fields[1] : application;
@@ -124,18 +120,14 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
             // Okta has both addresses and client IDs in `sub`, so there the proof decides.
             boolean isProofClaim = proof.stream().anyMatch(rule -> rule[1].equals(fields[2]));
             Object claimValue = claims.get(fields[2]);
-            if (isServiceAccount(claims, fields[2])) {
-                isService = true;
-            } else if (claimValue != null && !claimValue.equals("") && !isProofClaim) {
+            boolean hasValue = claimValue != null && !claimValue.equals("");
+            if (hasValue && !isProofClaim && !isServiceAccount(claims, fields[2])) {
                 person = String.valueOf(claimValue).toLowerCase(Locale.ROOT);
             }
         }
         if (application == null || person != null) {
             String name = person == null ? token.principalName() : person;
             throw refuse(context, name, "not among the applications and people of ");
-        }
-        if (!isService && looksLikeUser(claims, proof)) {
-            throw refuse(context, token.principalName(), "a user's token, for an application of ");
         }
         if (!proof.stream().allMatch(rule -> satisfiesRule(rule, claims))) {
             throw refuse(
@@ -197,21 +189,5 @@ public final class TokenNames extends DefaultKafkaPrincipalBuilder implements Co
         String value = stringClaim(claims, claim);
         return !stringClaim(claims, "azp").isEmpty()
                 && (value.equals(account) || value.equals(account.toLowerCase(Locale.ROOT)));
-    }
-
-    /**
-     * Whether the token has claims that usually come from a user's login, and no proof outweighs
-     * them. A user's token need not have any, so deploys and verification report listeners without
-     * a proof.
-     */
-    private static boolean looksLikeUser(Map<String, Object> claims, List<String[]> proof) {
-        // A proof that only names absent claims outweighs nothing: a misspelt name is absent too.
-        if (proof.stream().anyMatch(rule -> rule.length == 3)) {
-            return false;
-        }
-        // Entra has a string in `scp` only for users; Okta has a list, and AD FS a string, for all.
-        return (proof.isEmpty() && claims.get("scp") instanceof String)
-                || !Collections.disjoint(claims.keySet(), USER_LOGIN_CLAIMS)
-                || (claims.containsKey("email") && claims.containsKey("auth_time"));
     }
 }

@@ -67,7 +67,6 @@ from strongbox.roles.clients.standalone.token_claims import (
     check_broker_accepts_token,
     check_client_accepts_token,
     check_scopes_and_required_claims,
-    find_user_only_claims,
     format_current_utc,
 )
 
@@ -594,20 +593,7 @@ def fetch_and_check_token(
     check_scopes_and_required_claims(claims, properties)
     if wanted[3][0].startswith("@"):  # all users share one bundle
         settings["sasl.username"] = str(claims[wanted[2]]).lower()
-    else:
-        settings["token.user.claims"] = " and ".join(find_user_only_claims(claims, properties))
     return summary
-
-
-def raise_if_user_token(settings: Mapping[str, str]) -> None:
-    """Explain a broker's refusal of an OAuth token: raise `ClientSetupError` if the token has
-    claims that mark it as a user's, not an application's.
-    """
-    if found := settings.get("token.user.claims"):
-        raise ClientSetupError(
-            f"it refuses the token, which looks like a user's because it has the claims {found}",
-            f"{_OPERATOR} to set `application_proof` in the listener's provider",
-        )
 
 
 def authenticate_client(talk: Callable[[bytes], bytes], settings: dict[str, str]) -> None:
@@ -620,7 +606,6 @@ def authenticate_client(talk: Callable[[bytes], bytes], settings: dict[str, str]
         except ProtocolError as error:
             what, remedy = "it does not accept OAUTHBEARER tokens", _PLACE
             if error.code == REFUSED:
-                raise_if_user_token(settings)
                 what = "it refuses the token, as it does until it has the provider's newest keys"
                 remedy = f"try again in a minute, then {_OPERATOR}: the broker's log has the reason"
             raise ClientSetupError(what, remedy) from None
@@ -701,7 +686,6 @@ def send_authenticated_request(
 
 def _explain_closed_connection(settings: Mapping[str, str]) -> tuple[str, str]:
     """Return the causes for which a broker closes a connection without an alert, and the fix."""
-    raise_if_user_token(settings)
     closes, rejects = "it closes the connection, as it does when", "it rejects a client's principal"
     if serial := _read_serial_number(load_configured_pem(settings, "certificate")):
         return (

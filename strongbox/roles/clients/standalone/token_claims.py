@@ -139,20 +139,6 @@ def check_scopes_and_required_claims(claims: Mapping[str, Any], properties: str)
             )
 
 
-def find_user_only_claims(claims: Mapping[str, Any], properties: str) -> list[str]:
-    """Return the names of the claims that make brokers treat the token as a user's (see
-    TokenNames.java).
-    """
-    proof = _parse_required_claims_comment(properties)
-    keycloak = f"service-account-{claims.get('azp')}"
-    is_service = claims.get("preferred_username") in (keycloak, keycloak.lower())
-    if is_service or any(proof.values()):
-        return []
-    names = [name for name in ("sid", "amr", "uid", "upn") if name in claims]
-    names += ["scp"] if not proof and isinstance(claims.get("scp"), str) else []
-    return names + (["email", "auth_time"] if {"email", "auth_time"} <= claims.keys() else [])
-
-
 def _parse_required_claims_comment(properties: str) -> dict[str, str | None]:
     return dict(json.loads(_read_properties_comment(properties, PROOF_NOTE) or "{}"))
 

@@ -19,7 +19,7 @@ from strongbox.roles.clients.client_bundle import (
 )
 from strongbox.roles.clients.standalone import oauth
 from strongbox.roles.clients.standalone.oauth import ClientSetupError
-from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM, find_user_only_claims
+from strongbox.roles.clients.standalone.token_claims import SUBJECT_CLAIM
 from strongbox.wiring import build_oauth_client_config
 from tests.support.execution.speed import nobody
 from tests.support.oidc.provider_shapes import CLIENT, SHAPES
@@ -42,7 +42,8 @@ FILES = ["client.properties", "librdkafka.properties"]
 
 
 def declared(**changes):
-    return load(kafka_listeners={"STAFF": staff(provider=PROVIDER | changes)})
+    provider = PROVIDER | {"application_proof": {}} | changes
+    return load(kafka_listeners={"STAFF": staff(provider=provider)})
 
 
 def issued(cluster, parent, listener, name="billing", renew=False):
@@ -64,21 +65,40 @@ def token_line(bundle, name):
     return "\n".join(check(bundle, str(bundle / name))[1].splitlines()[1:3])
 
 
-def test_listener_without_application_proof_warns_about_impersonation():
-    (line,) = declared().oidc_impersonation_warnings
-    assert "STAFF: a user who logs in through the OIDC client of billing may be" in line
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"issuer": "https://auth0.com.example.com/"},
+        # Auth0's `sub` has the client's ID, not a custom claim's value.
+        {"issuer": "https://bank.eu.auth0.com/", "claim": "https://example.com/app"},
+        {"application_proof": {"upm": None}},  # no token has a misspelt claim
+    ],
+)
+def test_applications_without_a_proof_are_a_problem(changes):
+    (line,) = declared(**changes).oidc_proof_problems
+    assert "STAFF: a user who logs in through the OIDC client of billing would get" in line
     assert "set 'application_proof'" in line
-    assert not declared(application_proof={"client_id": "{azp}"}).oidc_impersonation_warnings
-    assert not declared(claim="sub").oidc_impersonation_warnings
-    assert not load(kafka_listeners={"STAFF": staff(applications={})}).oidc_impersonation_warnings
-    assert declared(issuer="https://auth0.com.example.com/").oidc_impersonation_warnings
 
 
-def test_auth0_with_a_custom_name_claim_requires_no_default_claim_and_gives_a_warning():
-    """Their `sub` has the client's ID, not that claim's value."""
-    found = declared(issuer="https://bank.eu.auth0.com/", claim="https://example.com/app")
-    assert found.listeners["STAFF"].provider.required_app_token_claims == {}
-    assert found.oidc_impersonation_warnings
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"application_proof": {"client_id": "{azp}"}},
+        {"application_proof": {"uid": None}},
+        {"application_proof": {"mail": None}, "person_claim": "mail"},
+        {"issuer": "https://bank.eu.auth0.com/"},
+        {"claim": "sub"},
+        {"claim": "oid"},
+    ],
+)
+def test_declared_or_built_in_proof_or_a_claim_of_accounts_is_enough(changes):
+    assert not declared(**changes).oidc_proof_problems
+
+
+def test_listener_without_applications_needs_no_proof():
+    listener = staff(provider=PROVIDER | {"application_proof": {}}, applications={})
+    assert not load(kafka_listeners={"STAFF": listener}).oidc_proof_problems
 
 
 @pytest.mark.parametrize(
@@ -110,7 +130,7 @@ def test_check_accepts_application_tokens_and_rejects_user_tokens_of_each_provid
 ):
     shape = SHAPES[name]
     settings = load(kafka_listeners={"STAFF": shape.listener(provider)})
-    assert settings.shared_listener_settings and not settings.oidc_impersonation_warnings
+    assert settings.shared_listener_settings and not settings.oidc_proof_problems
     bundle = filled_in(issued(cluster, tmp_path, shape.listener(provider)), provider.secret(CLIENT))
     provider.claims[CLIENT] = shape.claims(shape.application)
     for file in FILES:
@@ -182,13 +202,6 @@ def test_check_reports_a_missing_scope_that_serves_as_the_audience(cluster, prov
     bundle = filled_in(issued(cluster, tmp_path, shape.listener(provider)), provider.secret(CLIENT))
     provider.claims[CLIENT] = shape.claims(shape.application | {"scope": "mail/send"})
     assert "lack the scope kafka/access" in token_line(bundle, FILES[0])
-
-
-def test_user_only_claims_are_detected_in_a_token():
-    assert find_user_only_claims({"scp": "openid", "sid": "1"}, "") == ["sid", "scp"]
-    assert not find_user_only_claims(
-        {"sid": "1", "azp": "A", "preferred_username": "service-account-a"}, ""
-    )
 
 
 def serve_with(provider, ca, name="localhost"):

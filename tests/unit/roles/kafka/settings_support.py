@@ -17,6 +17,7 @@ LOGIN = "https://login.example.com/realms/bank"
 PROVIDER = {
     "issuer": LOGIN, "keys": f"{LOGIN}/certs", "tokens": f"{LOGIN}/token", "audience": "kafka",
     "claim": "azp", "person_claim": "preferred_username", "person_client": "kafka-shell",
+    "application_proof": {"sub": "service-{azp}"},
 }  # fmt: skip
 
 
