@@ -165,7 +165,6 @@ def _for_access(context: HostContext) -> access.CheckInput | None:
             for name, item in broker.settings.listeners.items()
             if item.provider and item.applications
         },
-        unproven_listeners=broker.settings.oidc_impersonation_warnings,
     )
 
 

@@ -24,6 +24,7 @@ from tests.support.clients.added_listeners import (
     run,
 )
 from tests.support.clients.lab_clients import exchange, forget
+from tests.support.clients.scram_passwords import set_password_by_hand
 from tests.support.cluster.fencing import fenced
 from tests.support.cluster.lab_cluster import SITE, Cluster
 from tests.support.cluster.run_results import failure_output, nothing_lost
@@ -81,9 +82,7 @@ def assert_lists(cluster: Cluster, properties: Path, lists: bool, **changes: str
 
 def refuses_everybody_else(cluster: Cluster, properties: Path) -> None:
     borrowed = {"sasl.username": "admin@operators", "sasl.password": "borrowed-by-a-test"}
-    cluster.kafka("configs", "--alter", "--entity-type", "users", "--entity-name",
-                  borrowed["sasl.username"], "--add-config",
-                  f"SCRAM-SHA-512=[password={borrowed['sasl.password']}]")  # fmt: skip
+    set_password_by_hand(cluster, borrowed["sasl.username"], borrowed["sasl.password"])
     refused = [
         {"sasl.password": "another-password"},
         {"sasl.mechanism": "PLAIN"},

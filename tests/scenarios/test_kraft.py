@@ -1,7 +1,4 @@
-"""A KRaft cluster on containers gets applications and Kafka Connect, and is maintained under load.
-
-The identity provider runs during one step only, so later steps restart the brokers without it.
-"""
+"""A KRaft cluster on containers gets applications and Connect, and is maintained under load."""
 
 from __future__ import annotations
 
@@ -9,6 +6,8 @@ import json
 import shutil
 import sys
 from contextlib import contextmanager
+
+import pytest
 
 from lab import encrypted_message
 from lab.state import READER, WRITER
@@ -33,6 +32,13 @@ from tests.support.verification.verify_runs import answers, read_newest, verify
 
 _ORDERS = 25  # records from each application
 _PARTITIONS = 12  # of the topic that is reassigned
+
+
+@pytest.fixture(scope="module")
+def provider(cluster):
+    """Runs until the scenario ends, as brokers report a provider that they cannot reach."""
+    with support.identity_provider(cluster) as running:
+        yield running
 
 
 def test_install(cluster):
@@ -72,7 +78,7 @@ def test_declare_topics_and_acls(cluster):
     support.exchange(cluster, WRITER, "orders", _ORDERS)
 
 
-def test_add_listeners_and_a_worker_in_one_run(cluster):
+def test_add_listeners_and_a_worker_in_one_run(cluster, provider):
     before = cluster.pids(cluster.brokers)
     cluster.resize(*hosts_of(KRAFT), "--workers", "1")
     connector = {
@@ -95,25 +101,24 @@ def test_add_listeners_and_a_worker_in_one_run(cluster):
         connect_plugins={"numbers": {"archive": support.build_plugin(cluster)}},
         connectors={"numbers": connector},
     )
-    with support.identity_provider(cluster) as provider:
-        oidc = {
-            "provider": provider.declared() | {"application_proof": {"sub": "service-{azp}"}},
-            "applications": {"shop": "shop-prod"},
-        }
-        cluster.declare(
-            "brokers",
-            kafka_listeners={
-                "PARTNERS": {"port": support.SCRAM_PORT, "auth": "scram"},
-                "STAFF": {"port": support.OIDC_PORT, "auth": "oidc", **oidc},
-            },
-            kafka_users={"partner": {"sha512_file": support.new_secret(cluster, "partner")}},
-        )
-        with cluster.loses_nothing():
-            repair(cluster, "pending restart")
-        assert restarted_since(cluster, before, *before) == {*cluster.brokers}
-        support.issue(cluster, "shop", "--listener", "STAFF")
-        support.set_client_secret(cluster, "shop", provider.secret("shop-prod"))
-        support.exchange(cluster, "shop", "orders", _ORDERS)
+    oidc = {
+        "provider": provider.declared() | {"application_proof": {"sub": "service-{azp}"}},
+        "applications": {"shop": "shop-prod"},
+    }
+    cluster.declare(
+        "brokers",
+        kafka_listeners={
+            "PARTNERS": {"port": support.SCRAM_PORT, "auth": "scram"},
+            "STAFF": {"port": support.OIDC_PORT, "auth": "oidc", **oidc},
+        },
+        kafka_users={"partner": {"sha512_file": support.new_secret(cluster, "partner")}},
+    )
+    with cluster.loses_nothing():
+        repair(cluster, "pending restart")
+    assert restarted_since(cluster, before, *before) == {*cluster.brokers}
+    support.issue(cluster, "shop", "--listener", "STAFF")
+    support.set_client_secret(cluster, "shop", provider.secret("shop-prod"))
+    support.exchange(cluster, "shop", "orders", _ORDERS)
     assert support.rest_status(cluster, "admin") == "200"
     assert support.rest_status(cluster, "demo") == "000"
 

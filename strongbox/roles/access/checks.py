@@ -39,7 +39,6 @@ class CheckInput:
     :param get_desired: returns the declared access, with the DENY ACLs of the revocation list.
     :param worker_topics: the prefixes of the topics of Connect workers.
     :param token_proofs: the claims that prove an application's token, by OIDC listener.
-    :param unproven_listeners: a finding for each OIDC listener that declares no such claims.
     """
 
     name: str
@@ -51,7 +50,6 @@ class CheckInput:
     worker_topics: tuple[str, ...]
     principal_mapping_path: str
     token_proofs: Mapping[str, Proof]
-    unproven_listeners: Sequence[str]
 
 
 @define_check(
@@ -126,4 +124,4 @@ def check_oidc_applications(it: CheckInput) -> CheckResult:
             f"{path} could not be read: run deploys/site.py, which writes this list of OIDC "
             "applications"
         )
-    return check_application_token_rules(listed, it.token_proofs, it.unproven_listeners)
+    return check_application_token_rules(listed, it.token_proofs)

@@ -54,11 +54,11 @@ def configure(node: BrokerHost) -> None:
 
 
 def warn_of_cves_and_broker_config(node: BrokerHost) -> None:
-    """Warn of open CVEs, weak OIDC application checks and an overridden rack.
+    """Warn of open CVEs and an overridden rack.
 
-    Call on every host. Warnings about CVEs and OIDC are logged once per run.
+    Call on every host. Warnings about CVEs are logged once per run.
     """
-    for line in (*node.faults, *node.settings.oidc_impersonation_warnings):
+    for line in node.faults:
         once_per_run(line, partial(host.log, line, logger.warning))
     settings = node.settings
     if settings.rack and settings.rack != settings.broker_rack:

@@ -216,10 +216,6 @@ OIDC_PEOPLE = _on_a_listener("People log in with OIDC", lambda listener: listene
 OIDC_APPLICATIONS = _on_a_listener(
     "Applications log in with OIDC", lambda listener: listener.provider and listener.applications
 )
-NO_APPLICATION_PROOF = _on_a_host(
-    "Applications log in with OIDC, and no claim tells their tokens from users'",
-    lambda node: node.kafka and node.kafka.oidc_impersonation_warnings,
-)
 CONNECT = _when("The cluster runs Kafka Connect", lambda cluster: bool(cluster.connect_workers))
 CONNECT_BESIDE_BROKER = _when(
     "A Connect worker runs on a broker's host",

@@ -391,18 +391,6 @@ _GAPS = (
         page="threat-model.md#someone-who-records-traffic-and-later-has-a-quantum-computer",
     ),
     KnownGap(
-        "user-token-as-application",
-        Severity.MEDIUM,
-        GapKind.CLOSABLE,
-        when.NO_APPLICATION_PROOF,
-        title="A user can log in as an application",
-        statement="A user's OIDC token can pass as that of the application through which they "
-        "logged in.",
-        fix="Set `application_proof` in the listener's `provider`.",
-        page="oidc.md#tell-applications-from-users",
-        settings=("kafka_listeners",),
-    ),
-    KnownGap(
         "untested-application-proof",
         Severity.LOW,
         GapKind.CLOSABLE,

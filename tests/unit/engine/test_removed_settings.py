@@ -2,7 +2,7 @@
 
 import pytest
 
-from strongbox.engine.removed_settings import RENAMED_SETTINGS
+from strongbox.engine.removed_settings import REMOVED_SWITCHES, RENAMED_SETTINGS
 from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import ROLES
 from strongbox.roles.evidence.model import parse_setting_name
@@ -28,6 +28,12 @@ def test_renamed_setting_is_refused_with_its_successor(old, new):
     advice = f"{old!r}: it was renamed, so write {new} instead"
     assert refusal(**{old: "a"}) == f"unknown setting {advice}"
     assert refusal(evidence_accepted={old: {"reason": "a"}}).endswith(advice)
+
+
+@pytest.mark.parametrize("value", [True, False])
+@pytest.mark.parametrize("key", REMOVED_SWITCHES)
+def test_removed_switch_is_refused_with_the_step(key, value):
+    assert refusal(**{key: value}).startswith(f"unknown setting {key!r}: remove it, as ")
 
 
 def test_renamed_key_of_a_provider_is_refused_with_its_successor():

@@ -80,7 +80,6 @@ CLOSED_BY_SETTINGS = [
         {**LUKS, "volumes_extra_keyslots": ["main/5"]},
         {"volumes_extra_keyslots": []},
     ),
-    ("user-token-as-application", oidc(), oidc(application_proof={"sub": "{client_id}"})),
     ("connect-beside-broker", CONNECT, {"connect_beside_broker": False}),
     (
         "external-ca-poses-as-broker",
