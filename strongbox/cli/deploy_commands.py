@@ -63,8 +63,9 @@ def drift(
 ) -> None:
     """Show what a deploy would change on the hosts.
 
-    Runs DEPLOY as a dry run and changes nothing. DEPLOY is a file or a name as for `strongbox run`;
-    the default is site. A broker property that was set at run time, and is not declared, is drift.
+    Runs DEPLOY as a dry run and changes nothing. DEPLOY is a file or a name as for `strongbox run`.
+    The default is site, access and, with Connect workers, connectors. A broker property that was
+    set at run time, and is not declared, is drift.
 
     \b
     Exit codes:
@@ -76,10 +77,13 @@ def drift(
     Example, as a cron job that sends mail only if something is wrong:
       0 6 * * *  cd /etc/kafka && .venv/bin/strongbox drift -q
     """
-    deploy = "site" if deploy is None else deploy
-    deploy = list_deploys().get(deploy.replace("_", "-"), deploy)
+    deploys, skipped = list_deploys(), ",".join(skip_hosts)
     try:
-        drifts, dry_run_output = drift_check.dry_run_deploy(inventory, deploy, ",".join(skip_hosts))
+        if deploy is None:
+            drifts, dry_run_output = drift_check.dry_run_cluster(inventory, deploys, skipped)
+        else:
+            deploy = deploys.get(deploy.replace("_", "-"), deploy)
+            drifts, dry_run_output = drift_check.dry_run_deploy(inventory, deploy, skipped)
     except drift_check.DriftUnknownError as error:
         echo_advice(f"strongbox: could not check for drift: {error}", err=True)
         sys.exit(EXIT_UNKNOWN)

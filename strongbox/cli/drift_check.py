@@ -9,12 +9,13 @@ import signal
 import sys
 import time
 import traceback
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from tempfile import TemporaryFile
 from typing import NoReturn
 
 from strongbox.engine.settings import SettingsError
+from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster
 from strongbox.operator_io.suggested_commands import STARTED_BY_STRONGBOX
 from strongbox.runtime.process_secrets import (
@@ -64,6 +65,39 @@ def parse_dry_run_changes(text: str) -> list[Drift]:
         ) from None
 
 
+def dry_run_cluster(
+    inventory: str, deploys: Mapping[str, str], skip_hosts: str = ""
+) -> tuple[list[Drift], str]:
+    """Do what `dry_run_deploy` does for the deploys that together apply the whole declaration.
+
+    Drift that was found is returned even if a later deploy fails, as that may be its result.
+
+    :param deploys: pyinfra's argument for each deploy, by its name.
+    """
+    cluster = _read_inventory(inventory)
+    names = ["site"]
+    if cluster.brokers:
+        names.append("access")
+    if cluster.connect_workers:
+        names.append("connectors")
+    drifts: list[Drift] = []
+    messages = ""
+    for name in names:
+        try:
+            found, output = _dry_run(inventory, deploys[name], skip_hosts)
+        except DriftUnknownError as error:
+            if drifts:
+                messages += f"{name} could not be compared: {error}\n"
+                break
+            sys.stderr.write(messages)
+            hint = "" if name == "site" else ". To check one deploy alone, name it, such as site"
+            raise DriftUnknownError(f"{name}: {error}{hint}") from None
+        drifts += found
+        messages += output
+    _require_drift_or_all_hosts(cluster, skip_hosts, drifts, messages)
+    return drifts, messages
+
+
 def dry_run_deploy(inventory: str, deploy: str, skip_hosts: str = "") -> tuple[list[Drift], str]:
     """Run `deploy` as a dry run against the inventory, in the current directory.
 
@@ -73,11 +107,30 @@ def dry_run_deploy(inventory: str, deploy: str, skip_hosts: str = "") -> tuple[l
         were skipped and the others have no drift. Any messages of the dry run are then written to
         standard error.
     """
+    cluster = _read_inventory(inventory)
+    drifts, messages = _dry_run(inventory, deploy, skip_hosts)
+    _require_drift_or_all_hosts(cluster, skip_hosts, drifts, messages)
+    return drifts, messages
+
+
+def _read_inventory(inventory: str) -> Cluster:
     try:
         # A dry run decrypts no key, so none of its child processes needs the passphrase.
         remove_passphrase_from_env(cluster := read_cluster(inventory))
     except SettingsError as error:
         raise DriftUnknownError(f"the inventory was refused:\n{error}") from None
+    return cluster
+
+
+def _require_drift_or_all_hosts(
+    cluster: Cluster, skip_hosts: str, drifts: Sequence[Drift], messages: str
+) -> None:
+    if not drifts and (skipped := skip_hosts or ",".join(sorted(cluster.excluded_down_hosts))):
+        sys.stderr.write(messages)
+        raise DriftUnknownError(f"{skipped} was skipped; the other hosts are as declared")
+
+
+def _dry_run(inventory: str, deploy: str, skip_hosts: str) -> tuple[list[Drift], str]:
     options = ["--dry", "--json", *(["--data", f"skip_hosts={skip_hosts}"] if skip_hosts else [])]
     code, plan, messages = _run_pyinfra([inventory, deploy, *options])
     sys.stderr.flush()  # erases the progress line before anything goes to standard output
@@ -88,10 +141,7 @@ def dry_run_deploy(inventory: str, deploy: str, skip_hosts: str = "") -> tuple[l
                 f"the dry run failed with exit code {code}, see above for the cause; fix that, "
                 "then run again"
             )
-        drifts = parse_dry_run_changes(plan)
-        if not drifts and (skipped := skip_hosts or ",".join(sorted(cluster.excluded_down_hosts))):
-            raise DriftUnknownError(f"{skipped} was skipped; the other hosts are as declared")
-        return drifts, messages
+        return parse_dry_run_changes(plan), messages
     except DriftUnknownError:
         sys.stderr.write(messages)
         raise
