@@ -11,22 +11,15 @@ from strongbox.engine.host.probe_helpers import CallError
 from strongbox.protocol.any_server_query import (
     ServerConnection,
     fetch_cluster_metadata,
-    make_server_connect_function,
     query_any_server,
 )
-from strongbox.protocol.kafka_api import KafkaApi, ProtocolError, Transport
+from strongbox.protocol.kafka_api import ProtocolError
+from strongbox.protocol.partition_offsets import EARLIEST, LATEST, fetch_partition_offsets
 
 NULL = "strongbox-null"
 _HEAD_BYTES = 1000
 #: For Kafka Streams' internal topics in which one value can hold several messages.
 FRAMED_BYTES = 1 << 20
-_LIST_OFFSETS = KafkaApi(
-    2,
-    1,
-    "replica:int32 topics:[name:string partitions:[number:int32 timestamp:int64]]",
-    "topics:[name:string partitions:[number:int32 error:int16 timestamp:int64 offset:int64]]",
-)
-_AS_CONSUMER, _LATEST, _EARLIEST = -1, -1, -2
 _Offsets = dict[tuple[str, str], int]
 # Kafka's tools unpack libraries, so they get a tmpfs: verification must not change a host.
 # The formatter is configured by a file: 4.4 warns on standard output about the options for that,
@@ -67,36 +60,17 @@ def sample_records(
 
 def _list_offsets(connection: ServerConnection, topics: str) -> tuple[_Offsets, _Offsets] | None:
     """Return each partition's first and next offset; None unless every leader has answered."""
-    first: _Offsets = {}
-    last: _Offsets = {}
     try:
         metadata = query_any_server(connection, fetch_cluster_metadata)
         wanted = [it for it in metadata.partitions if re.fullmatch(topics, it.topic)]
-        connect_to = make_server_connect_function(connection)
-        for leader in {it.leader for it in wanted} & {*metadata.brokers}:
-            led: dict[str, list[int]] = {}
-            for partition in wanted:
-                if partition.leader == leader:
-                    led.setdefault(partition.topic, []).append(partition.number)
-            with connect_to(metadata.brokers[leader]) as ask:
-                first |= _fetch_offsets(ask, led, _EARLIEST)
-                last |= _fetch_offsets(ask, led, _LATEST)
+        found = fetch_partition_offsets(connection, metadata, wanted, EARLIEST, LATEST)
     except (OSError, ProtocolError):
         return None
-    return (first, last) if len(first) == len(last) == len(wanted) else None
-
-
-def _fetch_offsets(ask: Transport, partitions: dict[str, list[int]], timestamp: int) -> _Offsets:
-    requested = [
-        (name, [(partition_number, timestamp) for partition_number in numbers])
-        for name, numbers in partitions.items()
-    ]
-    return {
-        (topic["name"], str(partition["number"])): partition["offset"]
-        for topic in _LIST_OFFSETS(ask, _AS_CONSUMER, requested)["topics"]
-        for partition in topic["partitions"]
-        if not partition["error"]
-    }
+    first, last = (
+        {(topic, str(number)): offset for (topic, number), offset in offsets.items()}
+        for offsets in found
+    )
+    return first, last
 
 
 def _read_offsets(folder: str, *options: str) -> _Offsets:

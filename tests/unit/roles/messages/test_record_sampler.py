@@ -3,6 +3,7 @@ from contextlib import nullcontext
 
 import pytest
 
+from strongbox.protocol import partition_offsets
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.protocol.kafka_api import ClusterMetadata, PartitionState
 from strongbox.roles.messages.host import record_sampler
@@ -29,10 +30,10 @@ def test_kafkas_tool_lists_offsets_unless_every_leader_answers(monkeypatch, lead
     partitions = [PartitionState("a", 0, leader, [], []), PartitionState("other", 0, -1, [], [])]
     for name, replacement in {
         "query_any_server": lambda *_: ClusterMetadata({1: "up:1", 2: "down:1"}, 1, partitions),
-        "make_server_connect_function": lambda _: connect,
         "_read_offsets": lambda _, *earliest: {("a", "0"): 0 if earliest else FROM_TOOL},
         "_read_record": lambda _, *position: position,
     }.items():
         monkeypatch.setattr(record_sampler, name, replacement)
+    monkeypatch.setattr(partition_offsets, "make_server_connect_function", lambda _: connect)
     sampled = record_sampler.sample_records("a", 9, "", ServerConnection(("up:1",)))
     assert sampled == [("a", "0", end - 2)]
