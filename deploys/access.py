@@ -2,9 +2,9 @@
 
 pyinfra INVENTORY deploys/access.py
 
-Shows additions (+) and removals (-); --dry only previews them. Undeclared ACLs and quotas are kept
-unless access_complete lists their kind. A topic is deleted only with
---data access_delete_topics=NAME. Repeat the command to finish an interrupted run. See
+Shows additions (+) and removals (-); --dry only previews them. Undeclared ACLs are removed, which
+needs approval. A topic is deleted only with --data access_delete_topics=NAME.
+Repeat the command to finish an interrupted run. See
 `strongbox help topics-acls-quotas`.
 """
 

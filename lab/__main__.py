@@ -351,6 +351,7 @@ def _run(lab: Lab, messages: int, verify: bool, size: dict[str, Any]) -> None:
         f"{sent['received']} messages received, none lost or duplicated, "
         f"median latency {sent['latency_p50_ms']:.0f} ms"
     )
+    _remove_acls(lab, "hello")
     say("the cluster is running")
     shown = _demonstrate(lab, sent["received"]) if verify else []
     _show(lab, describe(lab, lifecycle.driver(lab)))
@@ -358,12 +359,20 @@ def _run(lab: Lab, messages: int, verify: bool, size: dict[str, Any]) -> None:
         "\nTry, after `. .venv/bin/activate`:\n"
         "  python -m lab ssh kafka1 sudo kafka-cli topics --list\n"
         "  python -m lab exec -- python -m lab.load --messages 1000 \\\n"
+        f"      --admin {lab.clients.relative_to(PROJECT)}/admin/librdkafka.properties \\\n"
         f"      --client {lab.clients.relative_to(PROJECT)}/demo/librdkafka.properties\n"
         "  strongbox run site -i inventories/lab.py --dry --diff\n"
-        "  strongbox drift -i inventories/lab.py"
+        "  strongbox drift -i inventories/lab.py site"
     )
     if shown:
         click.echo("\n  ".join(["\nThis lab has shown:", *shown]))
+
+
+def _remove_acls(lab: Lab, topic: str) -> None:
+    """Remove the undeclared ACLs that `lab.load.prepare` has created for a topic and its group."""
+    broker = next(host.name for host in lab.hosts() if "brokers" in host.groups)
+    script = f"sudo kafka-cli acls --remove --force --topic {topic} --group {topic}"
+    _step(f"removing the ACLs for {topic}", *ssh_command(lab, broker, script), quiet=True)
 
 
 def _demonstrate(lab: Lab, messages: int) -> list[str]:
@@ -372,6 +381,7 @@ def _demonstrate(lab: Lab, messages: int) -> list[str]:
         _issue_bundle(lab, name)
     command = within(lab, [sys.executable, "-m", "lab.encrypted_message"])
     stored_bytes = int(_step("sending an end-to-end encrypted message", *command, quiet=True))
+    _remove_acls(lab, "encrypted-demo")
     if not lab.key_policy.exists():
         write_key_policy(lab)
     say("running all checks (deploys/verify.py)")

@@ -1,8 +1,7 @@
 """Apply the declared topics, ACLs and quotas.
 
-Prints additions (+) and removals (-). Undeclared ACLs and quotas are kept unless access_complete
-lists their kind. A topic is deleted only if access_delete_topics names it. See `strongbox help
-topics-acls-quotas`.
+Prints additions (+) and removals (-). Undeclared ACLs are removed, which needs approval. A topic is
+deleted only if access_delete_topics names it. See `strongbox help topics-acls-quotas`.
 
 Examples:
     pyinfra INVENTORY deploys/access.py --dry
@@ -42,7 +41,7 @@ def access() -> None:
     connections = build_broker_connections(cluster)
     deferred: list[Confirmation] = []
     restore_revocation_list_and_acls(revoked, connections, in_kafka=False, deferred=deferred)
-    apply_declared_access(desired, connections, deferred)
+    apply_declared_access(desired, connections, deferred, cluster.any_host.access.acls)
     broker = get_host_context(cluster, host.name).broker if host.name in cluster.brokers else None
     sizes = (
         topic.settings.get("max.message.bytes") for topic in cluster.access_settings.topics.values()

@@ -2,7 +2,7 @@
 
 Run it after deploys/site.py, which installs plugins and issues certificates, and deploys/access.py,
 which creates the connectors' ACLs. Prints additions (+) and removals (-). Undeclared connectors are
-kept unless connectors_complete is set. See `strongbox help connect`.
+deleted, which needs approval. See `strongbox help connect`.
 
 Example:
     pyinfra INVENTORY deploys/connectors.py
@@ -13,6 +13,7 @@ from strongbox.roles.connect.files import USER
 from strongbox.roles.connectors.deploy import apply_declared_connectors
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
+from strongbox.wiring.access import build_broker_connections
 from strongbox.wiring.connectors import load_declared_connectors, rest_connection_by_worker
 
 NEEDS = DeployNeeds(kafka=True, worker=True, repeat_after_skip=True)
@@ -26,4 +27,5 @@ def connectors() -> None:
         lambda: load_declared_connectors(
             cluster, lambda name: get_host_context(cluster, name).certificates
         ),
+        build_broker_connections(cluster),
     )

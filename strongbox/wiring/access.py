@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import compress, product
 
@@ -52,6 +53,20 @@ def prefetch_revocation_state(cluster: Cluster) -> None:
         connection = build_broker_connections(cluster)[host.name]
         calls = make_ranking_call(connection), host_call(prefetch_access, connection)
         fact_cache.add_to_next_prefetch(*(fact_cache.make_call_query(call) for call in calls))
+
+
+def has_scram_users(cluster: Cluster) -> bool:
+    """Return whether the current host's broker lists a SCRAM user. Call on a broker.
+
+    The listing is that of `prefetch_revocation_state`, so it costs a run no further command. If
+    the broker is down, the next run finds the users.
+    """
+    call = host_call(prefetch_access, build_broker_connections(cluster)[host.name])
+    if fact_cache.get_prefetched(call, host.name) is None:
+        with suppress(HostCallError):
+            fact_cache.prefetch_calls(host.name, call)
+    listing = fact_cache.get_prefetched(call, host.name)
+    return bool(listing and listing.scram_users)
 
 
 def list_kafka_servers(cluster: Cluster) -> dict[str, HostContext]:
@@ -161,4 +176,8 @@ def _confirm_operators_blocked(cluster: Cluster, operators: Sequence[str]) -> li
 
 def _build_declared_access(cluster: Cluster) -> DesiredAccess:
     assert cluster.kafka is not None
-    return build_desired_access(cluster.access_settings, cluster.kafka.super_user_names)
+    return build_desired_access(
+        cluster.access_settings,
+        cluster.kafka.super_user_names,
+        cluster.kafka.has_adopted_cluster_brokers,
+    )

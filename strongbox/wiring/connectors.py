@@ -15,8 +15,9 @@ from strongbox.operator_io.text import decode_text
 from strongbox.roles.clients.client_bundle import SIGNING_KEY, ClientCertIssuer
 from strongbox.roles.connect.files import USER, ConnectWorker
 from strongbox.roles.connectors import mirrors
-from strongbox.roles.connectors.connector_config import WorkerContext
+from strongbox.roles.connectors.connector_config import WorkerContext, offsets_topic_name
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
+from strongbox.roles.connectors.mirror_starts import MirrorSource
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
     fetch_newest_secret,
@@ -235,7 +236,6 @@ def load_declared_connectors(
             name: {key: text for key, text in values.items() if key not in as_files[name]}
             for name, values in secrets.items()
         },
-        complete=settings.complete,
         unjudged=sorted(name for name in missing if as_files[name]),
         places=load_connector_offsets(settings.offsets, cluster.all_connectors),
         unrecorded={
@@ -247,7 +247,17 @@ def load_declared_connectors(
             for name in sorted(keys)
             if name in new_keys or _read_unused_keys(cluster, name)
         },
+        mirrors=_list_mirror_sources(cluster),
     )
+
+
+def _list_mirror_sources(cluster: Cluster) -> dict[str, MirrorSource]:
+    group = build_worker_context(cluster).group
+    sources = {}
+    for source_cluster, mirror in cluster.connector_settings.mirrors.items():
+        name = mirror_connector_names(source_cluster)[0]
+        sources[name] = MirrorSource(mirror.topics, offsets_topic_name(group, name))
+    return sources
 
 
 def _read_connector_secrets(cluster: Cluster) -> dict[str, dict[str, str]]:

@@ -18,7 +18,6 @@ from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
 from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import checks as access
-from strongbox.roles.access.settings import AccessSettings
 from strongbox.roles.audit import checks as audit
 from strongbox.roles.audit.evidence import make_logs_probe
 from strongbox.roles.audit.host.log_status import AuditLogStatus
@@ -147,15 +146,14 @@ def _for_messages(context: HostContext) -> messages.CheckInput | None:
 
 
 def _for_access(context: HostContext) -> access.CheckInput | None:
-    cluster, broker, settings = context.cluster, context.broker, context.node.access
+    cluster, broker = context.cluster, context.broker
     if broker is None:
         return None
-    is_declared = settings != AccessSettings() or cluster.all_connectors
     return access.CheckInput(
         name=context.name,
         checks_cluster=context.is_first_broker,
         connection=context.broker_admin_connection,
-        complete=settings.complete if is_declared else None,
+        is_declared=bool(context.node.access.model_fields_set or cluster.all_connectors),
         get_desired=partial(desired_access_state, cluster),
         get_revocations=partial(load_cluster_revocations, cluster),
         worker_topics=cluster.connect_topic_prefixes,

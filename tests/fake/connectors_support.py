@@ -40,7 +40,7 @@ def answer(inventory, kept=(1, 1), there=(), **changed):
     :param kept: the version of the secret on each worker.
     :param there: the connectors that the workers list.
     """
-    diff = replace(ConnectorDiff([], [], [], [], 1), **changed)
+    diff = replace(ConnectorDiff([], [], {}, [], 1), **changed)
     diff = replace(diff, pending=diff.pending or [*map(Change, diff.changes)])
     for number, latest in enumerate(kept, 1):
         inventory.data(f"connect{number}")["fake_responses"] = replies(

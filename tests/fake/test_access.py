@@ -292,6 +292,7 @@ def test_verify_reports_acls_that_differ_from_the_declaration(inventory, pyinfra
 
     answer(inventory, changes=BOTH, others=NOTHING | {"topics": ["old"]})
     assert claimed() == [], "nothing is declared"
+    assert claimed(access_acls={}) == BOTH, "the last ACL has left the files"
     assert claimed(access_acls={"billing": {"consumes": "orders"}}) == BOTH
     answer(inventory, outdated=["kafka2.fake.test:9093"])
     assert claimed()[0].startswith("kafka2.fake.test:9093 enforces other ACLs")

@@ -41,12 +41,11 @@ def test_a_worker_must_report_exactly_the_declared_connectors(inventory, pyinfra
 
 
 def test_connector_changes_are_shown_without_secrets(inventory, pyinfra, workers):
-    answer(inventory, (2, 1), changes=["+ shop-db: topic=a"], undeclared=["old"], paused=["copy"])
+    answer(inventory, (2, 1), changes=["+ shop-db: topic=a"], paused=["copy"])
     output = ended(
         pyinfra(inventory, CONNECTORS, "--dry", "-v"), 0,
         "+ shop-db: topic=a",
         "write the secrets of shop-db",
-        "undeclared connectors, which are kept: old",
         "paused or stopped, and not resumed: copy",
     )  # fmt: skip
     assert workers not in output

@@ -191,7 +191,7 @@ def scram_changes_fail_until_a_cut_off_broker_has_them(
         assert "set the password of billing" in output and outdated in output
         skipping = run(cluster, declared.inventory, "--data", "skip_hosts=kafka1")
         assert "nothing changed" in skipping, "the others have the password"
-        declared.write(kafka_users={}, kafka_users_complete=True)
+        declared.write(kafka_users={})
         output = failure_output(cluster.python(*site))
         assert "remove the password of billing" in output and outdated in output
     assert "nothing changed" in run(cluster, declared.inventory)

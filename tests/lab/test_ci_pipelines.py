@@ -125,9 +125,6 @@ def test_acl_that_is_added_after_the_plan_stops_the_deploy(team):
     grant = ("--add", "--operation", "Read", "--topic", "orders", "--allow-principal")
     cluster.kafka("acls", *grant, "User:early")
     git(team.folder, "pull", "-q", "../origin.git", "main")
-    with (team.folder / "group_data/all.py").open("a") as settings:
-        settings.write("access_complete = ['acls']\n")
-    push(team.folder)
     assert "- early: Read topic orders (destructive)" in ci.run("gitlab", "drift", status=2)
     assert "- early: Read topic orders (destructive)" in ci.run("gitlab", "plan")
     cluster.kafka("acls", *grant, "User:late")

@@ -298,7 +298,7 @@ def test_connector_resumes_from_imported_offsets_and_is_deleted_with_its_secrets
     assert rows == [*range(1, 31)]
 
     copies.declare()
-    deleted = copies.run("connectors", "--data", "connectors_complete=True")
+    deleted = copies.run("connectors")
     assert "- connector stock-db" in deleted.stderr
     assert [*copies.states()] == ["shop-copy", "shop-db"]
     copies.run("site")

@@ -180,7 +180,8 @@ def test_deploys_skip_a_dead_broker_and_one_later_run_brings_it_up_to_date(folde
         survivors = [host for host in small.hosts if host != DEAD]
         pids = small.pids(survivors)
 
-        acls = {"billing": {"consumes": ["outage"]}}
+        load = {"may": ["Describe, Read, Write topic outage", "Read group outage"]}
+        acls = {"billing": {"consumes": ["outage"]}, "demo": load}
         folder.declare(access_acls=acls, access_quotas={"billing": {"consumer_byte_rate": 100_000}})
         assert " ".join(SKIP) in failure_output(folder.attempt(ACCESS))
         assert f"when {DEAD} is back: pyinfra" in folder.run(ACCESS, *SKIP).splitlines()[-1]

@@ -13,6 +13,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from strongbox.cli.mirror_progress import PartitionRange, _make_connect_rest_offset
 from strongbox.engine.host_calls import HostCallError, host_call
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.connectors import mirrors
 from strongbox.roles.connectors.connector_config import WorkerContext
 from strongbox.roles.connectors.host import reconcile, retrying_rest_client
@@ -24,6 +25,7 @@ from strongbox.roles.connectors.host.reconcile import (
     list_connectors,
     verify_connectors,
 )
+from strongbox.roles.connectors.host.topic_offsets import list_written_topics
 from strongbox.roles.connectors.plan import ConnectorStep, DesiredConnectors
 from strongbox.roles.connectors.settings import ConnectorsSettings
 from tests.machine.conftest import Broker, running
@@ -99,7 +101,7 @@ def test_connectors_are_created_updated_and_deleted_as_declared(
             "name": "copy"}  # fmt: skip
     wanted = {"lines": source(lines), "copy": sink}
     assert declared.compare(connectors=wanted) == ConnectorDiff(
-        [f"+ connector copy: {SINK}", f"+ connector lines: {SOURCE}"], [], [], [], 0
+        [f"+ connector copy: {SINK}", f"+ connector lines: {SOURCE}"], [], {}, [], 0
     )
     assert declared.names() == []  # nothing was changed yet
     assert declared.change(connectors=wanted) == ""
@@ -110,28 +112,29 @@ def test_connectors_are_created_updated_and_deleted_as_declared(
 
     other = {"lines": source(lines, **{"batch.size": "5"})}
     found = declared.compare(connectors=other)
-    assert (found.changes, found.undeclared) == (["+ lines: batch.size=5"], ["copy"])
-    assert declared.change(connectors=other) == ""
-    assert declared.names() == ["copy", "lines"]
+    assert found.changes == ["+ lines: batch.size=5", "- connector copy"]
+    assert found.undeclared["copy"].items() >= sink.items()
+    both = wanted | other
+    assert declared.change(connectors=both) == ""
     found = call_locally(host_call(verify_connectors, declared.question, declared.desired(other)))
     assert (found.connectors, found.drift) == (2, ["- connector copy: not declared"])
-    # The secrets of an undeclared connector are kept, even if its name contains a secret's text.
-    assert declared.compare(connectors=other, secrets={"x": {"a": "copy"}}).undeclared == ["copy"]
+    masked = declared.compare(connectors=other, secrets={"x": {"a": str(copy)}}).undeclared
+    assert str(copy) not in str(masked)
 
     # A paused connector stays paused.
     assert declared.control("pause", "lines") == ""
     until(lambda: declared.compare(connectors=other).paused == ["lines"], "the pause")
-    assert declared.change(connectors=other) == ""
+    assert declared.change(connectors=both) == ""
     assert declared.control("resume", "lines") == ""
     refusal = declared.control("pause", "nothing")
     assert refusal == "there is no connector nothing (existing connectors: copy, lines)"
 
     goes = ["- connector copy"]
-    until(lambda: declared.compare(connectors=other, complete=True).changes == goes, "its return")
-    refusal = declared.change(connectors=other, complete=True, approved=[])
+    until(lambda: declared.compare(connectors=other).changes == goes, "its return")
+    refusal = declared.change(connectors=other, approved=[])
     assert "the approved plan lacks '- connector copy'" in refusal
-    assert declared.change(connectors=other, complete=True, approved=goes) == ""
-    assert declared.change(connectors={}, complete=True) == ""
+    assert declared.change(connectors=other, approved=goes) == ""
+    assert declared.change(connectors={}) == ""
     until(lambda: declared.names() == [], "the end of all")
 
 
@@ -160,7 +163,7 @@ def test_connector_resumes_from_imported_offsets(declared: Declared, tmp_path: P
     assert declared.change(**given) == ""
     until(lambda: copy.exists() and copy.read_text() == "two\n", "the second line")
     assert declared.compare(**given).changes == []
-    assert declared.change(complete=True) == ""
+    assert declared.change() == ""
 
 
 def test_failed_task_is_restarted_once_and_then_reported_without_secrets(
@@ -182,7 +185,7 @@ def test_failed_task_is_restarted_once_and_then_reported_without_secrets(
     (Path(tmp_path) / secret).mkdir()
     assert declared.change(connectors={"copy": sink}) == ""
     assert secret not in declared.worker.ask("/connectors/copy")[1]["config"]["file"]
-    declared.change(complete=True)
+    declared.change()
 
 
 def test_config_that_the_connector_rejects_is_refused_before_any_change(declared: Declared) -> None:
@@ -209,6 +212,10 @@ def test_property_without_a_definition_in_the_validation_response_is_no_error(
 def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
     declared: Declared, broker: Broker, libs: Path, tmp_path: Path
 ) -> None:
+    def list_written(*patterns: str) -> list[str]:
+        connection = ServerConnection((broker.address,))
+        return call_locally(host_call(list_written_topics, connection, patterns))
+
     mirror = {"bundle": "-", "topics": ["orders"]}
     found = mirrors.declared_and_mirror_connectors(
         ConnectorsSettings.load({"connect_mirrors": {"other": mirror}})
@@ -235,7 +242,10 @@ def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
         producer.flush()
         group = {"group.id": "billing", "auto.offset.reset": "earliest"}
         assert len(read(other.address, 100, **group)) == 100
+        assert declared.compare(connectors=wanted).former_topics["mirror-other"] == ""
+        assert list_written("orders") == []
         assert declared.change(connectors=wanted) == ""
+        assert declared.compare(connectors=wanted).former_topics == {}
         copied = read(broker.address, 100, **(group | {"group.id": "nobody"}))
         assert sorted(map(int, copied)) == [*range(100)]
         admin = AdminClient({"bootstrap.servers": broker.address})
@@ -246,7 +256,9 @@ def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
             return int(committed.topic_partitions[0].offset)
 
         until(lambda: position() > 0, "where the group is")
-        declared.change(complete=True)
+        declared.change()
+        offsets = wanted["mirror-other"]["offsets.storage.topic"]
+        until(lambda: list_written("ord*", offsets) == ["orders", offsets], "the stored offsets")
 
         # The offsets from `strongbox mirror --resume` override those that the workers have stored,
         # also for a partition that is mirrored from its beginning.
@@ -260,7 +272,7 @@ def test_mirrormaker_connectors_keep_topic_names_and_sync_group_offsets(
         assert declared.change(connectors=wanted, places={"mirror-other": place}) == ""
         again = read(broker.address, 51, **(group | {"group.id": "nobody"}))
         assert sorted(map(int, again)) == [*range(1, 100, 2), 102]
-        declared.change(complete=True)
+        declared.change()
 
 
 def read(address: str, count: int, **settings: str) -> list[bytes]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import shlex
 import shutil
 import sys
 from contextlib import contextmanager
@@ -21,7 +23,8 @@ from tests.scenarios.status_causes_support import revoke_without_a_host
 from tests.scenarios.status_faults_support import repair
 from tests.scenarios.steady_producers import steady_producers
 from tests.support.clients.tls_connections import ALL
-from tests.support.cluster.run_results import nothing_lost
+from tests.support.clients.undeclared_acls import remove_prepared_acls
+from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.server_restarts import restarted_since
 from tests.support.cluster.topologies import KRAFT, hosts_of
 from tests.support.execution.speed import until
@@ -148,6 +151,33 @@ def test_send_an_encrypted_message(cluster):
     result = cluster.within(sys.executable, "-m", "lab.encrypted_message")
     assert result.returncode == 0, result.stderr
     assert int(result.stdout) > len(encrypted_message.PLAINTEXT)
+    remove_prepared_acls(cluster, encrypted_message.TOPIC)
+
+
+def test_reader_that_leaves_the_files_is_cut_off(cluster):
+    def can_read():
+        settings = cluster.lab.clients / READER / "librdkafka.properties"
+        read = ("-C", "-e", "-m", "60", "-t", encrypted_message.TOPIC, "-f", r"%o\n")
+        result = cluster.within("timeout", "600", "kcat", "-F", str(settings), *read)
+        assert result.stdout or "authorization failed" in result.stderr, result.stderr
+        return bool(result.stdout)
+
+    assert can_read()
+    topics = {"encrypted-*": {"keys": ["age:lab"], "writers": [WRITER], "readers": []}}
+    cluster.declare(messages_topics=topics)
+    removal = f"- {READER}: Describe, Read topic encrypted-* (destructive)"
+    drift = cluster.python("-m", "strongbox", "drift")
+    assert drift.returncode == 2 and removal in drift.stdout, drift.stdout + drift.stderr
+    with cluster.approving_nothing():
+        refusal = failure_output(cluster.python("-m", "strongbox", "run", "access", "-y"))
+        assert removal in refusal and can_read()
+        program, *words = shlex.split(re.findall(r"To approve them, run: (.*)", refusal)[-1])
+        assert program == "strongbox"
+        cluster.strongbox(*words)
+    assert not can_read()
+    cluster.declare(messages_topics=None)
+    cluster.deploy("access")
+    assert can_read()
 
 
 def test_rotate_leaf_certificates(cluster):

@@ -1,6 +1,7 @@
 """A first cluster: one host with LUKS and a company's baseline, through both rotations and a power
 cut. `make test` runs it. Its steps include those of docs/tutorial.md, run as they are printed."""
 
+import ast
 import json
 import os
 import re
@@ -9,12 +10,14 @@ import sys
 
 import pytest
 
+from lab import encrypted_message
 from lab.__main__ import write_key_policy
 from lab.state import READER, WRITER
 from lab.summary import summarize
 from strongbox.roles.evidence.settings import EvidenceSettings
 from strongbox.roles.redaction.settings import RedactionSettings
-from tests.scenarios.scenario_support import applied_deploy
+from tests.scenarios.scenario_support import ACCESS, applied_deploy
+from tests.support.clients.undeclared_acls import remove_prepared_acls
 from tests.support.cluster.run_results import changed, nothing_lost
 from tests.support.disks import at_rest
 from tests.support.execution.thorough import takes_long
@@ -59,6 +62,7 @@ def test_install(cluster):
         cluster.strongbox("clients", "issue", name, "--out", str(cluster.lab.clients))
     sent = cluster.within(sys.executable, "-m", "lab.encrypted_message")
     assert sent.returncode == 0, sent.stderr
+    remove_prepared_acls(cluster, encrypted_message.TOPIC)
     # The paths that the tutorial has in a clone.
     (cluster.folder / ".venv").symlink_to(sys.prefix)
     (cluster.folder / ".lab").mkdir()
@@ -74,10 +78,13 @@ def test_second_run_changes_nothing(cluster):
 
 
 def test_application_is_denied_until_it_has_acls(cluster, follow):
-    cluster.declare(access_topics=None, access_acls=None)  # they would override the tutorial's
+    cluster.declare(access_topics=None)  # it would override the tutorial's
     issue, check = _ADD_APPLICATION
     follow(issue)
     follow(check, status=1)
+    # So does access_acls, but the ledger's client must keep its own.
+    shown = re.search(r"(?m)^access_acls = (.*)", _GRANT_ACCESS[0].commands)[1]
+    cluster.declare(access_acls=ACCESS["access_acls"] | ast.literal_eval(shown))
     for example in _GRANT_ACCESS:
         follow(example)
 

@@ -6,7 +6,7 @@ Pure, and runs on hosts too.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from ipaddress import ip_address
 
@@ -168,9 +168,11 @@ def format_access_changes(changes: AccessChanges, found: ObservedAccess) -> list
 
 
 def _list_access_changes(
-    changes: AccessChanges, found: ObservedAccess, shortening: Mapping[str, Collection[str]]
+    changes: AccessChanges, found: ObservedAccess, shortening: Mapping[str, Mapping[str, str]]
 ) -> list[Change]:
-    """:param shortening: by topic, the properties whose change deletes stored records."""
+    """:param shortening: by topic, the properties whose change deletes stored records, each with
+    the value that is in force now.
+    """
     listed = [
         Change(f"+ topic {name}{_format_topic_details(item)}")
         for name, item in changes.topics.items()
@@ -180,7 +182,7 @@ def _list_access_changes(
         listed.append(Change(f"+ topic {name}: partitions={count} in place of {current}"))
     for name, settings in changes.settings.items():
         listed += _list_value_changes(
-            f"topic {name}", settings, found.topics[name].settings, shortening.get(name, ())
+            f"topic {name}", settings, found.topics[name].settings, shortening.get(name, {})
         )
     for sign, acls in (("+", changes.acls), ("-", changes.old_acls)):
         listed += [
@@ -190,7 +192,7 @@ def _list_access_changes(
         ]
     for entity, quotas in changes.quotas.items():
         subject = f"quota of {format_quota_entity(entity)}"
-        listed += _list_value_changes(subject, quotas, found.quotas.get(entity, {}))
+        listed += _list_value_changes(subject, quotas, found.quotas.get(entity, {}), {})
     for name in changes.old_topics:
         listed.append(Change(f"- topic {name}, with all its messages", is_destructive=True))
     return [replace(change, is_cluster_wide=True) for change in listed]
@@ -209,16 +211,21 @@ def _list_value_changes(
     subject: str,
     values: Mapping[str, str | float | None],
     current: Mapping[str, str | float],
-    destructive: Collection[str] = (),
+    shortening: Mapping[str, str],
 ) -> list[Change]:
+    """:param shortening: the values in force that a destructive change replaces. It names even
+    an inherited one, so that its approval does not cover the replacement of another value.
+    """
     changes = []
     for name, new in values.items():
         former = f"- {subject}: {name}={_format_value(current[name])}" if name in current else ""
         if new is None:
-            changes.append(Change(former, is_destructive=name in destructive))
+            changes.append(Change(former, is_destructive=name in shortening))
         else:
             text = f"+ {subject}: {name}={_format_value(new)}"
-            changes.append(Change(text, former, is_destructive=name in destructive))
+            if name in shortening and not former:
+                former = f"- {subject}: {name}={shortening[name]}, inherited from the brokers"
+            changes.append(Change(text, former, is_destructive=name in shortening))
     return changes
 
 

@@ -35,7 +35,7 @@ class CheckInput:
 
     :param checks_cluster: it is the one broker that checks what is cluster-wide.
     :param connection: how a program there reaches all brokers.
-    :param complete: what ``access_complete`` lists; None if no access is declared at all.
+    :param is_declared: the folder has an ``access_*`` setting, even an empty one, or a connector.
     :param get_desired: returns the declared access, with the DENY ACLs of the revocation list.
     :param worker_topics: the prefixes of the topics of Connect workers.
     :param token_proofs: the claims that prove an application's token, by OIDC listener.
@@ -44,7 +44,7 @@ class CheckInput:
     name: str
     checks_cluster: bool
     connection: str
-    complete: Sequence[str] | None
+    is_declared: bool
     get_desired: Callable[[], DesiredAccess]
     get_revocations: Callable[[], RevocationContext]
     worker_topics: tuple[str, ...]
@@ -54,17 +54,17 @@ class CheckInput:
 
 @define_check(
     "access.declared",
-    "Declared topics, ACLs and quotas are in force, and no others where access_complete says so",
+    "Declared topics, ACLs and quotas are in force, and no other ACLs",
     "PCI 7.3.3", "164.312(a)(1)", "AC-3", "AC-6", "CM-6",
     where=lambda it: it.checks_cluster, off_serves=("AC-6",),
-    off=lambda it: "access_complete is not set" if it.complete is None else "",
+    off=lambda it: "" if it.is_declared else "access_acls is not set",
 )  # fmt: skip
 def check_declared_access(it: CheckInput) -> CheckResult:
     desired = it.get_desired()
     diff = fetch_access_diff(it.name, it.connection, desired)
     others = diff.others["topics"] if "topics" in desired.complete else ()
     undeclared = [f"- topic {topic}" for topic in others if not topic.startswith(it.worker_topics)]
-    complete = ", ".join(it.complete or ()) or "nothing"
+    complete = ", ".join(sorted(desired.complete)) or "nothing"
     evidence = f"topics, ACLs and quotas in Kafka; declared as complete: {complete}"
     if findings := [*diff.changes, *diff.refused, *diff.replicas, *undeclared]:
         return CheckResult(findings, evidence)

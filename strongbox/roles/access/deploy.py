@@ -22,6 +22,7 @@ from strongbox.roles.access.revocation_sync import (
     select_operators,
     sync_revocations,
 )
+from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.services.broker_confirmation import (
     Confirmation,
     confirm_on_brokers_of_run,
@@ -39,11 +40,13 @@ def apply_declared_access(
     wanted: DesiredAccess,
     connections: BrokerConnections,
     deferred: list[Confirmation] | None = None,
+    declared_acls: Mapping[str, PrincipalAcls] | None = None,
 ) -> None:
     """Apply the declared topics, ACLs and quotas through one broker. Call on every host.
 
     :param connections: by broker name, the connection details with which it reaches all brokers.
     :param deferred: see `require_confirmations`.
+    :param declared_acls: access_acls, for the advice on how to keep an ACL.
     """
     name = _select_broker(connections)
     if not name:
@@ -53,7 +56,10 @@ def apply_declared_access(
         )
     if host.name == name:
         sync_topics_acls_quotas(
-            name="Kafka: topics, ACLs and quotas", question=connections[name], wanted=wanted
+            name="Kafka: topics, ACLs and quotas",
+            question=connections[name],
+            wanted=wanted,
+            declared=declared_acls or {},
         )
         confirm = partial(_confirm_access, "the topics, ACLs and quotas", wanted, connections)
         require_confirmations([*_get_confirmations_awaiting_acls(), confirm], deferred)

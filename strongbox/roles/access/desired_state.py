@@ -9,11 +9,16 @@ from strongbox.roles.access.plan import DesiredAccess, Topic
 from strongbox.roles.access.settings import AccessSettings
 
 
-def build_desired_access(settings: AccessSettings, super_users: Collection[str]) -> DesiredAccess:
+def build_desired_access(
+    settings: AccessSettings, super_users: Collection[str], has_old_brokers: bool = False
+) -> DesiredAccess:
     """Convert the access settings to the desired topics, ACLs and quotas.
 
     :param super_users: the principals that bypass ACLs, including the brokers.
+    :param has_old_brokers: those of a cluster that is being taken over. They may enforce ACLs that
+        are not declared yet, so these are kept.
     """
+    complete = frozenset(settings.complete)
     return DesiredAccess(
         topics={
             name: Topic(item.partitions or 0, item.replicas or 0, item.settings)
@@ -25,7 +30,7 @@ def build_desired_access(settings: AccessSettings, super_users: Collection[str])
         quotas={
             acl_format.parse_quota_entity(name): values for name, values in settings.quotas.items()
         },
-        complete=frozenset(settings.complete),
+        complete=complete if has_old_brokers else complete | {"acls"},
         delete=frozenset(settings.delete_topics),
         untouched=frozenset(super_users),
     )

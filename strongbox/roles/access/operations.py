@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pyinfra import host, inventory, logger, state
@@ -25,6 +25,7 @@ from strongbox.engine.run_options import get_run_options
 from strongbox.operator_io._change import Change
 from strongbox.operator_io.text import abbreviate
 from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.roles.access.acl_declarations import describe_how_to_keep_acls
 from strongbox.roles.access.acl_format import _list_access_changes
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers, wait_for_acls
 from strongbox.roles.access.host.reconcile import (
@@ -37,11 +38,17 @@ from strongbox.roles.access.host.reconcile import (
 )
 from strongbox.roles.access.host.usage_log import UsageLog, read_usage_log
 from strongbox.roles.access.plan import PARTS, DesiredAccess, ObservedAccess, plan_access_changes
+from strongbox.roles.access.settings import PrincipalAcls
 from strongbox.services.dynamic_settings import UNDECLARED, describe_topic_setting
 from strongbox.services.host.own_broker import BrokerReport
 
 _MAX_REPLICAS_SHOWN, _MAX_SETTINGS_SHOWN = 50, 10
 _LABELS = {"acls": "ACLs"}
+_KEPT = {
+    "topics": "kept",
+    "acls": "kept while the old cluster's brokers may enforce them",
+    "quotas": "kept, and stay in force until access_complete has 'quotas'",
+}
 _LONG_S = 60
 _LIMIT_S = 3600  # ten thousand ACLs take minutes
 _MAX_THROTTLING_S = 365 * 86_400
@@ -140,11 +147,18 @@ def change_access(
 
 
 @operation()
-def sync_topics_acls_quotas(question: ServerConnection | str, wanted: DesiredAccess) -> Commands:
-    """Create, change and delete topics, ACLs and quotas until they are as declared."""
+def sync_topics_acls_quotas(
+    question: ServerConnection | str, wanted: DesiredAccess, declared: Mapping[str, PrincipalAcls]
+) -> Commands:
+    """Create, change and delete topics, ACLs and quotas until they are as declared.
+
+    + declared: access_acls, for the advice on how to keep an ACL
+    """
     diff = fetch_access_diff(host.name, question, wanted)
     if diff.refused:
         raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
+    if diff.removed_acls and should_print_changes():
+        logger.info(describe_how_to_keep_acls(diff.removed_acls, declared))
     if diff.changes:
         _report_changes(diff.pending)  # raises for a destructive one that was not approved
     if should_print_changes():
@@ -230,8 +244,5 @@ def _log_diff(found: AccessDiff) -> None:
     logger.info(f"{host.print_prefix}already as declared: {kept}")
     for part, names in found.others.items():
         if names:
-            label = _LABELS.get(part, part)
-            kept = "kept"
-            if part != "topics":
-                kept = f"kept, and stay in force until access_complete has {label.lower()!r}"
+            label, kept = _LABELS.get(part, part), _KEPT[part]
             logger.info(f"{host.print_prefix}undeclared {label} are {kept}: {abbreviate(names)}")

@@ -1,7 +1,6 @@
 """Plans the changes that bring topics, ACLs and quotas to the declared state.
 
-Undeclared items are removed only where the declaration is marked as complete. Pure; runs on hosts
-too.
+Undeclared topics are never deleted. Pure; runs on hosts too.
 """
 
 from __future__ import annotations
@@ -16,7 +15,6 @@ from typing import Any, NamedTuple, TypeVar
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
 from strongbox.protocol.kafka_api import Acl, request_client_id
 
-# The values that access_complete can list.
 PARTS = ("topics", "acls", "quotas")
 CLUSTER = "kafka-cluster"
 INTERNAL = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
@@ -65,8 +63,7 @@ class ObservedAccess:
 class DesiredAccess:
     """The topics, ACLs and quotas that Kafka should have.
 
-    :param complete: the kinds (``topics``, ``rights`` for ACLs, ``quotas``) of which Kafka may have
-        no undeclared items.
+    :param complete: the `PARTS` of which Kafka may have no undeclared items.
     :param delete: topics to delete, regardless of `complete`.
     :param untouched: the principals of brokers and super users. ACLs do not apply to them, and
         their undeclared quotas are left alone.

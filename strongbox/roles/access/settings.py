@@ -15,7 +15,6 @@ from pydantic import (
     model_validator,
 )
 
-from strongbox.engine.recommendations import Recommended
 from strongbox.engine.settings import (
     CLIENT_NAME,
     Names,
@@ -28,7 +27,7 @@ from strongbox.engine.settings import (
 )
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import acl_format
-from strongbox.roles.access.plan import CLUSTER, INTERNAL, PARTS
+from strongbox.roles.access.plan import CLUSTER, INTERNAL
 from strongbox.services import kafka_config_validation
 from strongbox.services.kafka_config_validation import NO_NEW_PROPERTIES, NewProperties
 
@@ -258,7 +257,7 @@ def _validate_principal(name: str) -> None:
         )
 
 
-def _validate_acl_principals(applications: dict[str, PrincipalAcls]) -> dict[str, PrincipalAcls]:
+def validate_acl_principals(applications: dict[str, PrincipalAcls]) -> dict[str, PrincipalAcls]:
     for name, item in applications.items():
         if name == "*" and any(acl.allows for acl in item.to_kafka_acls(name)):
             raise ValueError(
@@ -295,21 +294,13 @@ def _validate_quotas(quotas: dict[str, dict[str, float]]) -> dict[str, dict[str,
 
 def _validate_access_complete_values(names: tuple[str, ...]) -> tuple[str, ...]:
     for name in names:
-        if name not in PARTS:
-            raise ValueError(f"{name[:60]!r} is not one of {', '.join(PARTS)}")
+        if name == "acls":
+            raise ValueError(
+                'remove "acls", as undeclared ACLs are now always removed, after your approval'
+            )
+        if name not in ("topics", "quotas"):
+            raise ValueError(f"{name[:60]!r} is not one of topics, quotas")
     return names
-
-
-_ONLY_DECLARED_ACLS = Recommended(
-    rank=46,
-    title="Allow only declared ACLs",
-    why="Otherwise, an ACL that someone creates by hand stays, and verification passes.",
-    value=["acls"],
-    page="topics-acls-quotas",
-    judge=lambda parts: "" if "acls" in parts else 'lacks "acls"',
-    note="Declare every ACL that is needed first, as the run deletes the others.",
-    then=["strongbox run access --dry", "strongbox run access"],
-)
 
 
 class AccessSettings(RoleSettings):
@@ -330,11 +321,11 @@ class AccessSettings(RoleSettings):
         "strongbox does not know yet. Kafka validates them before any change. See `strongbox help "
         "upgrade-kafka`.",
     )
-    acls: Annotated[dict[str, PrincipalAcls], AfterValidator(_validate_acl_principals)] = Field(
+    acls: Annotated[dict[str, PrincipalAcls], AfterValidator(validate_acl_principals)] = Field(
         default={},
         description="ACLs (authorization) by principal, which is an application, a user or an "
         'operator, such as `{"billing": {"consumes": ["orders"]}}`. The writers and readers in '
-        "messages_topics get their ACLs automatically.",
+        "messages_topics get their ACLs automatically. All other ACLs are removed.",
     )
     quotas: Annotated[dict[str, dict[str, float]], AfterValidator(_validate_quotas)] = Field(
         default={},
@@ -345,12 +336,11 @@ class AccessSettings(RoleSettings):
         tuple[str, ...],
         AfterValidator(_validate_access_complete_values),
         BeforeValidator(split_comma_separated),
-        _ONLY_DECLARED_ACLS,
     ] = Field(
         default=(),
-        description="Which of `topics`, `acls` and `quotas` are declared completely. Undeclared "
-        "ACLs and quotas are then removed. With `topics`, undeclared properties of declared "
-        "topics are removed, and undeclared topics are reported.",
+        description="Which of `topics` and `quotas` are declared completely, as ACLs always are. "
+        "With `quotas`, undeclared quotas are removed. With `topics`, undeclared properties of "
+        "declared topics are removed, and undeclared topics are reported.",
     )
     delete_topics: Names = Field(
         default=(),

@@ -121,7 +121,7 @@ def describe_untrusted_scram_users(
     """
     advice = (
         " (declared, but its password cannot be set before the migration from the old ZooKeeper: "
-        "leave it out of kafka_users until then, and remove it)"
+        "remove it, and the first run after the migration creates it again)"
     )
     return [
         f"user {name}{advice if name in declared else ''}"
@@ -228,8 +228,9 @@ def _next_phase_after_drain(of: AdoptionStatus, now: Phase, may_close: bool) -> 
     if of.strange:
         problem = (
             "these ACLs and SCRAM users are not declared, and anyone could have created them: "
-            'declare them, or remove them (set access_complete = ["acls"] and kafka_users_complete '
-            "= True, and run deploys/access.py and deploys/site.py)"
+            "declare them, or remove the ACLs with deploys/access.py, and each user on a broker "
+            "with `sudo kafka-cli configs --alter --entity-type users --entity-name NAME "
+            "--delete-config SCRAM-SHA-512`, or SCRAM-SHA-256"
         )
         return "\n    ".join([problem, *of.strange])
     return Phase.CLOSED if may_close else _format_confirmation_request("closes the plaintext ports")

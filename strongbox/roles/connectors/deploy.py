@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from pyinfra import host
 from pyinfra.api.exceptions import OperationError
 
 from strongbox.engine.operations import barrier, host_error, is_host_in_limit, once_per_run
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.connectors.host.retrying_rest_client import WorkerConnection
+from strongbox.roles.connectors.mirror_starts import find_unsafe_mirror_starts
 from strongbox.roles.connectors.operations import (
     DeclaredConnectors,
     apply_connector_diff,
     query_connector_diff,
+    query_written_topics,
     record_signing_key_use,
     record_signing_keys,
     remove_unused_secrets,
@@ -21,7 +25,10 @@ from strongbox.roles.connectors.operations import (
 
 
 def apply_declared_connectors(
-    workers: Mapping[str, WorkerConnection], group: str, read: Callable[[], DeclaredConnectors]
+    workers: Mapping[str, WorkerConnection],
+    group: str,
+    read: Callable[[], DeclaredConnectors],
+    brokers: Mapping[str, ServerConnection],
 ) -> None:
     """Distribute the connectors' secrets, apply their configurations, and remove old secrets.
 
@@ -30,6 +37,7 @@ def apply_declared_connectors(
     :param workers: by worker name, the details with which its program reaches the REST API.
     :param group: the Unix group that may read the secrets.
     :param read: returns the declared connectors, with the secrets from the operator's machine.
+    :param brokers: by broker name, how its host connects to all brokers.
     """
     if not workers:
         raise host_error(
@@ -43,8 +51,14 @@ def apply_declared_connectors(
     declared = once_per_run("declared connectors", read)
     first = next(iter(workers))
     diff = once_per_run("connectors", lambda: query_connector_diff(first, workers[first], declared))
-    if diff.refused:
-        raise OperationError("\n".join([*diff.refused, "    Nothing was changed."]))
+    refused = diff.refused or once_per_run(
+        "starts of mirrors",
+        lambda: find_unsafe_mirror_starts(
+            declared.mirrors, diff.former_topics, partial(query_written_topics, brokers)
+        ),
+    )
+    if refused:
+        raise OperationError("\n".join([*refused, "    Nothing was changed."]))
     # Before any worker has a key: one that is not recorded could as well have been removed. A run
     # that is killed in between leaves a public key marked as unused, which the next run removes.
     if host.name == first:
@@ -73,5 +87,4 @@ def apply_declared_connectors(
             folder=folder,
             group=group,
             numbers=declared.numbers,
-            stay=diff.undeclared,
         )

@@ -122,6 +122,11 @@ def mirror_topics_regex(topics: Sequence[str]) -> str:
     return ",".join(topics).replace(".", "[.]").replace("*", ".*")
 
 
+def parse_mirror_topics(regex: str) -> list[str]:
+    """Return the names and prefixes from which `mirror_topics_regex` made *regex*."""
+    return [*filter(None, regex.replace(".*", "*").replace("[.]", ".").split(","))]
+
+
 def source_cluster_properties(item: Mirror) -> dict[str, str]:
     """Return the properties with which MirrorMaker connects to the source cluster, from its client
     bundle.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
@@ -24,6 +23,8 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import abbreviate
+from strongbox.protocol.any_server_query import ServerConnection
+from strongbox.roles.connectors.connector_declarations import describe_how_to_keep_connectors
 from strongbox.roles.connectors.host.reconcile import (
     ConnectorDiff,
     ConnectorFindings,
@@ -39,6 +40,8 @@ from strongbox.roles.connectors.host.secret_files import (
     probe_unused_secrets,
     store_secrets,
 )
+from strongbox.roles.connectors.host.topic_offsets import list_written_topics
+from strongbox.roles.connectors.mirror_starts import MirrorSource
 from strongbox.roles.connectors.plan import Config, DesiredConnectors, SecretVersions
 
 T = TypeVar("T")
@@ -64,26 +67,22 @@ class DeclaredConnectors:
         that records the key.
     :param unused: for each connector whose signing key is new or from an interrupted run, a
         function to call before the connector is configured with it.
+    :param mirrors: the connectors that copy another cluster's records.
     """
 
     connectors: Mapping[str, Config]
     numbers: Mapping[str, int]
     files: Files = field(repr=False)
     secrets: Files = field(repr=False)
-    complete: bool = False
     unjudged: Sequence[str] = ()
     places: Mapping[str, Any] = field(default_factory=dict)
     unrecorded: Mapping[str, Callable[[], None]] = field(default_factory=dict, repr=False)
     unused: Mapping[str, Callable[[], None]] = field(default_factory=dict, repr=False)
+    mirrors: Mapping[str, MirrorSource] = field(default_factory=dict)
 
     @property
     def desired(self) -> DesiredConnectors:
-        return DesiredConnectors(self.connectors, self.complete, self.places)
-
-    def to_json(self) -> str:
-        """Return the input of earlier releases' reconcile program."""
-        names = ("connectors", "complete", "secrets", "unjudged", "places")
-        return json.dumps({name: getattr(self, name) for name in names})
+        return DesiredConnectors(self.connectors, self.places)
 
 
 def _query_secret_files(name: str, call: HostCall[T]) -> T:
@@ -176,16 +175,14 @@ def _save_new_signing_keys(state: Any, host: Any, steps: Mapping[str, Callable[[
 
 
 @operation()
-def remove_unused_secrets(
-    folder: str, group: str, numbers: Mapping[str, int], stay: Sequence[str]
-) -> Commands:
+def remove_unused_secrets(folder: str, group: str, numbers: Mapping[str, int]) -> Commands:
     """Remove the secrets that no connector refers to any more from the worker."""
-    unused = _query_secret_files(host.name, host_call(probe_unused_secrets, folder, numbers, stay))
+    unused = _query_secret_files(host.name, host_call(probe_unused_secrets, folder, numbers))
     if not unused:
         host.noop("there are no old connector secrets")
         return
     report_change(f"remove {abbreviate(unused)}")
-    call = host_call(delete_unused_secrets, folder, numbers, stay)
+    call = host_call(delete_unused_secrets, folder, numbers)
     yield CallCommand(call.within(_SECRETS_LIMIT_S))
 
 
@@ -206,6 +203,23 @@ def query_connector_diff(
         ) from None
 
 
+def query_written_topics(
+    brokers: Mapping[str, ServerConnection], patterns: Sequence[str]
+) -> list[str]:
+    """Have the first broker that answers list the matching topics that have ever had a record."""
+    reason = "there is no broker"
+    for name, connection in brokers.items():
+        try:
+            call = host_call(list_written_topics, connection, patterns)
+            return call.run_on(inventory.get_host(name))
+        except HostCallError as error:
+            reason = f"{name}: {error.reason}"
+    raise OperationError(
+        f"the mirrored topics could not be read, so nothing was changed: {reason}. Check that the "
+        "brokers are running, and run again"
+    )
+
+
 def query_connector_findings(
     name: str, connection: WorkerConnection, connectors: Mapping[str, Config]
 ) -> ConnectorFindings:
@@ -219,6 +233,8 @@ def apply_connector_diff(
     connection: WorkerConnection, declared: DeclaredConnectors, diff: ConnectorDiff
 ) -> Commands:
     """Create, change, restart and delete connectors until they are as declared."""
+    if diff.undeclared and should_print_changes():
+        logger.info(describe_how_to_keep_connectors(diff.undeclared))
     if diff.changes:
         _report_changes(diff.pending)
     if should_print_changes():
@@ -235,8 +251,6 @@ def apply_connector_diff(
 
 def _log_kept_connectors(diff: ConnectorDiff) -> None:
     lines = [f"unchanged: {diff.unchanged}"]
-    if diff.undeclared:
-        lines.append(f"undeclared connectors, which are kept: {abbreviate(diff.undeclared)}")
     if diff.paused:
         lines.append(f"paused or stopped, and not resumed: {abbreviate(diff.paused)}")
     for line in lines:

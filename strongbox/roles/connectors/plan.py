@@ -1,7 +1,6 @@
 """Plans the steps that bring connectors to the declared state. Pure, and runs on hosts too.
 
-Undeclared connectors are deleted only if the declaration is marked as complete. Connectors that
-were paused or stopped are not resumed.
+Undeclared connectors are deleted. Connectors that were paused or stopped are not resumed.
 """
 
 from __future__ import annotations
@@ -75,12 +74,10 @@ class ObservedConnector:
 class DesiredConnectors:
     """The connector configurations that Connect should have.
 
-    :param complete: undeclared connectors are to be deleted.
     :param places: offsets to import, by connector, as another Connect cluster exported them.
     """
 
     connectors: Mapping[str, Config] = field(default_factory=dict)
-    complete: bool = False
     places: Mapping[str, Any] = field(default_factory=dict)
 
 
@@ -155,13 +152,25 @@ def plan_connector_steps(
             steps.append(ConnectorStep("place", name))
         elif found[name].failed_statuses:
             steps.append(ConnectorStep("restart", name))
-    if wanted.complete:
-        steps += [ConnectorStep("delete", name) for name in undeclared_connectors(found, wanted)]
-    return steps
+    undeclared = sorted(found.keys() - wanted.connectors.keys())
+    return steps + [ConnectorStep("delete", name) for name in undeclared]
 
 
-def undeclared_connectors(found: Iterable[str], wanted: DesiredConnectors) -> list[str]:
-    return sorted({*found} - wanted.connectors.keys())
+def find_former_topics(
+    found: Mapping[str, ObservedConnector], wanted: DesiredConnectors
+) -> dict[str, str]:
+    """Return the present property ``topics`` of each connector that gets another one, and no
+    imported offsets. It is empty for a new connector.
+    """
+    former = {}
+    for name, config in wanted.connectors.items():
+        connector = found.get(name)
+        if name in wanted.places and (connector is None or connector.state == STOPPED):
+            continue
+        topics = connector.config.get("topics", "") if connector else ""
+        if topics != config.get("topics", ""):
+            former[name] = topics
+    return former
 
 
 def format_connector_steps(

@@ -50,7 +50,7 @@ _MAX_FILE_BYTES = 1 << 20  # a bundle of CA certificates has hundreds of KiB
 _FILES = re.compile(r"org\.apache\.kafka\.connect\.file\..*")
 
 
-def _find_name_problem(name: str) -> str:
+def find_property_name_problem(name: str) -> str:
     """Return why no connector may set a property, in 'settings' or in 'secrets'; else empty."""
     if not _SETTING.fullmatch(name):
         return (
@@ -67,7 +67,8 @@ def _find_name_problem(name: str) -> str:
     return kafka_config_validation.find_reserved_problem(name, _REFUSED) or override_problem
 
 
-def _find_value_problem(name: str, value: str) -> str:
+def find_property_value_problem(name: str, value: str) -> str:
+    """Return why a value may not be in 'settings'; else empty."""
     if _REFERENCE.search(value):
         return (
             f"{name} has a config provider reference (${{…:…}}), which is not allowed in "
@@ -89,7 +90,7 @@ def _find_value_problem(name: str, value: str) -> str:
 
 def _validate_properties(values: dict[str, str]) -> dict[str, str]:
     raise_problems(
-        _find_name_problem(name) or _find_value_problem(name, value)
+        find_property_name_problem(name) or find_property_value_problem(name, value)
         for name, value in values.items()
     )
     return values
@@ -157,7 +158,7 @@ def _strip_bom_and_newline(data: bytes) -> str:
 def _validate_secret_names(
     values: dict[str, ConnectorSecretSource],
 ) -> dict[str, ConnectorSecretSource]:
-    raise_problems(map(_find_name_problem, values))
+    raise_problems(map(find_property_name_problem, values))
     return values
 
 
@@ -368,10 +369,9 @@ class ConnectorsSettings(RoleSettings):
         BeforeValidator(_normalize_connectors),
         AfterValidator(_validate_connector_names),
     ] = Field(
-        default={}, description="Kafka Connect connectors by name. See `strongbox help connect`."
-    )
-    complete: bool = Field(
-        default=False, description="Delete every connector that is not declared."
+        default={},
+        description="Kafka Connect connectors by name. All others are deleted. See `strongbox help "
+        "connect`.",
     )
     offsets: str = Field(
         default="",

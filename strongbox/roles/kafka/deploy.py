@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 
 from pyinfra import host, logger
@@ -81,19 +81,25 @@ def check_scram_passwords(brokers: Brokers) -> None:
         select_credentials_to_send(brokers[name])
 
 
-def set_scram_passwords(brokers: Brokers, deferred: list[Confirmation] | None = None) -> None:
-    """Set the declared SCRAM passwords through one broker, and have all confirm them. Call on every
+def set_scram_passwords(
+    brokers: Brokers,
+    deferred: list[Confirmation] | None = None,
+    has_users: Callable[[], bool] = lambda: False,
+) -> None:
+    """Set and remove SCRAM passwords through one broker, and have all confirm them. Call on every
     host once brokers serve.
 
     :param deferred: see `require_confirmations`.
+    :param has_users: returns whether Kafka stores any. They outlast the last SCRAM listener.
     """
     if host.name != select_broker_of_run(
         brokers, lambda name: build_broker_connection(brokers[name])
     ):
         return
     node, settings = brokers[host.name], brokers[host.name].settings
-    if settings.scram_listeners and (settings.users or settings.users_complete):
+    if settings.scram_listeners or has_users():
         sync_scram_users(name="Kafka: SCRAM users", node=node)
+    if settings.scram_listeners:
         require_confirmations([partial(confirm_scram_users, brokers)], deferred)
 
 

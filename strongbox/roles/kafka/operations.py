@@ -24,6 +24,7 @@ from strongbox.engine.operations import (
     is_host_in_limit,
     once_per_run,
     report_change,
+    should_print_changes,
 )
 from strongbox.engine.wait_status import track_wait_status
 from strongbox.operator_io.errors import OperatorError
@@ -486,8 +487,8 @@ def _describe_dynamic_settings(node: BrokerHost) -> list[str]:
 def sync_scram_users(node: BrokerHost) -> Commands:
     """Set the declared SCRAM passwords that do not work yet, and remove undeclared credentials.
 
-    Users that are not declared at all are removed only with kafka_users_complete. During a
-    takeover, declared users are left as they are until no plaintext port carries the metadata.
+    A takeover keeps undeclared users until its plaintext ports close, and leaves declared ones as
+    they are until no plaintext port carries the metadata.
 
     + node: the broker through which the changes are made
     """
@@ -505,6 +506,9 @@ def sync_scram_users(node: BrokerHost) -> Commands:
             else "every user has the declared password"
         )
         return
+    undeclared = [slot for slot in diff.to_remove if slot[0] not in node.settings.users]
+    if undeclared and should_print_changes():
+        logger.info(scram_user_settings.describe_how_to_keep_users(undeclared))
     changes = _list_credential_changes(ScramDiff(to_set, diff.to_remove))
     _report_changes(changes)
     approved = list_texts_approved_for_host(changes)
@@ -517,7 +521,7 @@ def confirm_scram_users(brokers: Brokers, wait_s: int) -> list[str]:
     Only a login shows that, so every broker's host receives the salted passwords.
     """
     desired = select_credentials_to_send(brokers[host.name])
-    if not (desired or brokers[host.name].settings.users_complete):
+    if not (desired or build_scram_target(brokers[host.name]).complete):
         return []
 
     def make_call(name: str, seconds: int) -> HostCall[BrokerReport]:

@@ -9,8 +9,9 @@ from pydantic import BeforeValidator, Field, model_validator
 
 from strongbox.engine.settings import Settings, validate_principal_name
 from strongbox.operator_io import secret_source
+from strongbox.operator_io.declarations import format_declaration
 from strongbox.operator_io.secret_source import Secret, SecretError, parse_command_setting
-from strongbox.operator_io.text import abbreviate
+from strongbox.operator_io.text import abbreviate, escape_unprintable
 
 # With two mechanisms, a password can be rotated while the old one still works.
 MECHANISMS = {"sha512": "SCRAM-SHA-512", "sha256": "SCRAM-SHA-256"}
@@ -68,6 +69,35 @@ def check_principal_names(users: Iterable[str], setting: str = "kafka_users") ->
             validate_principal_name(name)
         except ValueError as error:
             raise ValueError(f"{setting}: {error}") from None
+
+
+def describe_how_to_keep_users(credentials: Iterable[tuple[str, str]]) -> str:
+    """Return the declaration that keeps these undeclared users, and name those that none can keep.
+
+    :param credentials: the user and Kafka's name of the mechanism of each.
+    """
+    short_names = {mechanism: short for short, mechanism in MECHANISMS.items()}
+    entries: dict[str, dict[str, str]] = {}
+    invalid = set()
+    for name, mechanism in credentials:
+        try:
+            validate_principal_name(name)
+        except ValueError:
+            invalid.add(escape_unprintable(name))
+        else:
+            short = short_names.get(mechanism, "sha512")
+            entries.setdefault(name, {})[f"{short}_file"] = f"secrets/{name}.{short}"
+    lines = []
+    if entries:
+        lines += [
+            "the plan removes SCRAM users that are not declared. To keep them, put each password "
+            "into its file, and add these entries:",
+            format_declaration("kafka_users", entries),
+        ]
+    if invalid:
+        names = abbreviate(sorted(invalid))
+        lines.append(f"kafka_users cannot have these names, so declare new ones for them: {names}")
+    return "\n".join(lines)
 
 
 def read_scram_password(name: str, user: ScramUser, short: str) -> Secret:

@@ -109,14 +109,18 @@ def make_readiness_wait(host: BrokerHost, wait: StartWait) -> HostCall[None]:
 
 
 def build_scram_target(host: BrokerHost) -> ScramTarget:
-    """Return where the broker's host tests and changes credentials. It needs a SCRAM listener."""
-    settings, listener = host.settings, host.settings.scram_listeners[0]
-    store = host.stores.stores_by_listener_name[listener.name]
-    own = (f"{host.common.hostname}:{listener.port}",)
+    """Return where the broker's host tests and changes credentials."""
+    settings, connection = host.settings, build_broker_connection(host)
+    login = connection  # without a SCRAM listener, no user is declared and no login is tested
+    if settings.scram_listeners:
+        listener = settings.scram_listeners[0]
+        store = host.stores.stores_by_listener_name[listener.name]
+        own = (f"{host.common.hostname}:{listener.port}",)
+        login = ServerConnection(own, store.keystore, password=store.password)
     return ScramTarget(
-        build_broker_connection(host),
-        ServerConnection(own, store.keystore, password=store.password),
-        settings.users_complete,
+        connection,
+        login,
+        complete=not settings.plaintext_listener_ports,
         untouched=tuple(settings.users) if settings.is_metadata_exposed else (),
     )
 

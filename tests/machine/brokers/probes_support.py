@@ -8,7 +8,7 @@ import re
 import subprocess
 from collections import Counter
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -82,11 +82,15 @@ def let_in(broker: Running, port: int, identity: Path) -> bool:
     return answer.let_in
 
 
-def declared_access(**settings: Any) -> DesiredAccess:
-    """Return the desired state for these access_* settings, given without their prefix."""
-    return desired_access_state(
+def declared_access(keeps_acls: bool = True, **settings: Any) -> DesiredAccess:
+    """Return the desired state for these access_* settings, given without their prefix.
+
+    :param keeps_acls: leave those of other tests alone, as they share the brokers.
+    """
+    desired = desired_access_state(
         cluster(**{f"access_{key}": value for key, value in settings.items()})
     )
+    return replace(desired, complete=desired.complete - {"acls"}) if keeps_acls else desired
 
 
 def access(broker: Running, step: str, declared: DesiredAccess) -> dict[str, Any]:

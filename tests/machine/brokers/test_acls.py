@@ -35,6 +35,7 @@ from confluent_kafka.admin import (
 from lab.load import read_properties
 from lab.state import PROJECT
 from strongbox.engine.host_calls import CallCommand, HostCallError, host_call
+from strongbox.operator_io._change import Change
 from strongbox.protocol import kafka_api
 from strongbox.protocol.connection import make_tls_client_context, open_transport
 from strongbox.roles.access.host.reconcile import compare_access, list_access
@@ -120,7 +121,7 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
     assert (found["changes"], found["refused"]) == ([], [])
     assert found["kept"] == {"topics": 2, "acls": 18, "quotas": 7}
 
-    # What is no longer declared is kept, unless access_complete lists its kind.
+    # What is no longer declared is kept, unless its kind is complete.
     topics = {"orders": {"partitions": 5, "replicas": 2, "min.insync.replicas": 1}}
     less = {"topics": topics, "acls": {"billing": {"consumes": "orders"}},
             "quotas": {"billing": {"consumer_byte_rate": 2e6}}}  # fmt: skip
@@ -129,7 +130,7 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
     assert "bills" in found["others"]["topics"]
     assert "shop: IdempotentWrite cluster" in found["others"]["acls"]
     assert "billing/etl" in found["others"]["quotas"]
-    complete = declared_access(**less, complete=["topics", "acls", "quotas"])
+    complete = declared_access(**less, keeps_acls=False, complete=["topics", "quotas"])
     assert {line[0] for line in access(broker, "compare", complete)["changes"]} == {"-"}
     found = access(broker, "change", complete)
     assert found["changes"] == []
@@ -150,11 +151,11 @@ def test_declared_topics_acls_and_quotas_are_applied(broker: Running) -> None:
 def test_broker_makes_no_destructive_change_that_arose_after_the_approval(broker: Running) -> None:
     def declare(**properties):
         topic = {"replicas": 2, "min.insync.replicas": 1, **properties}
-        return declared_access(topics={"approved": topic}, complete=["acls"])
+        return declared_access(topics={"approved": topic}, keeps_acls=False)
 
     def list_destructive(declared):
         pending = access(broker, "compare", declared)["pending"]
-        return [it["text"] for it in pending if it["is_destructive"]]
+        return [Change(**it).identity for it in pending if it["is_destructive"]]
 
     def apply(declared, approved):
         connection = build_broker_connection(broker.node)
@@ -163,13 +164,22 @@ def test_broker_makes_no_destructive_change_that_arose_after_the_approval(broker
     access(broker, "change", declare())
     shorter = declare(**{"retention.ms": 60_000, "segment.ms": 600_000})
     approved = list_destructive(shorter)
-    assert approved == ["+ topic approved: retention.ms=60000"]
+    (change,) = approved
+    assert change.startswith("+ topic approved: retention.ms=60000")
     with pytest.raises(HostCallError, match=r"plan lacks '\+ topic approved: retention"):
         apply(shorter, [])
     access(broker, "change", declared_access(acls={"late": {"may": "Read, Write topic a"}}))
     with pytest.raises(HostCallError, match="plan lacks '- late: Read, Write topic a'"):
         apply(shorter, approved)
     assert list_destructive(shorter) == [*approved, "- late: Read, Write topic a"]
+    # An approval covers the value that it replaces, the topic's own or an inherited one.
+    assert "retention.ms=604800000, inherited from the brokers" in change
+    for days in (30, 60):
+        approved = list_destructive(shorter)
+        raised = {"replicas": 2, "min.insync.replicas": 1, "retention.ms": days * 86_400_000}
+        access(broker, "change", declared_access(topics={"approved": raised}))
+        with pytest.raises(HostCallError, match=f"plan lacks .*={days * 86_400_000}"):
+            apply(shorter, approved)
     apply(shorter, list_destructive(shorter))
     until(lambda: not list_destructive(shorter), "the approved changes")
     access(broker, "change", declared_access(delete_topics="approved"))
@@ -323,7 +333,7 @@ def test_declared_acls_equal_those_that_kafka_acls_creates(broker: Running, libs
         "--resource-pattern-type", "prefixed",
     )  # fmt: skip
     rights = {"produces": "a-*", "consumes": "a-*", "groups": "g-*", "transactions": "t-*"}
-    declared = declared_access(acls={"cli": rights | {"idempotent": True}}, complete="acls")
+    declared = declared_access(acls={"cli": rights | {"idempotent": True}}, keeps_acls=False)
     found = access(broker, "compare", declared)
     assert not [line for line in found["changes"] if "cli" in line]
     assert found["kept"]["acls"] == len(declared.acls)

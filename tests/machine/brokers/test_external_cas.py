@@ -80,7 +80,7 @@ def test_listed_principal_produces_with_a_certificate_from_an_external_ca(
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert java.stdout.split() == ["company"], java.stderr
-    gone = declared_access(complete=["acls"], delete_topics="company")
+    gone = declared_access(keeps_acls=False, delete_topics="company")
     assert not access(broker, "change", gone)["changes"]
 
 

@@ -28,6 +28,7 @@ from tests.unit.tls_support import CLUSTER, canary
 def test_scram_passwords_are_set_only_where_they_differ(broker: Running) -> None:
     old, new = canary(), canary()
     slots = {"SCRAM-SHA-512": old}
+    broker.users("set")  # removes those of other tests
     assert broker.users("look", billing=slots) == {
         "due": [["billing", "SCRAM-SHA-512"]],
         "gone": [],
@@ -42,10 +43,9 @@ def test_scram_passwords_are_set_only_where_they_differ(broker: Running) -> None
     changed = {"SCRAM-SHA-256": canary()}
     assert broker.users("look", billing=changed)["due"] == [["billing", "SCRAM-SHA-256"]]
     assert broker.users("set", billing=changed) == {"due": [], "gone": []}
-    # Undeclared users are kept unless kafka_users_complete is set.
-    assert broker.users("look") == {"due": [], "gone": []}
-    complete = broker.declaring(users_complete=True)
-    assert complete.users("set") == {"due": [], "gone": []}
+    # The last user leaves the declaration, with or without the listeners.
+    assert broker.users("look") == {"due": [], "gone": [["billing", "SCRAM-SHA-256"]]}
+    assert broker.declaring(listeners={}).users("set") == {"due": [], "gone": []}
     assert broker.users("look", billing=changed)["due"] == [["billing", "SCRAM-SHA-256"]]
 
 
@@ -87,7 +87,7 @@ def test_scram_credential_with_a_random_salt_is_set_again_and_login_keeps_workin
 def test_adoption_keeps_declared_scram_users_and_removes_the_others(broker: Running) -> None:
     slots = {"SCRAM-SHA-512": canary()}
     broker.users("set", kept=slots, stranger=slots)
-    target = replace(build_scram_target(broker.node), complete=True, untouched=("kept",))
+    target = replace(build_scram_target(broker.node), untouched=("kept",))
     with pytest.raises(HostCallError, match="the approved plan lacks 'remove the password of"):
         call_locally(host_call(scram_users.set_credentials, target, {}, []))
     call_locally(host_call(scram_users.set_credentials, target, {}))
@@ -111,7 +111,7 @@ def test_removed_scram_user_is_refused_on_its_open_connection(
     folder = broker.bundle(tmp_path, "former", "PARTNERS", "SCRAM-SHA-512", password)
     client = AdminClient({**read_properties(folder / "librdkafka.properties")})
     client.list_topics(timeout=HANGS_S)
-    broker.declaring(users_complete=True).users("set")
+    broker.users("set")
     with pytest.raises(KafkaException):
         until(lambda: not client.list_topics(timeout=5), "the end of the connection")
 

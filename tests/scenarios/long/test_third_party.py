@@ -126,4 +126,4 @@ def test_debezium_beside_a_broker_uses_its_history_and_signal_topics(cluster):
         cluster.assert_verified()
 
         cluster.declare("connect", connectors=None)
-        cluster.deploy("connectors", connectors_complete=True)
+        cluster.deploy("connectors")

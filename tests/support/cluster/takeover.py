@@ -267,8 +267,9 @@ def complete_with_tls_clients(taken: Taken, tmp_path: Path) -> None:
         ours.kafka("acls", "--add", "--allow-principal", "User:old", "--operation", "All",
                    "--topic", "*")  # fmt: skip
         assert "old: All topic *" in failure_output(taken.run("-y", *at_once))
-        with declared.open("a") as more:
-            more.write("access_complete = ['acls']\n")
+        with ours.approving_nothing():
+            kept = failure_output(taken.run("-y", deploy="deploys/access.py"))
+        assert "'old': {'may': ['All topic *']}," in kept
         taken.phase(deploy="deploys/access.py")
         assert "adopt_finalise" in failure_output(taken.run("-y", *at_once))
         assert "partner" not in taken.scram_users()

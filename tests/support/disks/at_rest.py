@@ -10,6 +10,7 @@ import uuid
 from pathlib import Path
 
 from tests.support.clients.lab_clients import bundles, exchange
+from tests.support.clients.undeclared_acls import remove_prepared_acls
 from tests.support.cluster.lab_cluster import Cluster
 from tests.support.disks.volume_declarations import DISK
 from tests.support.leaks import broker_search, disk_image_search, root_disk_search
@@ -26,7 +27,8 @@ def assert_no_plaintext_on_disks(cluster: Cluster, folder: Path) -> None:
     topic = "canary-" + "".join(secrets.choice(string.ascii_lowercase) for _ in range(24))
     exchange(cluster, topic, message)
     applications = bundles(cluster, folder, "payments", "billing")
-    exchange(cluster, f"encrypted-{uuid.uuid4().hex[:8]}", sealed, *applications)
+    encrypted_topic = f"encrypted-{uuid.uuid4().hex[:8]}"
+    exchange(cluster, encrypted_topic, sealed, *applications)
     # Memory is searched only in containers: here the search would stall the broker.
     broker_search.by_no_broker(sealed, message, cluster, memory=False)
     key = cluster.ssh("kafka1", "sed -n 3p /srv/strongbox/kafka/tls/internal.pem").strip()
@@ -64,6 +66,8 @@ def assert_no_plaintext_on_disks(cluster: Cluster, folder: Path) -> None:
     assert len(disks) >= len(cluster.hosts) + cluster.lab.plan().data_disks * len(cluster.brokers)
     for image in [*disks, *roots]:
         assert disk_image_search.found(image, words) == dict.fromkeys(words, 0), image
+    # Last, as sudo writes the topic's name into the journal.
+    remove_prepared_acls(cluster, topic, encrypted_topic)
 
 
 def assert_no_key_was_recorded(cluster: Cluster) -> None:

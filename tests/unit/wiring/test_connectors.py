@@ -130,8 +130,8 @@ def test_certificate_rotation_does_not_need_the_plugin_archives():
 
 def test_cluster_wide_connector_setting_is_combined_with_the_workers_own():
     own = {name: {"connectors": {"a": SOURCE}} for name in ("connect1", "connect2")}
-    declared = cluster(own, connectors_complete=True).connector_settings
-    assert (declared.complete, [*declared.connectors]) == (True, ["a"])
+    declared = cluster(own, connectors_offsets="a").connector_settings
+    assert (declared.offsets, [*declared.connectors]) == ("a", ["a"])
 
 
 def test_connectors_that_differ_between_workers_are_refused():

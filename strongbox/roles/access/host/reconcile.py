@@ -113,6 +113,7 @@ class AccessDiff:
     :param topic_settings: by declared topic, the undeclared properties that are left in place.
     :param shortened_topics: how many of the *losses* come from a new retention, not a deletion.
     :param pending: the *changes* as values.
+    :param removed_acls: the ACLs that the changes delete.
     """
 
     changes: Sequence[str]
@@ -126,6 +127,7 @@ class AccessDiff:
     topic_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     shortened_topics: int = 0
     pending: Sequence[Change] = field(default=(), compare=False)
+    removed_acls: Sequence[Acl] = ()
 
     def __post_init__(self) -> None:
         if not self.kept.keys() == self.others.keys() == {*PARTS}:
@@ -148,10 +150,10 @@ class AccessListing:
 
 @dataclass(frozen=True)
 class _ShorterRetention:
-    """The records that a topic loses, and the changed properties that cause it."""
+    """The records that a topic loses, and the present values of the properties that cause it."""
 
     lost_records: str
-    properties: Sequence[str]
+    properties: Mapping[str, str]
 
 
 def fetch_access_state(topics: Sequence[str], ask: Transport) -> ObservedAccess:
@@ -296,7 +298,9 @@ def _find_shortened_topics(
             settings = changes.settings[name]
             if records := describe_topic_loss(entries, settings):
                 properties = _find_shortening_properties(entries, settings)
-                shortened[name] = _ShorterRetention(records, properties)
+                in_force = {entry.name: entry.value for entry in entries}
+                replaced = {key: in_force.get(key) or "none" for key in properties}
+                shortened[name] = _ShorterRetention(records, replaced)
     return shortened
 
 
@@ -403,6 +407,7 @@ def diff_access(connection: ServerConnection, wanted: DesiredAccess) -> AccessDi
         topic_settings=find_undeclared_topic_settings(state, wanted),
         shortened_topics=len(shortened),
         pending=pending,
+        removed_acls=changes.old_acls,
     )
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 from urllib.parse import quote
@@ -16,6 +16,7 @@ from urllib.parse import quote
 from strongbox.engine.host.probe_helpers import CallError
 from strongbox.operator_io._change import Change, describe_unapproved, list_unmarked_lines
 from strongbox.operator_io.secret_definition import (
+    MASK,
     embeds_secret,
     is_plaintext_secret,
     mask_embedded_secrets,
@@ -37,13 +38,14 @@ from strongbox.roles.connectors.plan import (
     ObservedConnector,
     _list_connector_changes,
     describe_differing_properties,
+    find_former_topics,
     format_connector_steps,
     is_secret_reference,
+    mask_property_value,
     parse_connectors,
     plan_connector_steps,
     strip_secret_versions,
     summarize_stack_trace,
-    undeclared_connectors,
 )
 
 _STARTS_S, _POLL_S = 180.0, 0.5
@@ -62,18 +64,20 @@ class ConnectorDiff:
 
     :param changes: a line for each pending change.
     :param refused: a line for each validation error.
-    :param undeclared: the connectors that are kept although they are not declared.
+    :param undeclared: the configuration of each connector that is deleted, with secrets masked.
     :param paused: the declared connectors that stay paused or stopped.
     :param unchanged: the number of connectors whose configuration is as declared.
     :param pending: the *changes* as values.
+    :param former_topics: see `find_former_topics`.
     """
 
     changes: list[str]
     refused: list[str]
-    undeclared: list[str]
+    undeclared: dict[str, dict[str, str]]
     paused: list[str]
     unchanged: int
     pending: Sequence[Change] = field(default=(), compare=False)
+    former_topics: Mapping[str, str] = field(default_factory=dict, compare=False)
 
 
 @dataclass(frozen=True)
@@ -180,7 +184,12 @@ def diff_connectors(
                 rest, name, wanted.connectors[name], secrets.get(name, {})
             )
         ],
-        undeclared=[] if wanted.complete else undeclared_connectors(observed, wanted),
+        undeclared={
+            name: _mask_config(rest, observed[name].config)
+            for does, name in steps
+            if does == "delete"
+        },
+        former_topics=find_former_topics(observed, wanted),
         paused=sorted(
             name
             for name in wanted.connectors
@@ -189,6 +198,26 @@ def diff_connectors(
         ),
         unchanged=len(wanted.connectors) - len(changed),
     )
+
+
+def _mask_config(rest: RetryingRestClient, config: Mapping[str, str]) -> dict[str, str]:
+    """Return a configuration for display. A secret's path on the workers is no secret."""
+    try:
+        passwords = _fetch_password_properties(rest, config.get("connector.class", ""))
+    except ConnectRestError:  # its plugin is gone, so any property could be one
+        passwords = {*config} - {"connector.class", "tasks.max", "topics"}
+    masked = {}
+    for key, value in config.items():
+        if is_secret_reference(value or ""):
+            masked[key] = value
+        elif value is not None:
+            masked[key] = MASK if key in passwords else mask_property_value(key, value)
+    return masked
+
+
+def _fetch_password_properties(rest: RetryingRestClient, class_name: str) -> set[str]:
+    definitions = rest("GET", f"/connector-plugins/{quote(class_name, safe='')}/config")
+    return {definition["name"] for definition in definitions if definition["type"] == "PASSWORD"}
 
 
 def _is_paused_or_stopped(item: ObservedConnector | None) -> bool:
@@ -308,9 +337,9 @@ def find_connector_drift(rest: RetryingRestClient, wanted: DesiredConnectors) ->
         for name, item in parse_connectors(rest("GET", _ALL)).items()
     }
     configs = {name: strip_secret_versions(config) for name, config in wanted.connectors.items()}
-    strict = DesiredConnectors(configs, complete=True)
-    steps = plan_connector_steps(observed, strict)
-    not_running = connectors_still_starting(rest, steps, observed, strict)
+    declared = DesiredConnectors(configs)
+    steps = plan_connector_steps(observed, declared)
+    not_running = connectors_still_starting(rest, steps, observed, declared)
     failed = [step for step in steps if step.does == "restart"]
     differ = [step for step in steps if step.does == "set" and step.name in observed]
     others = [step for step in steps if step not in (*failed, *differ)]
@@ -318,7 +347,7 @@ def find_connector_drift(rest: RetryingRestClient, wanted: DesiredConnectors) ->
         *(
             f"{line}: not declared" if step.does == "delete" else line
             for step in others
-            for line in format_connector_steps([step], observed, strict)
+            for line in format_connector_steps([step], observed, declared)
         ),
         *(
             line
@@ -348,11 +377,7 @@ def find_plaintext_secrets(rest: RetryingRestClient, kept: Collection[str]) -> l
     """
     lines = []
     for name, item in sorted(parse_connectors(rest("GET", _ALL)).items()):
-        kind = quote(item.config["connector.class"], safe="")
-        definitions = rest("GET", f"/connector-plugins/{kind}/config")
-        passwords = {
-            definition["name"] for definition in definitions if definition["type"] == "PASSWORD"
-        }
+        passwords = _fetch_password_properties(rest, item.config["connector.class"])
         lines += [
             f"{name}: {key} contains a plaintext secret: name its file or command in 'secrets'"
             for key, value in sorted(item.config.items())
@@ -452,15 +477,9 @@ def compare_connectors(
     """Return the pending changes, and have each plugin validate its configuration, which Connect
     does not store. See `diff_connectors`.
     """
-    undeclared: list[str] = []
-
-    def compare(rest: RetryingRestClient) -> ConnectorDiff:
-        diff = diff_connectors(rest, wanted, secrets, unjudged)
-        undeclared.extend(diff.undeclared)
-        return diff
-
-    # These names decide whose secrets are kept, so one that contains a secret's text stays whole.
-    return replace(_with_rest_client(connection, secrets, compare), undeclared=undeclared)
+    return _with_rest_client(
+        connection, secrets, lambda rest: diff_connectors(rest, wanted, secrets, unjudged)
+    )
 
 
 def apply_connectors(

@@ -75,13 +75,10 @@ def write_secret_versions(
         new.rename(parent / str(number))
 
 
-def find_unused_secrets(
-    folder: Path, numbers: Mapping[str, int], stay: Sequence[str]
-) -> list[Path]:
+def find_unused_secrets(folder: Path, numbers: Mapping[str, int]) -> list[Path]:
     """Return the secrets folders that no connector refers to any more.
 
     :param numbers: the version in use, by declared connector.
-    :param stay: existing connectors that are not declared; their secrets are kept.
     """
     for number in numbers.values():
         check_secret_version(number)
@@ -95,7 +92,7 @@ def find_unused_secrets(
                 for item in connector_folder.iterdir()
                 if item.name != str(numbers[connector_folder.name])
             ]
-        elif connector_folder.name not in stay:
+        else:
             unused.append(connector_folder)
     return unused
 
@@ -137,9 +134,9 @@ def probe_newest_secret(folder: str, names: Sequence[str], file: str) -> dict[st
     return {name: text.encode(errors="surrogateescape") for name, text in found.items()}
 
 
-def probe_unused_secrets(folder: str, numbers: Mapping[str, int], stay: Sequence[str]) -> list[str]:
+def probe_unused_secrets(folder: str, numbers: Mapping[str, int]) -> list[str]:
     """Return the paths that `delete_unused_secrets` would delete."""
-    return [*map(str, find_unused_secrets(_require_secrets_folder(folder), numbers, stay))]
+    return [*map(str, find_unused_secrets(_require_secrets_folder(folder), numbers))]
 
 
 def store_secrets(
@@ -150,7 +147,7 @@ def store_secrets(
     write_secret_versions(root, grp.getgrnam(group).gr_gid, numbers, wanted)
 
 
-def delete_unused_secrets(folder: str, numbers: Mapping[str, int], stay: Sequence[str]) -> None:
+def delete_unused_secrets(folder: str, numbers: Mapping[str, int]) -> None:
     """Delete the secrets that no connector refers to; see `find_unused_secrets`."""
-    for path in probe_unused_secrets(folder, numbers, stay):
+    for path in probe_unused_secrets(folder, numbers):
         shutil.rmtree(path)

@@ -53,7 +53,7 @@ class ScramTarget:
 
     :param connection: to the brokers, its own first.
     :param listener: the broker's own SCRAM listener, and that listener's keystore.
-    :param complete: users that are not declared are removed.
+    :param complete: users that are not declared are removed. A takeover keeps them.
     :param untouched: declared users whose credentials are left as they are.
     """
 

@@ -54,7 +54,8 @@ from tests.unit.roles.access.settings_support import cluster
         ("quotas", {"/<default>": {"consumer_byte_rate": 1}}, "write '/*'"),
         ("quotas", {"<default>/x": {"consumer_byte_rate": 1}}, "write '*/x'"),
         ("delete_topics", "orders*", "'orders*' is not a valid topic name"),
-        ("complete", "right", "'right' is not one of topics, acls, quotas"),
+        ("complete", "right", "'right' is not one of topics, quotas"),
+        ("complete", ["topics", "acls"], 'remove "acls"'),
     ],
 )
 def test_invalid_access_setting_is_refused_in_one_line_with_the_reason(

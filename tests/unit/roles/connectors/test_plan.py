@@ -51,6 +51,7 @@ def test_plan_changes_only_new_changed_failed_or_undeclared_connectors():
         ConnectorStep("restart", "fails"),
         ConnectorStep("set", "new"),
         ConnectorStep("set", "other"),
+        ConnectorStep("delete", "nobodys"),
     ]
     assert plan_connector_steps(found, wanted) == steps
     assert format_connector_steps(steps, found, wanted) == [
@@ -59,9 +60,8 @@ def test_plan_changes_only_new_changed_failed_or_undeclared_connectors():
         "+ connector new: a.Source",
         "- other: topic=b",
         "+ other: topic=a",
+        "- connector nobodys",
     ]
-    complete = DesiredConnectors(wanted.connectors, complete=True)
-    assert plan_connector_steps(found, complete) == [*steps, ConnectorStep("delete", "nobodys")]
 
 
 def test_new_or_stopped_connector_resumes_from_imported_offsets():
@@ -201,14 +201,14 @@ def test_secret_versions_are_private_immutable_and_pruned(tmp_path):
         "shop-db": "new"
     }
     secret_files.write_secret_versions(tmp_path, gid, {"other": 1}, {"other": {"a": "b"}})
-    assert secret_files.find_unused_secrets(tmp_path, {"shop-db": 2}, ["other"]) == [
+    assert secret_files.find_unused_secrets(tmp_path, {"shop-db": 2, "other": 1}) == [
         tmp_path / "shop-db/1"
     ]
-    assert secret_files.find_unused_secrets(tmp_path, {"shop-db": 1}, []) == [
+    assert secret_files.find_unused_secrets(tmp_path, {"shop-db": 1}) == [
         tmp_path / "other",
         tmp_path / "shop-db/2",
     ]
-    call_locally(host_call(secret_files.delete_unused_secrets, str(tmp_path), {"shop-db": 2}, []))
+    call_locally(host_call(secret_files.delete_unused_secrets, str(tmp_path), {"shop-db": 2}))
     assert [*tmp_path.glob("*/*")] == [tmp_path / "shop-db/2"]
 
 

@@ -89,7 +89,7 @@ def test_invalid_connector_definition_is_refused(more, message):
             "is not a valid plugin name: use 1 to 40 of a-z",
         ),
         ({"connect_plugins": {"a": {"archive": "http://a.test/a.tgz"}}}, "https://HOST/"),
-        ({"connectors_complet": True}, "did you mean 'connectors_complete'?"),
+        ({"connectors_offset": "a"}, "did you mean 'connectors_offsets'?"),
     ],
 )
 def test_invalid_connector_names_and_global_settings_are_refused(settings, message):

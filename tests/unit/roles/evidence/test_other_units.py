@@ -14,7 +14,7 @@ from strongbox.roles.evidence.model import CheckOutcome, HostInspection
 from strongbox.roles.evidence.report import VerificationReport
 from strongbox.wiring import verification_inputs
 from tests.unit.roles.evidence.checks_support import NOW, declared, host_state, seen
-from tests.unit.roles.evidence.outcomes_support import hosts
+from tests.unit.roles.evidence.outcomes_support import STRICT, hosts
 
 UNITS = "/etc/systemd/system"
 NAME, OWN = "host-audit.service", f"{UNITS}/host-audit.service.d/own.conf"
@@ -93,11 +93,12 @@ def test_checks_that_need_a_setting_are_listed_as_switched_off(tmp_path, monkeyp
     ports = {"OLD": 9092} if is_takeover else {}
     monkeypatch.setattr(verification_inputs, "_takeover_plaintext_ports", lambda _: ports)
     monkeypatch.setattr(verification_inputs, "_fetch_takeover_join_date", lambda *_: None)
-    expected = hosts(tmp_path, access_complete=[])
+    monkeypatch.delitem(STRICT, "access_complete")
+    expected = hosts(tmp_path)
     looked = dict.fromkeys(expected, HostInspection(problem="it is down"))
     answers = evaluate.evaluate_all_checks(expected, looked, NOW)
     off = {line for it in answers if it.outcome is CheckOutcome.OFF for line in it.evidence}
-    assert {"evidence_scanner is not set", "access_complete is not set"} <= off
+    assert {"evidence_scanner is not set", "access_acls is not set"} <= off
     report = VerificationReport.from_results("payments", expected, looked, answers, NOW)
     ids = [item["id"] for item in json.loads(report.as_json())["switched_off"]]
     assert ids.count("service.libraries") == ids.count("access.declared") == 1

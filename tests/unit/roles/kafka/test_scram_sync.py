@@ -102,15 +102,17 @@ def test_no_credential_is_sent_while_a_plaintext_port_carries_metadata(
 ):
     warnings = []
     monkeypatch.setattr(logger, "warning", warnings.append)
-    assert sync(problem("refused"), phase=phase, kafka_joins=joins) == ([], [])
+    commands, stdin = sync(problem("refused"), phase=phase, kafka_joins=joins)
+    assert commands == [] and not any(payload.asked[0].arguments[1] for payload in stdin)
     (warning,) = warnings
     assert "the passwords of billing are not set or changed until" in warning
     assert ("old ZooKeeper" in warning) == (joins is ZOOKEEPER)
 
 
-def test_undeclared_scram_users_are_removed_during_an_adoption(sync):
+def test_takeover_keeps_undeclared_scram_users_until_the_plaintext_ports_close(sync):
     reply = diff(to_remove=[["stranger", "SCRAM-SHA-512"]])
-    commands, stdin = sync(reply, kafka_joins=KRAFT, kafka_users_complete=True)
+    assert sync(reply, phase=TakeoverPhase.ALONE, kafka_joins=ZOOKEEPER) == ([], [])
+    commands, stdin = sync(reply, phase=TakeoverPhase.CLOSED, kafka_joins=ZOOKEEPER)
     assert len(commands) == 1
     for payload in stdin:
         target, credentials = payload.asked[0].arguments[:2]

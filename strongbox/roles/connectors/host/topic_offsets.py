@@ -1,0 +1,34 @@
+"""Finds the topics that have ever had a record. Runs on a broker."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from fnmatch import fnmatchcase
+
+from strongbox.engine.host.probe_helpers import CallError
+from strongbox.protocol.any_server_query import (
+    ServerConnection,
+    fetch_cluster_metadata,
+    query_any_server,
+)
+from strongbox.protocol.kafka_api import ProtocolError
+from strongbox.protocol.partition_offsets import LATEST, fetch_partition_offsets
+
+
+def list_written_topics(connection: ServerConnection, patterns: Sequence[str]) -> list[str]:
+    """Return the topics with an end offset above 0, even if their records have expired.
+
+    :param patterns: topic names, or prefixes followed by ``*``.
+    :raises CallError: if a partition's leader does not answer.
+    """
+    try:
+        metadata = query_any_server(connection, fetch_cluster_metadata)
+        partitions = [
+            partition
+            for partition in metadata.partitions
+            if any(fnmatchcase(partition.topic, pattern) for pattern in patterns)
+        ]
+        (ends,) = fetch_partition_offsets(connection, metadata, partitions, LATEST)
+    except (OSError, ProtocolError) as error:
+        raise CallError(str(error)) from None
+    return sorted({topic for (topic, _), end in ends.items() if end > 0})
