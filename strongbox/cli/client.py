@@ -608,7 +608,4 @@ def _describe_remaining_access(
             "It can authenticate until it is removed from the applications of "
             f"{identity.listener} in kafka_listeners, and deploys/site.py runs"
         )
-    return (
-        "Its password works until the user is removed from kafka_users, and deploys/site.py runs "
-        "with kafka_users_complete = True"
-    )
+    return "Its password works until the user is removed from kafka_users, and deploys/site.py runs"

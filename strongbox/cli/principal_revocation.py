@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -20,6 +19,7 @@ from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.skipped_hosts import format_return_step
 from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access import revocation_list
+from strongbox.roles.access.acl_declarations import build_acl_entries
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.operations import (
     find_unconfirmed_brokers,
@@ -28,7 +28,6 @@ from strongbox.roles.access.operations import (
 )
 from strongbox.roles.access.plan import DesiredAccess, revocation_acls
 from strongbox.roles.access.revocation_list import RevocationListError
-from strongbox.roles.access.shell_commands import build_acl_copy_arguments
 from strongbox.roles.connect import rest_access
 from strongbox.roles.connect.host.operator_revocations import (
     lift_operator_revocation,
@@ -656,6 +655,10 @@ def list_credential_reissue_steps(revoked: RevocationResult) -> list[str]:
             "pyinfra INVENTORY deploys/access.py",
         ]
     else:
-        rules = build_acl_copy_arguments(revoked.before, revoked.principal, new_principal)
-        steps += [f"sudo kafka-cli acls {shlex.join(arguments)}" for arguments in rules]
+        allowed = [acl for acl in revoked.before if acl.allows]
+        if entry := build_acl_entries(allowed, {}).get(revoked.principal):
+            steps += [
+                f"add to access_acls: {new_principal!a}: {entry!a}",
+                "pyinfra INVENTORY deploys/access.py",
+            ]
     return steps

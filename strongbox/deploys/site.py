@@ -57,6 +57,7 @@ from strongbox.wiring import HostContext, get_host_context
 from strongbox.wiring.access import (
     build_broker_connections,
     connect_worker_acls,
+    has_scram_users,
     load_cluster_revocations,
 )
 from strongbox.wiring.client_certificates import build_revocation_scope
@@ -230,7 +231,7 @@ def _apply_passwords_and_revoked_principals(
     """Do this before a new Connect worker starts, which must know the revoked operators."""
     if cluster.kafka and cluster.kafka.users:
         save_missing_scram_salt(name="Kafka: SCRAM salt in the trust anchor", cluster=cluster)
-    kafka.set_scram_passwords(context.brokers, confirmations)
+    kafka.set_scram_passwords(context.brokers, confirmations, partial(has_scram_users, cluster))
     if not cluster.brokers:
         return
     revocations = once_per_run("revocations", lambda: load_cluster_revocations(cluster))

@@ -53,7 +53,7 @@ _FLAGS = {
         "common_approve",
         "kafka_allow_unsafe_restart",
     ),
-    "connectors": ("common_approve", "connectors_complete", "connectors_offsets"),
+    "connectors": ("common_approve", "connectors_offsets"),
     "ebs": ("common_approve",),
     "ebs-reencrypt": ("common_approve", "ebs_delete_old", "kafka_allow_unsafe_restart"),
     "erase-volumes": (

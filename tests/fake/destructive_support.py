@@ -175,7 +175,7 @@ class DestructiveSite(Site):
     def deleted_connector(self):
         self.connectors()
         found = {"old": connector_plan.ObservedConnector({})}
-        wanted = connector_plan.DesiredConnectors(complete=True)
+        wanted = connector_plan.DesiredConnectors()
         steps = connector_plan.plan_connector_steps(found, wanted)
         pending = connector_plan._list_connector_changes(steps, found, wanted)
         lines = connector_plan.format_connector_steps(steps, found, wanted)
@@ -184,7 +184,7 @@ class DestructiveSite(Site):
 
     def removed_scram_credential(self):
         listeners = {"PARTNERS": {"port": 9095, "auth": "scram"}}
-        self.inventory.everywhere(kafka_listeners=listeners, kafka_users_complete=True)
+        self.inventory.everywhere(kafka_listeners=listeners)
         self.reply({".compare_credentials": answer(ScramDiff([], [("ann", "SCRAM-SHA-512")]))})
         return self._write_deploy("kafka.set_scram_passwords(here.brokers)")
 

@@ -117,7 +117,7 @@ def test_invalid_inventory_exits_with_1_and_writes_no_metrics_file(inventory, py
     assert not metrics.exists()
 
 
-ALLOWED = Acl("TOPIC", "new orders", "PREFIXED", "User:orders", "*", "READ", True)
+ALLOWED = Acl("TOPIC", "orders-", "PREFIXED", "User:orders", "*", "READ", True)
 
 
 def in_force(*rights, **change):
@@ -153,10 +153,7 @@ def test_revoked_client_is_removed_from_the_list_of_issued_certificates(recorded
     in_part = in_force(ALLOWED, *sorted(revocation_acls("User:orders"))[1:])
     ended(revoke(in_part, "orders", "--dry"), 0, "orders would be denied")
     assert path.exists()
-    for_another = (
-        "sudo kafka-cli acls --add --allow-principal User:NEW_NAME --operation Read "
-        "--topic 'new orders' --resource-pattern-type prefixed"
-    )
+    for_another = "add to access_acls: 'NEW_NAME': {'may': ['Read topic orders-*']}"
     ended(revoke(answers, "orders"), 0, "orders is denied", for_another)
     assert not path.exists()
     again = revoke(in_force(ALLOWED, *revocation_acls("User:orders"), success=False), "orders")

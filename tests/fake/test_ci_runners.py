@@ -336,8 +336,8 @@ def test_plan_does_without_access_only_if_the_cluster_is_unhealthy(ci, health, s
     assert " be planned" in ci.run("github", "plan", status)
 
 
-@pytest.mark.parametrize("deploy", ["", "access"])
+@pytest.mark.parametrize("deploy", ["site", "access"])
 def test_drift_of_site_or_of_access_fails_the_job_after_both_have_run(ci, deploy):
     ci.runner["FIRST"] = f'echo "compared $2."; [ "$2" != "{deploy}" ] || exit 2'
     output = ci.run("github", "drift", 2)
-    assert "compared ." in output and "compared access." in output
+    assert "compared site." in output and "compared access." in output

@@ -147,16 +147,14 @@ def test_pipeline_that_cannot_install_strongbox_does_not_count(folder):
 def test_lines_take_effect_where_a_group_or_host_overrides_the_setting(folder):
     folder.add("brokers", audit_keep_days=1)
     folder.add("controllers", audit_keep_days=1)
-    folder.add("payments", access_complete=["topics"])
     folder.add_to_entry("kafka2", '"metrics_port": None,')
     folder.add_to_entry("kafka3", '"patch_within_days": 30,')
-    names = {"audit_keep_days", "access_complete", "metrics_port", "patch_within_days"}
+    names = {"audit_keep_days", "metrics_port", "patch_within_days"}
     items = folder.items()
     assert select(items, "open") >= names
     assert items["patch_within_days"]["problems"] == [
         "patch_within_days is not set on kafka1, kafka2"
     ]
-    assert items["access_complete"]["steps"][1]["lines"] == ['access_complete = ["acls", "topics"]']
     folder.paste(*map(items.get, names))
     assert select(folder.items(), "done") >= names
 
@@ -186,7 +184,6 @@ def test_useless_values_leave_their_items_open(folder):
         "audit_siem": "relp://127.0.0.1:2514",
         "audit_found": "echo {id}",
         "audit_keep_days": 1,
-        "access_complete": ["topics"],
         "custody_recipients": [folder.recipient] * 2,
         "custody_try_days": 99_999,
         "evidence_cryptoperiod_days": dict.fromkeys(

@@ -88,7 +88,7 @@ def test_a_revoked_client_is_refused_on_its_open_connection(
         assert sender.stdout.readline() == "sent\n"
         revoked = cluster.python("-m", "strongbox", "revoke", *identity)
         assert revoked.returncode == 0, revoked.stderr
-        assert "--operation Write --topic leaky" in revoked.stdout
+        assert "Describe, Read, Write topic leaky" in revoked.stdout
         output, _ = sender.communicate("again\n")
     assert output == "TOPIC_AUTHORIZATION_FAILED\n"
     again = cluster.python("-m", "strongbox", "revoke", *identity)

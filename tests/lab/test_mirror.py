@@ -251,11 +251,16 @@ def test_connect_workers_mirror_exactly_once_and_restore_a_lost_cluster(
 
     def stop(site: Site, topics: dict[str, dict[str, int]]) -> None:
         copies(site, topics)
-        site.run("connectors", "--data", "connectors_complete=True")
+        site.run("connectors")
 
     def go_on(site: Site) -> str:
         """Fail over with the command that strongbox prints."""
         site.provide()
+        if site is west:  # it has messages and stored offsets
+            plain = hosts.python(
+                "-m", "pyinfra", str(site.inventory), "deploys/connectors.py", "-y"
+            )
+            assert "would skip or repeat messages" in plain.stderr, plain.stderr
         output = mirror.run("--resume")
         (command,) = re.findall(r"from these offsets, run: (.*)", output)
         site.succeed("-m", *shlex.split(command), "-y")

@@ -213,7 +213,13 @@ class Scenario(Cluster):
         assert found == expected
 
     def run_short_tests(self, topology: str) -> None:
-        """Run the short tests of tests/lab for that shared topology on this cluster."""
+        """Run the short tests of tests/lab for that shared topology on this cluster.
+
+        They add and remove ACLs, and expect a folder that declares none.
+        """
+        declared = self.state["declared"]["all"]
+        access = {key: value for key, value in declared.items() if key.startswith("access_")}
+        self.declare(**dict.fromkeys(access))
         own = ("PYTEST_", "STRONGBOX_THOROUGH")
         variables = {key: value for key, value in os.environ.items() if not key.startswith(own)}
         variables[ATTACH] = json.dumps([topology, self.lab.name, str(self.folder)])
@@ -227,6 +233,8 @@ class Scenario(Cluster):
             "tests/lab",
         ]
         assert subprocess.call(command, cwd=PROJECT, env=variables, timeout=HANGS_S) == 0
+        self.declare(**access)
+        self.deploy("access")
 
 
 def applied_deploy(*arguments: str) -> str | None:

@@ -219,14 +219,22 @@ def _list_value_changes(
     changes = []
     for name, new in values.items():
         former = f"- {subject}: {name}={_format_value(current[name])}" if name in current else ""
+        is_notable = _may_weaken_durability(name, current.get(name), new)
         if new is None:
-            changes.append(Change(former, is_destructive=name in shortening))
+            changes.append(Change(former, "", name in shortening, is_notable))
         else:
             text = f"+ {subject}: {name}={_format_value(new)}"
             if name in shortening and not former:
                 former = f"- {subject}: {name}={shortening[name]}, inherited from the brokers"
-            changes.append(Change(text, former, is_destructive=name in shortening))
+            changes.append(Change(text, former, name in shortening, is_notable))
     return changes
+
+
+def _may_weaken_durability(name: str, old: str | float | None, new: str | float | None) -> bool:
+    """None stands for the brokers' default, which is unknown here."""
+    if name == "min.insync.replicas":
+        return old is None or new is None or int(new) < int(old)
+    return name == "unclean.leader.election.enable" and str(new).lower() == "true"
 
 
 def _format_value(value: str | float) -> str:

@@ -19,7 +19,6 @@ from pydantic import (
 from typing_extensions import override
 
 from strongbox.engine.file_plan import TakeoverPhase
-from strongbox.engine.recommendations import Recommended
 from strongbox.engine.settings import (
     HOSTNAME,
     WEAKER,
@@ -404,18 +403,6 @@ class ClientListener:
         return f"{self.advertised_name or hostname}:{self.advertised_port}"
 
 
-_ONLY_DECLARED_USERS = Recommended(
-    rank=47,
-    title="Allow only declared SCRAM users",
-    why="Otherwise, a user who was created by hand or removed from kafka_users can still log in.",
-    value=True,
-    page="authentication",
-    applies=lambda settings: settings.scram_listeners,
-    note="Declare every SCRAM user first, as the run deletes the others.",
-    then=["strongbox run site --dry", "strongbox run site"],
-)
-
-
 class KafkaSettings(KafkaNodeSettings):
     prefix: ClassVar[str] = "kafka"
     unit: ClassVar[str] = "kafka"
@@ -482,9 +469,6 @@ class KafkaSettings(KafkaNodeSettings):
         description="SASL/SCRAM users by name, each with the source of its password on the "
         'operator\'s machine, such as `{"billing": {"sha512_file": "secrets/billing"}}`. See '
         "`strongbox help authentication`.",
-    )
-    users_complete: Annotated[bool, _ONLY_DECLARED_USERS] = Field(
-        default=False, description="Remove every SCRAM user that is not in kafka_users."
     )
     reauth_s: Annotated[int, Field(ge=10, le=86_400)] = Field(
         default=3600,
@@ -934,7 +918,6 @@ _CLUSTER_WIDE = (
     "internal_key_exchange",
     "reauth_s",
     "users",
-    "users_complete",
     "super_users",
     "default_replication_factor",
     "min_insync_replicas",

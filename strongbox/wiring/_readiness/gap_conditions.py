@@ -221,12 +221,6 @@ CONNECT_BESIDE_BROKER = _when(
     "A Connect worker runs on a broker's host",
     lambda cluster: not cluster.connect_workers.keys().isdisjoint(cluster.brokers),
 )
-CONNECT_WITH_OPEN_ACLS = _when(
-    "The cluster runs Kafka Connect, and undeclared ACLs are kept",
-    lambda cluster: bool(
-        cluster.connect_workers and "acls" not in cluster.any_host.access.complete
-    ),
-)
 ENCRYPTING_CONNECTOR = _when(
     "A connector encrypts or decrypts messages",
     lambda cluster: any(item.encrypted for item in cluster.all_connectors.values()),

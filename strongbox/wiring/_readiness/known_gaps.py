@@ -543,18 +543,6 @@ _GAPS = (
         settings=("tls_client_issuer",),
     ),
     KnownGap(
-        "wildcard-acls-control-connect",
-        Severity.MEDIUM,
-        GapKind.CLOSABLE,
-        when.CONNECT_WITH_OPEN_ACLS,
-        title="A manual access rule can give control of Kafka Connect",
-        statement="A wildcard ACL that someone creates by hand can give an application control of "
-        "Kafka Connect.",
-        fix='Declare all ACLs, and add `"acls"` to `access_complete`.',
-        page="connect.md#limits",
-        settings=("access_complete",),
-    ),
-    KnownGap(
         "unrecognized-connector-secrets",
         Severity.LOW,
         GapKind.INHERENT,

@@ -479,11 +479,6 @@ def _add_cleanup_of_ca_key_files(found: _Assessment, cas: ClusterCas) -> None:
         found.after.append(f"Remove tls_ca_old_key_files from {place}.")
 
 
-def _refine_declared_acls(found: _Assessment) -> None:
-    parts = [part for part in found.cluster.any_host.access.complete if part != "acls"]
-    found.value = [*found.value, *parts]
-
-
 #: For a setting whose value alone does not show that the protection is in place.
 _REFINEMENTS: Mapping[str, Callable[[_Assessment], None]] = {
     "common_host_identity": _refine_host_identity,
@@ -492,7 +487,6 @@ _REFINEMENTS: Mapping[str, Callable[[_Assessment], None]] = {
     "evidence_signing_key": _refine_signing,
     "custody_try_days": _refine_key_tests,
     "tls_ca_key_service": _refine_ca_keys,
-    "access_complete": _refine_declared_acls,
 }
 
 

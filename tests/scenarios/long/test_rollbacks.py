@@ -151,7 +151,7 @@ def test_restore_the_cluster(cluster, openbao, in_lab):
     for deploy in ("site", "access"):
         cluster.strongbox("run", deploy, "-y")
     cluster.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
-    cluster.strongbox("run", "connectors", "-y", "--data", "connectors_complete=True")
+    cluster.strongbox("run", "connectors", "-y")
     cluster.strongbox("run", "verify", "--audit-reset", _HOST, "--audit-reset-reason", "restored")
     shutil.rmtree(cluster.lab.folder / "vault/secrets")
 

@@ -206,7 +206,7 @@ def test_forget_reports_each_removed_record_and_what_stays_valid(site):
         "until" in certificate
     )
     assert "for PARTNERS. Its password works until" in password
-    assert "kafka_users_complete" in password
+    assert "removed from kafka_users" in password
     assert on_record(site) == []
 
 

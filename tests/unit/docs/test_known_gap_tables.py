@@ -38,7 +38,7 @@ WITHOUT_CONDITION = """
     tpm-serves-any-system unattended-boot
     unlisted-client-records unlock-credential-on-disk unrecognized-connector-secrets
     unsigned-reports untested-application-proof unverified-email unwanted-message-readers
-    weak-ssh-algorithms wildcard-acls-control-connect writer-repeats-nonce
+    weak-ssh-algorithms writer-repeats-nonce
     zookeeper-keeps-connections
 """
 

@@ -86,7 +86,6 @@ CLOSED_BY_SETTINGS = [
         {"tls_client_issuer": "external"},
         {"tls_client_issuer": "own"},
     ),
-    ("wildcard-acls-control-connect", CONNECT, {"access_complete": ["acls"]}),
     ("audit-log-only-on-hosts", {}, SIEM),
     ("siem-delivery-unconfirmed", SIEM, {"audit_found": ["search", "{id}"]}),
     ("unsigned-reports", {}, {"evidence_signing_key": "~/.ssh/id_ed25519"}),

@@ -29,7 +29,7 @@ ALLOWED = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "READ", True)
 
 @pytest.fixture
 def declared(tmp_path):
-    return cluster(tls_ca_dir=str(tmp_path), access_complete="acls")
+    return cluster(tls_ca_dir=str(tmp_path))
 
 
 def test_symlinked_revocation_list_is_refused(tmp_path):
