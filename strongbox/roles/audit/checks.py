@@ -19,6 +19,12 @@ from strongbox.roles.audit.checkpoints import ChainBaseline, Checkpoint
 from strongbox.roles.audit.files import AuditHost
 from strongbox.roles.audit.host.log_status import AuditLogStatus
 
+_NO_CHECKPOINT = (
+    f"the log is older than {evidence.CHAIN_DAYS} days, but no earlier report has its checkpoint, "
+    "so a rewrite or an open finding would not show: restore the reports to evidence_dir or, if "
+    "there are none, keep this one and verify again"
+)
+
 
 @dataclass
 class CheckInput:
@@ -93,6 +99,8 @@ def check_chain(it: CheckInput) -> CheckResult:
     if it.name in it.host.settings.reset:
         return it.reset
     result = it.compare_chains()
+    if not it.checkpoints and evidence.has_older_events(it.chains):
+        result = replace(result, unclear=[*result.unclear, _NO_CHECKPOINT])
     if not result.wrong:
         return result
     return replace(result, wrong=[*result.wrong[:-1], f"{result.wrong[-1]}. {_advise_reset(it)}"])

@@ -141,6 +141,12 @@ def verify_recent_chains(
     }
 
 
+def has_older_events(chains: Chains) -> bool:
+    """Return whether a log began before the events that were read."""
+    starts = (chain.oldest for log in chains.values() for chain in log.servers)
+    return any(sequence > 1 for _, sequence in starts)
+
+
 def _compute_read_start(checkpoints: Sequence[Checkpoint], failing_since: int | None) -> int:
     start = max(0, compute_period_start(CHAIN_DAYS, _oldest_time(checkpoints)))
     return start if failing_since is None else min(start, failing_since)

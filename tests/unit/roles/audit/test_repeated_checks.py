@@ -264,3 +264,18 @@ def test_host_that_sends_events_forever_delays_the_report_by_two_hours(log, monk
     chains = evidence.verify_recent_chains("a", shared, ())
     assert all("within 120 minutes" in it.unread[0] for it in chains.values())
     assert (len(chains), sum(minutes)) == (3, 150)
+
+
+def test_old_log_without_its_reports_is_unknown_once(log):
+    log.write(10)
+    log.baseline = ()
+    (line,) = log.check().unclear
+    assert "no earlier report" in line and "restore" in line
+    assert log.passes()
+
+
+def test_reset_needs_no_earlier_report(log):
+    log.write(10)
+    log.baseline = ()
+    assert not log.check(**RESET).unclear
+    assert log.passes()
