@@ -8,8 +8,11 @@ from confluent_kafka.admin import NewTopic
 from strongbox.cli import main
 from strongbox.cli.adopt_compatibility import _describe_old_properties, derive_new_broker_settings
 from strongbox.cli.adopt_query import inspect_existing_cluster
+from strongbox.engine.host_calls import host_call
 from strongbox.roles.access.settings import AccessSettings
-from tests.machine.conftest import Broker
+from strongbox.roles.kafka.host.old_authorizer_probe import probe_old_authorizer
+from tests.machine.conftest import Broker, free_ports
+from tests.support.hosts.simulated_calls import local_host
 
 
 def test_adopt_command_prints_declarations_that_match_the_existing_topics(broker: Broker) -> None:
@@ -39,3 +42,9 @@ def test_every_property_that_a_real_broker_sets_is_copied_or_named(broker: Broke
     assert "listener.name.guarded.plain.sasl.jaas.config: not copied" in notes
     assert "log.message.timestamp.after.max.ms: Kafka's default changes" in notes
     assert "log.retention.ms" not in notes
+
+
+def test_authorizer_is_found_behind_a_broker_that_is_down(broker: Broker) -> None:
+    down = {2: f"127.0.0.1:{free_ports(1)[0]}"}
+    assert host_call(probe_old_authorizer, down | {1: broker.address}).run_on(local_host())
+    assert not host_call(probe_old_authorizer, down).run_on(local_host())

@@ -26,6 +26,7 @@ from strongbox.services.java_service import UNIT_TEMPLATES, load_role_templates
 from strongbox.wiring.host.self_test_runner import DEFAULT_FIX, JOURNAL_QUERY, require_self_tests
 from strongbox.wiring.host_context import HostContext
 from strongbox.wiring.prechecks.java_change_precheck import inspect_java_after_packages
+from strongbox.wiring.prechecks.old_acls_precheck import announce_lifted_acls
 
 #: Programs that none of our packages installs, and that a minimal image may lack.
 REQUIRED = ("awk", "base64", "find", "grep", "sed", "setpriv", "sha256sum", "stdbuf", "tar")
@@ -37,7 +38,7 @@ def self_test_new_host(here: HostContext) -> None:
     """Run the self-tests on a host that is not set up yet. If one fails, no host continues.
 
     Call on every host once its packages are installed. A Java that came with them is inspected on
-    existing hosts too.
+    existing hosts too, and a cluster that the host joins is asked for its ACLs.
     """
     here.get_role(MetricsHostRole).install_exporter()
     # Both paths were probed with all others, so a host that is set up costs no extra command.
@@ -51,6 +52,7 @@ def self_test_new_host(here: HostContext) -> None:
             unit=here.node.unit,
         )
     inspect_java_after_packages(here)
+    announce_lifted_acls(here)
     barrier(name="wait for all hosts: new hosts are tested", label="new hosts are tried")
 
 
