@@ -391,6 +391,21 @@ def parse_metadata(answer: bytes) -> ClusterMetadata:
     return ClusterMetadata(brokers, response["controller"], partitions, operations, racks)
 
 
+_DESCRIBE_GROUPS = KafkaApi(
+    15, 2, "groups:[string]",
+    f"{DELAY} groups:[error:int16 name:string state:string kind:string protocol:string members:["
+    "id:string client:string address:string metadata:bytes assignment:bytes]]",
+)  # fmt: skip
+
+
+def fetch_group_clients(ask: Transport, group: str) -> list[str]:
+    """Fetch the client ID and address of each member of a group, from its coordinator."""
+    (described,) = _DESCRIBE_GROUPS(ask, [group])["groups"]
+    if error := response_error(described, f" for group {group}"):
+        raise error
+    return [f"{it['client']} at {it['address'].lstrip('/')}" for it in described["members"]]
+
+
 # From these versions on, Kafka rejects requests that exceed `controller_mutation_rate`. With older
 # ones it carries them out, and then throttles the connection to make up for it.
 CREATE_TOPICS = KafkaApi(

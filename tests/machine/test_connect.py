@@ -19,7 +19,10 @@ from confluent_kafka import Consumer, TopicPartition
 from pyrage import x25519
 
 from lab.dist.__main__ import KAFKA_3, KAFKA_4, Release
+from strongbox.engine.host_calls import host_call
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.audit.files import forwarder_keystore_path
+from strongbox.roles.connect.host.group_members import probe_worker_members
 from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.connectors.host.reconcile import find_plaintext_secrets
 from strongbox.roles.connectors.plugins import EncryptionConverter
@@ -30,6 +33,7 @@ from tests.machine.software import jars
 from tests.machine.workers import NUMBERS, OPERATORS, Worker, working
 from tests.support.execution.speed import until
 from tests.support.execution.thorough import takes_long
+from tests.support.hosts.simulated_calls import local_host
 from tests.support.pki import signing_ca
 
 pytestmark = takes_long
@@ -483,3 +487,13 @@ def test_converter_compiled_on_a_worker_encrypts_record_values(
     consumer.close()
     assert worker.ask("/connectors/sealed", "DELETE")[0] == 204
     assert b"age-encryption.org" in values[0]
+
+
+def test_brokers_list_the_running_worker(worker: Worker, broker: Broker) -> None:
+    def list_members(group: str) -> tuple[str, ...]:
+        call = host_call(probe_worker_members, ServerConnection((broker.address,)), group)
+        return call.run_on(local_host()).clients
+
+    (client,) = list_members("workers-payments")
+    assert client.endswith(f":{worker.port} at 127.0.0.1")
+    assert list_members("workers-other") == ()
