@@ -6,7 +6,8 @@ Such a server is not inspected, so the other checks say nothing about its ports 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from typing import TypeVar
+from contextlib import suppress
+from typing import Any, TypeVar
 
 from pyinfra.api.exceptions import PyinfraError
 
@@ -16,16 +17,18 @@ from strongbox.compliance.check_types import (
     PassEvidence,
     define_check,
 )
-from strongbox.engine.fact_cache import HostQuery, get_cached_or_query
+from strongbox.engine.fact_cache import HostQuery, get_cached_or_query, make_probe_query
 from strongbox.engine.host_calls import HostCallError
 from strongbox.engine.operations import is_host_in_limit, require_fact
-from strongbox.operator_io.text import count_with_noun
+from strongbox.operator_io.text import abbreviate, count_with_noun
 from strongbox.protocol.kafka_api import ObservedQuorum
 from strongbox.roles.adoption.plan import Phase
+from strongbox.roles.connect.files import worker_group_id
+from strongbox.roles.connect.host.group_members import WorkerMembers, probe_worker_members
 from strongbox.roles.controller.operations import CONTROLLER, fetch_quorum_status
 from strongbox.roles.evidence.model import MEMBERS_CHECK
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
-from strongbox.roles.kafka.shell_commands import make_members_probe
+from strongbox.roles.kafka.shell_commands import build_broker_connection, make_members_probe
 from strongbox.roles.migration.plan import MigrationPhase
 from strongbox.roles.zookeeper.operations import ZOOKEEPER
 from strongbox.roles.zookeeper.restart_safety import count_reported_members
@@ -33,6 +36,7 @@ from strongbox.services.lifecycle import poll_until_no_problem
 from strongbox.wiring.host_context import HostContext
 
 _T = TypeVar("_T")
+_WORKERS_LIMIT_S = 60
 _FIX = (
     "is not in the inventory, so it was not checked: run `git pull` if this folder is out of date, "
     "or else add it to the inventory"
@@ -77,6 +81,28 @@ def _compare_ensemble(members: int, declared: int) -> CheckResult:
     return CheckResult(
         findings, PassEvidence(members, count_with_noun(members, "ZooKeeper server"))
     )
+
+
+def _make_workers_probe(context: HostContext) -> HostQuery[WorkerMembers]:
+    connection = build_broker_connection(context.brokers[context.name])
+    group = worker_group_id(context.cluster.name)
+    return make_probe_query(
+        probe_worker_members, connection, group, blank=WorkerMembers(), limit_s=_WORKERS_LIMIT_S
+    )
+
+
+def _read_workers(context: HostContext) -> WorkerMembers:
+    probe = _make_workers_probe(context)
+    return require_fact(get_cached_or_query(probe, context.name), "the Connect workers")
+
+
+def _check_workers(context: HostContext) -> CheckResult:
+    running = _read_patiently(lambda: _read_workers(context), "the Connect workers").clients
+    declared, findings = len(context.workers), []
+    if len(running) > declared:
+        workers = abbreviate(running)
+        findings.append(f"Connect has more workers than {declared}: {workers}. At least one {_FIX}")
+    return CheckResult(findings, count_with_noun(len(running), "running Connect worker"))
 
 
 def _read_patiently(read: Callable[[], _T | None], what: str) -> _T:
@@ -136,9 +162,9 @@ def _check_ensemble(context: HostContext) -> CheckResult:
 
 
 def list_undeclared_voters(here: HostContext) -> list[str]:
-    """Return the voters that a host's quorum or ensemble has, and the inventory lacks.
+    """Return the voters and Connect workers that a host knows of, and the inventory lacks.
 
-    Unlike the check, this waits for nothing, and a server that does not respond reports none.
+    Unlike the check, this waits for no election, and a voter that does not respond reports none.
     """
     if here.cluster.joins:  # the old cluster's servers are in no inventory
         return []
@@ -152,6 +178,10 @@ def list_undeclared_voters(here: HostContext) -> list[str]:
         answer = ZOOKEEPER.observe_host_state(here.name, here.ensemble).answer
         if count_reported_members(answer) > len(here.cluster.zookeepers):
             problems.append("a server of the ZooKeeper ensemble")
+    if here.is_first_broker:
+        with suppress(HostCallError, PyinfraError):
+            if len(_read_workers(here).clients) > len(here.workers):
+                problems.append("a Connect worker")
     return problems
 
 
@@ -159,6 +189,7 @@ def _list_parts(context: HostContext) -> list[Callable[[HostContext], CheckResul
     """Return the parts of the check that run on a host. One host of each service runs its part."""
     parts = (
         (_check_brokers, context.brokers),
+        (_check_workers, context.brokers),
         (_check_quorum, context.controllers),
         (_check_ensemble, context.ensemble),
     )
@@ -173,17 +204,17 @@ def _is_takeover(context: HostContext) -> bool:
     return bool(uses_old_zookeeper) or joins.takeover_phase < Phase.OWN
 
 
-def list_member_probes(here: HostContext) -> list[HostQuery[BrokerMembers | None]]:
+def list_member_probes(here: HostContext) -> list[HostQuery[Any]]:
     """Return the probes of `check_members` on a host that a run does not prefetch anyway."""
     if not here.is_first_broker or _is_takeover(here):
         return []
-    return [make_members_probe(here.brokers[here.name])]
+    return [make_members_probe(here.brokers[here.name]), _make_workers_probe(here)]
 
 
 @define_check(
     MEMBERS_CHECK,
-    "Every broker that runs or holds replicas, every controller and every ZooKeeper server is in "
-    "the inventory",
+    "Every broker that runs or holds replicas, every running Connect worker, every controller and "
+    "every ZooKeeper server is in the inventory",
     "CM-6",
     where=_list_parts,
 )

@@ -3,6 +3,7 @@
 import pytest
 
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
+from strongbox.roles.connect.host.group_members import WorkerMembers
 from tests.fake.conftest import PROJECT, ended
 from tests.fake.inventory_support import controllers
 from tests.fake.recorded_certificates import Recorded
@@ -41,3 +42,9 @@ def test_controller_that_the_inventory_lacks(inventory, pyinfra, tmp_path, voter
     state = {"has_data": True, "quorum": quorum}
     result = _renew(inventory, pyinfra, tmp_path, {".probe_controller": answer(state)})
     _assert_renews_and_reports(result, 14 in voters, "the KRaft voter 14")
+
+
+def test_worker_that_the_inventory_lacks(inventory, pyinfra, tmp_path):
+    running = answer(WorkerMembers(("connect-new:8083 at 192.0.2.9",)))
+    result = _renew(inventory, pyinfra, tmp_path, {".probe_worker_members": running})
+    _assert_renews_and_reports(result, True, "a Connect worker")

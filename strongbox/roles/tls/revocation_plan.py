@@ -86,6 +86,7 @@ class RevocationPlan:
     :param unlisted: the entries that the folder lacks.
     :param crls: the usable CRLs, as `index_crl_lines` returns them.
     :param frozen: the listeners whose CRL files are refused or outdated. Hosts keep their CRLs.
+    :param locked_out: the keys of the CRLs of revoked CAs. Without its CRL, a CA has no access.
     :param problems: a line for each refused input.
     :param stale: a line for each enforced CRL that is past its next update, or lacks its delta,
         and for hosts that have revoked a host which the trust anchor has not.
@@ -102,6 +103,7 @@ class RevocationPlan:
     unlisted: set[RevocationEntry] = field(default_factory=set)
     crls: dict[str, tuple[CrlSummary, str]] = field(default_factory=dict)
     frozen: set[str] = field(default_factory=set)
+    locked_out: set[str] = field(default_factory=set)
     problems: list[str] = field(default_factory=list)
     stale: list[str] = field(default_factory=list)
     ignored: list[str] = field(default_factory=list)
@@ -126,7 +128,13 @@ class RevocationPlan:
         if missing:
             differences.append(f"lacks {count_with_noun(len(missing), 'certificate revocation')}")
         differences += [f"lacks the current CRL of {key.split()[0]}" for key in crls]
-        call = host_call(extend_host_revocations, missing, [*crls.values()], postdated)
+        # A listener that is left without any CRL would accept all clients.
+        checking = {key.split()[0] for key in {*seen.crls, *crls} - self.locked_out}
+        revoked = sorted(
+            key for key in self.locked_out & seen.crls.keys() if key.split()[0] in checking
+        )
+        differences += [f"accepts a revoked CA on {key.split()[0]}" for key in revoked]
+        call = host_call(extend_host_revocations, missing, [*crls.values()], postdated + revoked)
         return [*dict.fromkeys(differences)], call.within(120)
 
     def can_rewrite(self, name: str, seen: HostRevocations) -> bool:
@@ -320,10 +328,15 @@ def _add_crls(
     plan.crls |= crls
     plan.stale += verified.lacking_deltas
     plan.ignored += verified.ignored
+    plan.problems += verified.revocations
+    plan.locked_out |= verified.locked_out
     for ca in cas:
         key = external_crls.format_crl_key(listener, ca)
         for name, present in enforced.items():
             if key in crls.keys() & present and crls[key][0].is_older_than(present[key]):
+                # The newer CRL may have revoked a CA, which its own CRL would admit again.
+                for unenforced in crls.keys() - set[str]().union(*enforced.values()):
+                    del plan.crls[unenforced]
                 raise external_crls.CrlError(
                     f"{', '.join(files)}: the CRL of {ca.subject.rfc4514_string()} is older than "
                     f"the one that {name} enforces: download the current CRL, and its delta if the "

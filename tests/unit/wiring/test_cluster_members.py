@@ -8,6 +8,7 @@ from strongbox.engine.host_calls import HostCallError
 from strongbox.inventory.cluster import with_takeover_phase
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
 from strongbox.roles.adoption.plan import Phase
+from strongbox.roles.connect.host.group_members import WorkerMembers
 from strongbox.roles.controller.facts import ObservedController
 from strongbox.roles.evidence.evaluate import evaluate_check
 from strongbox.roles.evidence.model import CheckOutcome
@@ -33,7 +34,9 @@ def judge(monkeypatch):
     monkeypatch.setattr(cluster_members, "is_host_in_limit", lambda _: True)
     monkeypatch.setattr(cluster_members, "fetch_quorum_status", lambda *_: None)
 
-    def evaluate(cluster, name, **replies):
+    def evaluate(cluster, name, workers=(), **replies):
+        monkeypatch.setattr(cluster_members, "_read_workers", lambda _: WorkerMembers(workers))
+
         def reply(_, host):
             if isinstance(replies[host], Exception):
                 raise replies[host]
@@ -65,6 +68,12 @@ def judge(monkeypatch):
 def test_brokers(tmp_path, judge, reply, outcome, text):
     found = judge(declare(tmp_path, _KRAFT), "brokers1", brokers1=reply)
     assert found[0] is outcome and text in found[1]
+
+
+@pytest.mark.parametrize(("running", "outcome"), [(0, HOLDS), (3, HOLDS), (4, FINDING)])
+def test_workers(tmp_path, judge, running, outcome):
+    cluster, brokers = declare(tmp_path, (*_KRAFT, "connect")), BrokerMembers(_LIVE, [])
+    assert judge(cluster, "brokers1", tuple("abcd"[:running]), brokers1=brokers)[0] is outcome
 
 
 def _quorum(voters=(1, 2, 3), observers=(4, 5, 6), stopped=()):

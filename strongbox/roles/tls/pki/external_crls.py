@@ -52,11 +52,16 @@ class ListenerCrls:
     :param lines: a ``crl`` line for each CA.
     :param lacking_deltas: a message for each CRL that announces deltas, if none is declared.
     :param ignored: a message for each CRL of a CA that the listener does not have.
+    :param revocations: a message for each of the listener's CAs that a CRL revokes.
+    :param locked_out: the `format_crl_key` of those CAs, and of the CAs below them. They have no
+        line, so brokers refuse their clients.
     """
 
     lines: list[str] = field(default_factory=list)
     lacking_deltas: list[str] = field(default_factory=list)
     ignored: list[str] = field(default_factory=list)
+    revocations: list[str] = field(default_factory=list)
+    locked_out: set[str] = field(default_factory=set)
 
 
 @dataclass(frozen=True)
@@ -156,6 +161,8 @@ def verify_listener_crls(
 
     # 2. Make one line of each CA's newest complete CRL and delta.
     result = ListenerCrls()
+    lines: dict[str, str] = {}
+    revoked: list[x509.Certificate] = []
     entry_count = 0
     for key, items in by_ca.items():
         base, delta = _select_base_and_delta(items)
@@ -167,35 +174,51 @@ def verify_listener_crls(
                 "have the CA drop expired ones, or use an issuing CA of its own for Kafka's clients"
             )
         serials = _merge_serials(parts)
-        _reject_revoked_cas(listener, cas, signers[key], parts, serials)
+        for ca in cas:
+            if _is_revoked_by(ca, signers[key], serials):
+                revoked.append(ca)
+                result.revocations.append(
+                    f"{_join_files(parts)} revokes the CA {_describe_ca(ca, cas)}: remove that "
+                    f"from the 'issuers' of {listener}, and its CRL from 'crl'"
+                )
         # An included delta counts too: if its file is never renewed, later ones are being missed.
         due = min(base.next_update, delta.next_update) if delta else base.next_update
-        result.lines.append(_format_line(key, signers[key], parts, due, serials))
+        lines[key] = _format_line(key, signers[key], parts, due, serials)
         if not delta:
             result.lacking_deltas += _describe_lacking_delta(listener, base)
 
-    # 3. Every CA needs a CRL. Those of other CAs are ignored.
-    _require_crl_of_each_ca(listener, cas, by_ca.keys(), surplus, now)
+    # 3. Leave out the revoked CAs. Brokers check nothing on a listener without any CRL.
+    valid = _select_valid_cas(cas, revoked)
+    valid_keys = {format_crl_key(listener, ca) for ca in valid}
+    result.locked_out = {format_crl_key(listener, ca) for ca in cas} - valid_keys
+    result.lines = [line for key, line in lines.items() if key in valid_keys]
+    if revoked and not result.lines:
+        raise CrlError(result.revocations[0])
+
+    # 4. Every other CA needs a CRL. Those of unknown CAs are ignored.
+    _require_crl_of_each_ca(listener, valid, by_ca.keys(), surplus, now)
     for item in surplus:
         _reject_surplus_that_lists_a_ca(listener, item, cas)
         result.ignored.append(f"{_describe_surplus(item, cas)}, so {listener} ignores that CRL")
     return result
 
 
-def _reject_revoked_cas(
-    listener: str,
-    cas: Sequence[x509.Certificate],
-    signer: x509.Certificate,
-    parts: Sequence[_Crl],
-    serials: set[str],
-) -> None:
-    """Raise CrlError if a CRL revokes one of the CAs that the listener trusts."""
-    for ca in cas:
-        if _is_revoked_by(ca, signer, serials):
-            raise CrlError(
-                f"{_join_files(parts)} revokes the CA {_describe_ca(ca, cas)}: remove that "
-                f"from the 'issuers' of {listener}, and its CRL from 'crl'"
-            )
+def _select_valid_cas(
+    cas: Sequence[x509.Certificate], revoked: Collection[x509.Certificate]
+) -> list[x509.Certificate]:
+    """Return the CAs that are not revoked, and that do not depend on a revoked one."""
+    valid = [ca for ca in cas if ca not in revoked]
+    orphans = [
+        ca
+        for ca in valid
+        if any(_is_issued_by(ca, parent) for parent in revoked)
+        and not any(_is_issued_by(ca, parent) for parent in valid)
+    ]
+    return _select_valid_cas(valid, orphans) if orphans else valid
+
+
+def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
+    return certificate.issuer == ca.subject and not is_signed_by_another_key(certificate, ca)
 
 
 def _describe_lacking_delta(listener: str, base: _Crl) -> list[str]:

@@ -11,7 +11,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from strongbox.roles.kafka.settings import ListenerSettings
 from strongbox.roles.tls.host.revocation_file import read_host_revocations
 from strongbox.roles.tls.pki.external_ca import ExternalCaExchange
-from strongbox.roles.tls.revocation_plan import RevocationScope, plan_revocations
+from strongbox.roles.tls.pki.external_crls import format_crl_key
+from strongbox.roles.tls.revocation_plan import (
+    RevocationScope,
+    plan_revocations,
+    withhold_unenforced_crls,
+)
 from tests.support.key_services import vault
 from tests.support.pki.crls import NOW, CrlIssuer, make_entry
 
@@ -153,10 +158,67 @@ def test_ca_needs_the_key_usage_crl_sign(listener):
     assert "lacks the key usage cRLSign" in listener.reported
 
 
-def test_delta_that_revokes_a_ca_is_refused(listener):
+def test_delta_that_revokes_a_ca_is_reported(listener):
     delta = ROOT.delta(CA.certificate.serial_number, base=1, number=2)
     listener.deploy(BASE, ROOT.crl(age=1), delta, issuers=ROOT.pem + CA.pem)
     assert "2.crl revokes the CA CN=Issuing" in listener.reported
+
+
+SUB, OTHER = CrlIssuer("Sub", ROOT), CrlIssuer("Other", ROOT)
+BELOW = CrlIssuer("Below", SUB)
+CAS = (BELOW, SUB, OTHER, ROOT)
+ISSUERS = b"".join(ca.pem for ca in CAS)
+BEFORE = [ca.crl(age=1) for ca in CAS]
+REVOKING = ROOT.crl(SUB.certificate.serial_number, number=2)
+
+
+@pytest.fixture
+def hierarchy(listener):
+    listener.deploy(*BEFORE, issuers=ISSUERS)
+    return listener
+
+
+def admitted(listener):
+    keys = read_host_revocations(listener.host).crls
+    return {ca for ca in CAS if format_crl_key("BANK", ca.certificate) in keys}
+
+
+@pytest.mark.parametrize("own", [BEFORE[:2], []], ids=["with its CRL", "without"])
+def test_revoked_ca_and_those_below_it_lose_access_and_other_crls_arrive(hierarchy, own):
+    assert 7 in hierarchy.deploy(*own, OTHER.crl(7), REVOKING, issuers=ISSUERS)
+    assert admitted(hierarchy) == {OTHER, ROOT}
+    assert "accepts a revoked CA on BANK" in hierarchy.differences
+    assert "revokes the CA CN=Sub" in hierarchy.plan.problems[0]
+
+
+def test_older_crl_does_not_admit_it_again(hierarchy):
+    hierarchy.deploy(*BEFORE, REVOKING, issuers=ISSUERS)
+    hierarchy.deploy(*BEFORE, issuers=ISSUERS)
+    assert admitted(hierarchy) == {OTHER, ROOT}
+
+
+def test_released_hold_admits_it_again(hierarchy):
+    hierarchy.deploy(*BEFORE, REVOKING, issuers=ISSUERS)
+    hierarchy.deploy(*BEFORE, ROOT.crl(number=3), issuers=ISSUERS)
+    assert (admitted(hierarchy), hierarchy.reported) == ({*CAS}, "")
+
+
+def test_key_with_a_second_certificate_keeps_access(hierarchy):
+    renewed = CrlIssuer("Sub", ROOT, key=SUB.key)
+    hierarchy.deploy(*BEFORE, REVOKING, issuers=ISSUERS + renewed.pem)
+    assert admitted(hierarchy) == {*CAS}
+    assert "revokes the CA CN=Sub" in hierarchy.reported
+
+
+def test_listener_keeps_a_crl_as_it_would_check_nothing_without_one(listener):
+    listener.deploy(SUB.crl(7), issuers=SUB.pem)
+    seen = read_host_revocations(listener.host)
+    listener.deploy(ROOT.crl(ROOT.certificate.serial_number), issuers=ROOT.pem + SUB.pem)
+    assert admitted(listener) == {SUB} and "revokes the CA CN=Root" in listener.reported
+
+    listener.deploy(REVOKING, issuers=ROOT.pem + SUB.pem)
+    withhold_unenforced_crls(listener.plan, {"b": seen})
+    assert listener.plan.plan_host("b", seen)[0] == []
 
 
 @pytest.mark.parametrize(("digest", "reason"), [("sha256", ""), ("sha1", "signed with SHA-1")])
