@@ -43,6 +43,7 @@ from strongbox.wiring.access import (
     client_usage_log_paths,
     declared_super_users,
 )
+from strongbox.wiring.former_hosts import locate_cluster_anchor
 from strongbox.wiring.host_context import get_host_context
 from strongbox.wiring.prechecks.kafka_4_client_warnings import find_incompatible_clients
 
@@ -107,7 +108,7 @@ def list_principals(inventory: str, now: datetime.datetime) -> tuple[str, list[P
         principals[name].ways_in.append(method)
 
     denied = {acl.principal for acl in find_revocation_acls(listing.acls)}
-    revocations = revocation_list.load(cluster.ca_folder)
+    revocations = revocation_list.load(cluster.ca_folder, locate_cluster_anchor(cluster))
     unenforced = revocations.find_principals_lacking_deny_acls(listing.acls)
     for name in unenforced:
         principals.setdefault(name, PrincipalAccess(name))

@@ -26,7 +26,7 @@ from strongbox.roles.tls.crypto_assets import describe_ca_key_location, describe
 from strongbox.roles.tls.keystore_diff import find_extension, is_issued_by, summarize_chain
 from strongbox.roles.tls.pki import certificate_profiles as profiles
 from strongbox.roles.tls.pki import external_ca, keystores, private_keys, trust_anchor
-from strongbox.roles.tls.pki.ca_directory import HOW_TO_CONVERT, CaDirectory
+from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.cluster_cas import CertificateAuthority, RotationStage
 from strongbox.roles.tls.pki.external_ca import Chain, ExternalCaError
 from strongbox.roles.tls.pki.malformed_certificates import describe_malformed_certificate
@@ -488,8 +488,7 @@ def _load_directory(cluster: Cluster) -> CaDirectory:
     if not settings.ca_chains:
         raise CliError("tls_ca_chains is False, so servers present no chain: remove that setting")
     directory = CaDirectory.load(settings, cluster.name, datetime.datetime.now(datetime.UTC))
-    if not directory.read_anchor():
-        raise CliError(f"{directory.cas.folder} has no trust anchor yet: {HOW_TO_CONVERT}")
+    directory.authenticate()
     return directory
 
 

@@ -29,7 +29,7 @@ from strongbox.roles.tls.pki import (
     trust_anchor,
     trusted_csrs,
 )
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
+from strongbox.roles.tls.pki.ca_directory import CaDirectory, UnconvertedDirectoryError
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.settings import TlsSettings
@@ -154,7 +154,7 @@ def create_missing_cas(cluster: Cluster, replace_lost: bool = False) -> cluster_
     "--check",
     is_flag=True,
     help="Fail if the trust anchor is missing, or does not list what the CA directory and the "
-    "listeners' issuers hold. A cluster that has no CAs or no anchor yet passes.",
+    "listeners' issuers hold. A cluster that has no CAs yet passes.",
 )
 def ca_show(inventory: str, as_json: bool, check: bool = False) -> None:
     """List the CAs with rotation stage, days left and fingerprint.
@@ -189,16 +189,16 @@ def _load_checked_cas(cluster: Cluster) -> cluster_cas.ClusterCas:
         cluster_cas.CaKeyring.from_settings(settings),
         datetime.datetime.now(datetime.UTC),
     )
-    anchor = CaDirectory(cas, keyring, now).read_anchor()
-    if anchor:
-        _require_listed_files(cluster, anchor.path, now)
-        trusted_csrs.require_own_ca_requests(Path("ca-requests", cluster.name), cas)
-    else:
-        missing = "trust anchor" if cas.generations else "CAs"
-        click.echo(f"note: {folder} has no {missing} yet: nothing to compare", err=True)
-    if anchor or cas.generations:  # then none may be missing
-        return cluster_cas.load_cluster_cas(settings.ca_dir, cluster.name)
-    return cas
+    try:
+        anchor = CaDirectory(cas, keyring, now).authenticate()
+    except UnconvertedDirectoryError:
+        if cas.generations:
+            raise
+        click.echo(f"note: {folder} has no CAs yet: nothing to compare", err=True)
+        return cas
+    _require_listed_files(cluster, anchor.path, now)
+    trusted_csrs.require_own_ca_requests(Path("ca-requests", cluster.name), cas)
+    return cluster_cas.load_cluster_cas(settings.ca_dir, cluster.name)  # none may be missing
 
 
 def _require_listed_files(cluster: Cluster, anchor: Path, now: datetime.datetime) -> None:

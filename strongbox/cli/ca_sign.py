@@ -1,29 +1,30 @@
-"""``strongbox ca sign``: records manual edits of the CA directory in its trust anchor."""
+"""``strongbox ca sign``: records manual edits of the CA directory in its trust anchor, and converts
+the folder of an earlier release.
+"""
 
 from __future__ import annotations
 
 import datetime
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from strongbox.cli.common import CliError, ask_to_confirm, inventory_option, load_cluster_for_cli
 from strongbox.inventory.cluster import Cluster
-from strongbox.roles.access import revocation_list
+from strongbox.migrations import client_records, revocations
+from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
 from strongbox.roles.tls import trusted_issuers
 from strongbox.roles.tls.crypto_assets import find_record_problem
 from strongbox.roles.tls.pki import (
+    anchor_conversions,
+    ca_key_proof,
     issued_client_certs,
-    revoked_certificates,
-    signed_directory_manifest,
     trust_anchor,
 )
-from strongbox.roles.tls.pki.ca_directory import CaDirectory
+from strongbox.roles.tls.pki.ca_directory import CaDirectory, reject_inconsistent_ca_stages
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
-from strongbox.roles.tls.pki.signed_directory_manifest import CaManifest
-from strongbox.roles.tls.pki.trust_anchor import TrustAnchor, TrustError
+from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 
 
@@ -33,18 +34,17 @@ from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 @click.option(
     "--anchor-lost",
     is_flag=True,
-    help="Create a new trust anchor in place of one of which no copy is left.",
+    help="Trust the CA directory as it is, in place of a trust anchor of which no copy is left.",
 )
 def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
-    """Accept changes that you made by hand in the CA directory.
+    """Accept manual changes to the CA directory, or convert an older one.
 
-    Run it after adding or removing an external root, after adding a CA to a listener's issuers,
-    after removing a writer's key, after a merge conflict in the trust anchor, and once for the
-    client records of an earlier release. It lists the changes to the anchor and asks for
-    confirmation: whatever you confirm is trusted from then on. It never adds one of the cluster's
-    own CAs to an anchor, and never lifts a revocation. To create a missing anchor, it needs the CA
-    passphrase, or the right to sign in tls_ca_key_service. It refuses to while Git's history has
-    the anchor. Contacts no host.
+    Run it after an upgrade of strongbox, after adding or removing an external root, after adding a
+    CA to a listener's issuers, after removing a writer's key, and after a merge conflict in the
+    trust anchor. It lists the changes to the anchor and asks for confirmation: whatever you confirm
+    is trusted from then on. It never adds one of the cluster's own CAs to an anchor, and never
+    lifts a revocation. To create a missing anchor, it needs the CA passphrase, or the right to sign
+    in tls_ca_key_service. It refuses to while Git's history has the anchor. Contacts no host.
 
     \b
     Example:
@@ -55,17 +55,27 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
     directory = CaDirectory.load(cluster.any_host.tls, cluster.name, now)
     cas, path = directory.cas, directory.anchor_path
     for name in cas.generations:
-        signed_directory_manifest.reject_inconsistent_ca_stages(cas, name)
+        reject_inconsistent_ca_stages(cas, name)
     stored = trust_anchor.read_anchor(path, skip_damage=True)
+    converted = None
     if stored:
         for ca in cas.all_generations():
             stored.require_listed(trust_anchor.make_ca_entries(ca))
     else:
         _require_new_anchor_allowed(directory, is_loss_confirmed=anchor_lost)
+        if anchor_lost:
+            for name in cas.generations:
+                ca_key_proof.prove_ca_by_keys(cas, name, directory.keyring, now)
+        else:
+            converted = prove_unconverted_directory(directory)
 
     # Compare the anchor with the CA directory, the client records and the listeners' issuers.
-    entries = directory.list_entries(stored or _prove_cas_by_keys(directory))
-    changes = _describe_entry_changes(stored or TrustAnchor(path, frozenset()), entries)
+    before = stored or TrustAnchor(path, frozenset())
+    entries = directory.list_entries(converted.anchor if converted else before)
+    changes = _describe_entry_changes(before, entries)
+    if anchor_lost and anchor_conversions.read_conversions(path).lines:
+        changes.append("  - the refusal of hosts that have seen a later CA directory")
+    changes += [f"  + {text}" for text in revocations.describe_moves(cas.folder, path)]
     records = TrustedRecords(cas.folder, path)
     accepted = _select_unlisted_records(directory, records)
     missing = records.list_missing()
@@ -73,13 +83,21 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
     changes += [f"  - the record of {name}" for name in missing]
     issuers = _read_issuers(cluster, now)
     changes += _describe_issuer_changes(path, issuers)
-    is_changed = bool(changes) or not records.is_complete
+    has_older_files = not records.is_complete or revocations.has_lists_in_ca_directory(cas.folder)
     if changes:
         _confirm_changes(path, changes, yes=yes)
 
-    revoked = _list_revoked_bundles(cas.folder, accepted)
+    revoked = client_records.list_revoked_bundles(cas.folder, path, accepted)
     with directory.lock():
+        if converted:  # before the anchor, which must not exist without this
+            converted.record_conversion()
+        elif anchor_lost:
+            anchor_conversions.forget_conversions(path)
+        if not records.is_complete:
+            client_records.move_absolute_paths_out_of_records(cas.folder)
         directory.write_anchor(entries)  # also without changes, as it removes damaged lines
+        remove_manifests(directory)
+        revocations.move_revocations(cas.folder, path)
         records.suspend(revoked)
         for record in accepted:
             records.accept(record)
@@ -87,7 +105,7 @@ def ca_sign(inventory: str, yes: bool, anchor_lost: bool = False) -> None:
         records.mark_complete()
         for file, described in issuers.items():
             trusted_issuers.write_listed(path, file, described)
-    if is_changed:
+    if changes or has_older_files:
         click.echo(f"signed: commit {path} and {cas.folder}")
     else:
         click.echo(f"nothing to do: {path} lists what {cas.folder} holds")
@@ -181,35 +199,3 @@ def _describe_record(record: ClientIdentity) -> str:
         "undelivered" if options.undelivered else "",
     )
     return f"the record of {record.bundle_name} ({', '.join(filter(None, facts))})"
-
-
-def _list_revoked_bundles(folder: Path, records: list[ClientIdentity]) -> list[str]:
-    """Return the bundles that are revoked, which an earlier release has not suspended."""
-    principals = revocation_list.load(folder).principals
-    entries = revoked_certificates.list_known_revocations(folder)
-    return [
-        record.bundle_name
-        for record in records
-        if record.principal in principals
-        or revoked_certificates.is_certificate_revoked(record.certificate, entries)
-    ]
-
-
-def _prove_cas_by_keys(directory: CaDirectory) -> TrustAnchor:
-    """Open the key of each CA that no valid manifest vouches for. Return the lost keys' entries."""
-    cas, lost = directory.cas, set()
-    for name in cas.generations:
-        manifest = CaManifest(cas, name, directory.now, None)
-        with suppress(TrustError):
-            manifest = signed_directory_manifest.read_ca_manifest(cas, name, directory.now)
-        lost |= {f"lost {ca.id}" for ca in manifest.lost_key_generations}
-        unsigned = [
-            ca
-            for ca in manifest.trusted_generations
-            if manifest.describe_unsigned_entries(
-                signed_directory_manifest.make_ca_generation_entries(ca)
-            )
-        ]
-        for ca in (*manifest.generations_that_must_sign, *unsigned):
-            manifest.authenticate_generation(ca, directory.keyring)
-    return TrustAnchor(directory.anchor_path, frozenset(lost))

@@ -27,12 +27,10 @@ from strongbox.roles.tls.pki import (
     certificate_profiles,
     cluster_cas,
     issued_client_certs,
-    revoked_clients,
 )
 from strongbox.roles.tls.pki.client_keys import ClientKeys
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
 from strongbox.roles.tls.pki.revoked_certificates import (
-    FILE,
     identify_certificate,
     infer_issue_time,
     is_certificate_revoked,
@@ -177,7 +175,6 @@ def revoke_certificates(
             records,
             client,
             all_entries=plan.entries,
-            new_entries=entries,
             now=now,
             dry=dry,
         )
@@ -196,7 +193,7 @@ def revoke_certificates(
     for warning in (*plan.problems, *list_open_doors(cluster)):
         yield f"warning: {warning}"
     if not dry:
-        yield f"commit {scope.folder / FILE} and {records.anchor}"
+        yield f"commit {records.anchor}"
     if changes.surviving:
         raise RevokeError("\n".join(changes.surviving))
     if superseded:
@@ -271,11 +268,10 @@ def _record_in_folder(
     client: _Client,
     *,
     all_entries: set[RevocationEntry],
-    new_entries: set[RevocationEntry],
     now: datetime.datetime,
     dry: bool,
 ) -> _FolderChanges:
-    """List the revoked keys, suspend the client's renewals, and add the entries to the anchor.
+    """List the revoked keys, and suspend the client's renewals.
 
     A part that fails is only noted, as it must not delay the revocation on the hosts.
     """
@@ -290,20 +286,11 @@ def _record_in_folder(
         records.suspend(() if dry else changes.suspended)
     except TrustError as error:
         changes.failures.append(f"its renewal is not suspended: {error}")
-    try:
-        lines = () if dry else map(str, new_entries)
-        revoked_clients.update_anchored_revocations(
-            records.anchor, revoked_clients.CERTIFICATES, lines
-        )
-    except TrustError as error:
-        changes.failures.append(f"the trust anchor lacks the revocation: {error}")
     return changes
 
 
 def _describe_failures(principal: str, failures: Sequence[str]) -> str:
-    heading = (
-        f"{principal}'s certificates are revoked (commit {FILE} and ca-trust/), but may still work:"
-    )
+    heading = f"{principal}'s certificates are revoked (commit ca-trust/), but may still work:"
     return "\n".join([heading, *failures, "Then run this command again."])
 
 

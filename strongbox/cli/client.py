@@ -13,7 +13,7 @@ import click
 
 from strongbox.cli.command_group import echo_advice
 from strongbox.cli.common import CliError
-from strongbox.cli.messages import list_signing_key_setup_steps, warn_of_unsigned_roots_and_keys
+from strongbox.cli.messages import list_signing_key_setup_steps
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io import atomic_write
 from strongbox.operator_io.shell_syntax import _find_unexpanded_home
@@ -212,8 +212,6 @@ def write_bundle(
             key_files = partial(application.build_bundle_files, issuer, new_key=new_signing_key)
             bundle = create(previous.out, location=location, more=key_files)
 
-        if application.reads or not operator:
-            warn_of_unsigned_roots_and_keys(authenticate())
         notes += list_signing_key_setup_steps(application, inventory, signing_keys)
         notes += _list_bundle_notes(
             record_problem,
@@ -407,7 +405,7 @@ def _check_csr_key(
 ) -> list[str]:
     """Refuse a revoked key. Return the lines to print about any other."""
     key, keys = hash_public_key(public_key), issuer.keys
-    blocked = revocation_list.load(keys.folder).principals
+    blocked = revocation_list.load(keys.folder, keys.anchor).principals
     if owner := keys.find_revoked_owner(key, blocked, issuer.now):
         raise CliError(
             f"{csr} is for a key of {owner} that was revoked, so it is not certified again: ask "

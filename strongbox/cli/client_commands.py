@@ -34,7 +34,7 @@ from strongbox.engine.settings import SettingsError
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.loader import read_cluster_and_inventory
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.text import abbreviate, count_with_noun
+from strongbox.operator_io.text import count_with_noun
 from strongbox.roles.access import revocation_list
 from strongbox.roles.clients.client_bundle import ClientCertIssuer, resolve_bundle_install_path
 from strongbox.roles.clients.delivery import (
@@ -45,7 +45,6 @@ from strongbox.roles.clients.delivery import (
 )
 from strongbox.roles.custody.protocol import CustodyError
 from strongbox.roles.tls.crypto_assets import find_record_problem
-from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring
 from strongbox.roles.tls.pki.issued_client_certs import (
     OWN_KEY,
@@ -59,8 +58,8 @@ from strongbox.roles.tls.pki.revoked_certificates import (
     is_certificate_revoked,
     list_known_revocations,
 )
-from strongbox.roles.tls.pki.trust_anchor import SIGN
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
+from strongbox.wiring.former_hosts import locate_cluster_anchor
 
 _MAX_CERTIFICATES_SHOWN = 10
 
@@ -251,9 +250,7 @@ def renew(
     bundles. Commit ca/ and ca-trust/ afterwards, also after a failure.
 
     --all and --due skip revoked clients, and refuse a record that the trust anchor does not list.
-    Until `strongbox ca sign` has listed those of an earlier release, they count only as far as
-    their certificates prove them. A bundle that fails does not stop the others, and the exit code
-    is 1.
+    A bundle that fails does not stop the others, and the exit code is 1.
 
     \b
     Examples:
@@ -318,13 +315,13 @@ def _load_for_due_renewal(inventory: str) -> Cluster:
 
 
 def _list_revoked(cluster: Cluster) -> frozenset[str]:
-    return revocation_list.load(cluster.ca_folder).principals
+    return revocation_list.load(cluster.ca_folder, locate_cluster_anchor(cluster)).principals
 
 
 def _load_revocations(cluster: Cluster) -> Callable[[ClientIdentity], bool]:
     """Return a test of whether a client's principal or its certificate is revoked."""
     principals = _list_revoked(cluster)
-    entries = list_known_revocations(cluster.ca_folder)
+    entries = list_known_revocations(cluster.ca_folder, locate_cluster_anchor(cluster))
     return lambda record: (
         record.principal in principals or is_certificate_revoked(record.certificate, entries)
     )
@@ -388,7 +385,7 @@ def _separate_own_keys(
 
 def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> None:
     is_revoked = _load_revocations(cluster)
-    selected, unlisted = [], []
+    selected = []
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
     renewable, failures = _separate_own_keys(cluster, issuer, None)
     for item in renewable:
@@ -399,50 +396,9 @@ def _renew_all(cluster: Cluster, inventory: str, options: dict[str, Any]) -> Non
             click.echo(f"{item.principal}: is revoked, so it is not renewed")
         elif refusal := _find_refusal(item, issuer):
             failures.append(f"{item.principal}: {refusal}")
-        elif issuer.records.is_listed(item) or _grants_nothing_new(
-            item, cluster, issuer, options["days"]
-        ):
-            selected.append(item)
         else:
-            unlisted.append(item.bundle_name)
-    if unlisted:
-        failures.append(
-            f"{abbreviate(unlisted)}: not renewed, as {issuer.records.anchor} does not list the "
-            "records of an earlier release yet, and these have no valid certificate of the same "
-            f"kind and lifetime: run `{SIGN}` once, check its list, and run this again"
-        )
+            selected.append(item)
     _renew_each(cluster, inventory, selected, options, failures)
-
-
-def _grants_nothing_new(
-    item: ClientIdentity, cluster: Cluster, issuer: ClientCertIssuer, given_days: int | None
-) -> bool:
-    """Return whether the renewal of an unlisted record is safe even if the record is forged.
-
-    Either the inventory says that its bundle has no certificate, or the CA's signature shows that
-    the client has a valid one, of the same subject and lifetime. `_find_refusal` has verified that
-    signature.
-
-    :param given_days: the lifetime that the operator chose, which replaces the record's.
-    """
-    listeners = cluster.kafka.client_listeners if cluster.kafka else ()
-    if not item.has_certificate:
-        without_certificate = {
-            listener.name
-            for listener in listeners
-            if not listener.certificate or (listener.issuers and not listener.login)
-        }
-        return not item.operator and item.listener in without_certificate
-    # A host's certificate is public, and comes from the same CA as an operator's.
-    has_login = any(listener.login for listener in listeners if listener.name == item.listener)
-    of_application = certificate_profiles.user if has_login else certificate_profiles.client
-    make_spec = certificate_profiles.operator if item.operator else of_application
-    if item.certificate.subject != make_spec(cluster.name, item.name).subject:
-        return False
-    expiry = item.certificate.not_valid_after_utc
-    lifetime = expiry - item.certificate.not_valid_before_utc
-    is_lifetime_allowed = (item.options.days or issuer.lifetime.days) <= lifetime.days
-    return issuer.now < expiry and (bool(given_days) or is_lifetime_allowed)
 
 
 def _renew_due(
@@ -475,12 +431,7 @@ def _renew_due(
             # Also if it is not due: earlier releases recorded such a delivery as done.
             failures.append(f"{name}: {problem}; then run `{item.command}`")
         elif reason := find_renewal_reason(item, issuer, settings.renew_fraction, location):
-            if declared and not _is_renewal_proven(item, issuer, settings.renew_fraction):
-                failures.append(
-                    f"{name}: {reason}, says a record of an earlier release, which "
-                    f"{issuer.records.anchor} does not list: run `{SIGN}` once, or `{item.command}`"
-                )
-            elif declared:
+            if declared:
                 click.echo(f"{name}: {reason}")
                 selected.append(item)
             else:
@@ -490,13 +441,6 @@ def _renew_due(
                     f"{name}: {reason}, but it is not in tls_client_delivery: run `{command}`"
                 )
     _renew_each(cluster, inventory, selected, options, failures)
-
-
-def _is_renewal_proven(item: ClientIdentity, issuer: ClientCertIssuer, fraction: float) -> bool:
-    """Whether the anchor lists a record, or its signed certificate alone shows that it is due."""
-    if issuer.records.is_listed(item):
-        return True
-    return item.has_certificate and bool(find_renewal_reason(item, issuer, fraction, None))
 
 
 def _renew_each(

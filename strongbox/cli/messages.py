@@ -27,7 +27,6 @@ from strongbox.roles.messages.kms_vault_policies import (
 )
 from strongbox.roles.messages.settings import MessagesSettings, validate_message_key_name
 from strongbox.roles.tls.pki import issued_client_certs
-from strongbox.roles.tls.pki.ca_directory import HOW_TO_CONVERT
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.issued_client_certs import RecordedBundleOptions
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
@@ -122,19 +121,7 @@ def settings(inventory: str, name: str, out: Path | None, location: str) -> None
 
 def _authenticate_writer_keys(cluster: Cluster) -> TrustAnchor:
     issuer = ClientCertIssuer.from_settings(cluster.any_host.tls, cluster.name)
-    anchor = issuer.authenticate(CaName.CLIENTS)
-    warn_of_unsigned_roots_and_keys(anchor)
-    return anchor
-
-
-def warn_of_unsigned_roots_and_keys(found: TrustAnchor) -> None:
-    """Warn of the external roots and writers' keys in a CA directory of data formats 1 to 4."""
-    if found.unproven:
-        warning = (
-            f"strongbox: {found.path} does not exist, so these are used without authentication: "
-            f"{'; '.join(found.unproven)}. To create it, {HOW_TO_CONVERT}"
-        )
-        echo_advice(warning, err=True)
+    return issuer.authenticate(CaName.CLIENTS)
 
 
 @messages.command()

@@ -220,7 +220,7 @@ def _refuse_incomplete_revocation(
     """Raise an error with the given lines on Kafka's servers and Connect's workers, if any."""
     if unconfirmed:
         heading = (
-            f"{principal} has its DENY ACLs and is in {revocation_list.FILE} (commit that and "
+            f"{principal} has its DENY ACLs and is on the revocation list (commit ca/ and "
             "ca-trust/), but may still have access:"
         )
         raise RevokeError("\n".join([heading, *unconfirmed, *still_open]))
@@ -271,7 +271,7 @@ def lift_revocation(
         is_revoked = listed or denied <= listing.acls
         if is_revoked and not dry:
             # Keep it listed until the last ACL is gone, so that a rerun finishes a killed command.
-            revocation_list.update(folder, add=[principal])
+            revocation_list.update(folder, anchor, add=[principal])
         on_workers = _unblock_on_connect_workers(hosts, principal, dry, skipped)
         if dry:
             return principal, is_revoked or on_workers
@@ -286,7 +286,7 @@ def lift_revocation(
             heading = f"{principal} may still be denied{consequence if is_revoked else ''}:"
             raise RevokeError("\n".join([heading, *lines]))
         if is_revoked:
-            revocation_list.update(folder, remove=[principal], anchor=anchor)
+            revocation_list.update(folder, anchor, remove=[principal])
     return principal, is_revoked or on_workers
 
 
@@ -405,15 +405,14 @@ def _is_on_revocation_list(cluster: Cluster, principal: str) -> bool:
     An unreadable list counts as empty, as it must not stop a revocation.
     """
     with suppress(RevocationListError):
-        return principal in revocation_list.load(cluster.ca_folder).principals
+        listed = revocation_list.load(cluster.ca_folder, locate_cluster_anchor(cluster))
+        return principal in listed.principals
     return False
 
 
 def _add_to_revocation_list(cluster: Cluster, principal: str) -> None:
     try:
-        revocation_list.update(
-            cluster.ca_folder, [principal], anchor=locate_cluster_anchor(cluster)
-        )
+        revocation_list.update(cluster.ca_folder, locate_cluster_anchor(cluster), [principal])
     except RevocationListError as error:
         raise RevokeError(f"{principal} has its DENY ACLs, but {error}") from None
 

@@ -12,7 +12,6 @@ from strongbox.cli.common import (
     replace_inventory_placeholder,
 )
 from strongbox.engine.settings import OPERATOR_SUFFIX
-from strongbox.roles.access.revocation_list import FILE
 from strongbox.roles.tls.pki.issued_client_certs import skipping_damaged_records
 
 
@@ -164,7 +163,7 @@ def _block_or_unblock_name(
         verb = "would no longer be" if dry else "is no longer"
         click.echo(f"{principal} {verb} revoked: all its valid credentials work again")
         if not dry:
-            click.echo(f"commit {FILE} and ca-trust/: a deploy from an older copy revokes it again")
+            click.echo("commit ca/ and ca-trust/: a deploy from an older copy revokes it again")
         return
     try:
         done = principal_revocation.revoke_principal(inventory, name, operator, dry, skipped)
@@ -184,7 +183,7 @@ def _block_or_unblock_name(
     if done.workers:
         click.echo(f"it {verb} at the Connect REST API of {', '.join(done.workers)}")
     if not dry:
-        click.echo(f"commit the revocation list, {FILE} in the cluster's CA folder, and ca-trust/")
+        click.echo("commit ca/ and ca-trust/, which has the revocation list")
     click.echo("next, to give its owner new credentials:")
     for line in principal_revocation.list_credential_reissue_steps(done):
         click.echo(f"  {replace_inventory_placeholder(line)}")

@@ -40,7 +40,6 @@ from strongbox.roles.tls.keystore_planning import (
     get_cached_keystore_plan,
 )
 from strongbox.roles.tls.pki import certificate_profiles as profiles
-from strongbox.roles.tls.pki import signed_directory_manifest
 from strongbox.roles.tls.store_specs import HostCertificates, StoreSpec
 from strongbox.roles.tls.trust_anchor_update import load_ca_directory
 from strongbox.runtime.process_secrets import remove_passphrase_from_env
@@ -98,7 +97,7 @@ def tls_keystores(
         is_usable = partial(observe_safe_folder, folder, certificates.owner)
         checks.report_checks(*checks.list_checks(role_checks, certificates, after=is_usable))
         return
-    _require_signed_ca_directory(certificates)
+    load_ca_directory(certificates).authenticate()
     plan_and_recheck("Inspect the folder", partial(_refuse_unsuitable, folder, certificates.owner))
     require_available_packages([PackageNeed.OPENSSL])
     ensure_packages_and_accounts(name="Packages", packages=[PackageNeed.OPENSSL], accounts=())
@@ -135,17 +134,6 @@ def _build_certificates(
         owner=arguments.keystore_group,
         stores={f"{folder}/{name}": stores[name] for name in arguments.keystores},
     )
-
-
-def _require_signed_ca_directory(certificates: HostCertificates) -> None:
-    """Refuse data formats 1 to 4. Whether another host knows of a later one cannot be read here."""
-    directory = load_ca_directory(certificates)
-    if directory.read_anchor():
-        return
-    for name in directory.cas.generations:
-        path = signed_directory_manifest.manifest_path(directory.cas.folder, name)
-        if not path.exists():
-            raise signed_directory_manifest.make_missing_manifest_error(path)
 
 
 def _refuse_unsuitable(folder: str, group: str) -> None:

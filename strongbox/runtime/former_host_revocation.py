@@ -7,7 +7,7 @@ the next run, ``verify`` and ``readiness`` find it.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
@@ -31,11 +31,9 @@ from strongbox.engine.run_options import get_run_options
 from strongbox.inventory.cluster import Cluster
 from strongbox.operator_io._change import Change
 from strongbox.operator_io.errors import OperatorError
-from strongbox.roles.access import revocation_list
 from strongbox.roles.tls.facts import make_keystores_probe
 from strongbox.roles.tls.keystore_planning import get_keystores_at_run_start
-from strongbox.roles.tls.pki import certified_hosts, revoked_clients, revoked_hosts, trust_anchor
-from strongbox.roles.tls.revocation_plan import RevocationPlan
+from strongbox.roles.tls.pki import certified_hosts, revoked_hosts, trust_anchor
 from strongbox.runtime import revocation
 from strongbox.services.lifecycle import advise_revoking_predecessor
 from strongbox.wiring import HostContext, former_hosts
@@ -325,28 +323,3 @@ def _revoke_departure(hosts: HostConnections, departure: Departure) -> None:
     if was_broker and cluster.any_host.tls.client_issuer == "external":
         add_next_step(f"have the external CA revoke {departure}, which applications still accept")
     add_next_step(f"commit {former_hosts.locate_cluster_anchor(cluster)}")
-
-
-@operation()
-def anchor_client_revocations(plan: RevocationPlan) -> Commands:
-    """Copy to the trust anchor what earlier releases and other clones have revoked."""
-
-    def copy() -> None:
-        anchor = plan.scope.anchor
-        if not (anchor and (anchor / trust_anchor.MAIN_FILE).exists()):
-            return
-        lists: dict[str, Iterable[str]] = {
-            revoked_clients.CERTIFICATES: map(str, plan.entries - plan.anchored),
-            revoked_clients.PRINCIPALS: revocation_list.load(plan.scope.folder).principals,
-        }
-        for name, lines in lists.items():
-            if revoked_clients.update_anchored_revocations(anchor, name, lines):
-                add_next_step(f"commit {anchor}")
-
-    if state.is_executing:
-        try:
-            once_per_run("anchored revocations", copy)
-        except OperatorError as error:
-            add_next_step(str(error))
-    host.noop("nothing to do on the host")
-    yield from ()

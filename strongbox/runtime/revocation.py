@@ -272,7 +272,7 @@ def deliver_revocations(
     """
     failures = []
     try:
-        add_revoked_certificates(plan.scope.folder, plan.entries - plan.anchored)
+        add_revoked_certificates(plan.scope.anchor, plan.entries - plan.anchored)
     except RevokedCertificatesError as error:
         failures.append(str(error))
     names = [name for name in seen if plan.can_rewrite(name, seen[name])]

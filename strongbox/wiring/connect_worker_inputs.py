@@ -15,6 +15,7 @@ from strongbox.roles.connect.operations import CONNECT
 from strongbox.roles.connect.rest_access import RestAccessList
 from strongbox.roles.tls.pki import certificate_profiles
 from strongbox.roles.tls.pki.keystores import StoreType, build_store_paths
+from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from strongbox.roles.tls.store_specs import StoreSpec
 from strongbox.system.archive_spec import ArchiveNeed
 from strongbox.wiring import connectors, shared_role_inputs
@@ -61,9 +62,10 @@ def rest_api_principals(cluster: Cluster, node: DeclaredHost) -> RestAccessList:
     assert cluster.kafka is not None
     assert node.connect is not None
     revoked: frozenset[str] = frozenset()
+    anchor = locate_anchor(cluster.ca_folder, cluster.any_host.tls.trust_dir)
     # Deploys and `access.revoked` report an unreadable list, and workers keep their revocations.
     with suppress(RevocationListError):
-        revoked = revocation_list.load(cluster.ca_folder).principals
+        revoked = revocation_list.load(cluster.ca_folder, anchor).principals
     full = (*cluster.kafka.super_user_names, *node.connect.operators)
     return RestAccessList(full, node.connect.viewers, revoked)
 

@@ -110,13 +110,11 @@ class ApplicationEncryption:
 
     def _require_current_key(self, issuer: ClientCertIssuer, private: bytes, source: str) -> bytes:
         """Return the signing key; raise unless it is one of this writer's keys."""
-        anchor = issuer.directory.read_anchor()
+        anchor = issuer.directory.authenticate()
         # The anchor permits deleting the writer's file in ``issued/``.
-        accepted = self.list_public_signing_keys() or (
-            anchor.list_writer_keys(self.name) if anchor else []
-        )
+        accepted = self.list_public_signing_keys() or anchor.list_writer_keys(self.name)
         public = signing_keys.derive_public_signing_key(self.name, private)
-        if (accepted or anchor) and public not in accepted:
+        if public not in accepted:
             raise SigningKeyError(
                 f"{source}: readers do not accept this signing key, so it may have been replaced "
                 f"after a leak: put the current {SIGNING_KEY} there, or renew with "

@@ -11,8 +11,7 @@ import pyrage
 import pytest
 from cryptography import x509
 
-from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import ca_lifecycle, keystores
+from strongbox.roles.tls.pki import anchor_conversions, ca_lifecycle, keystores
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaMissingError, RotationStage
 from tests.fake.ca_directory_support import ANNOUNCE, DEPLOY, SITE
@@ -69,6 +68,7 @@ deploy.run_advance_ca_stages_step(hosts, deploy.RotationStep.ISSUE, plan)
 deploy.run_update_truststores_step(hosts, plan, deploy.RotationStep.DROP)
 deploy.check_rotation_complete(hosts)
 """
+PUT_BACK = "was converted from an older CA directory than the one that"
 _REPLACE = "from dataclasses import replace\nhost = replace"
 
 
@@ -145,109 +145,50 @@ write_key_and_trust_stores(certificates=host, read=read, expects_change=True)
     assert len(host.trusted()) == 1
 
 
-def test_unsigned_ca_directory_of_an_earlier_release_is_adopted_once(host):
-    ca_directory.as_released(host.ca)
-    signing_keys.add_accepted_public_key(
-        host.ca / "issued", "payments", signing_keys.generate_signing_key()
-    )
-    assert "on trust" not in host.run(
-        0, "stays without a trust anchor", passphrase=WORDS, limit=True
-    )
-    assert "on trust" not in host.changes_nothing(0, "stays without a trust anchor")
-    host.changes_nothing(0, "was not written: the passphrase", passphrase="not the right one")
-
-    ca_directory.plant(host.ca, NAME, 2, RotationStage.ANNOUNCED)
-    host.changes_nothing(0, "no CA that it trusts has signed", how="--dry")
-    host.changes_nothing(1, "cluster-g2.announced.crt is not trusted", passphrase=WORDS)
-    for path in host.ca.glob("cluster-g2.*"):
-        path.unlink()
-
-    taken = ("taking on trust", "issued/writer-payments.pem")
-    host.changes_nothing(0, "will be created", *taken, how="--dry", passphrase=WORDS)
-    host.run(0, "was created", *taken, passphrase=WORDS)
-    # Simulate a run that was killed before it wrote these files.
-    (host.ca / "format").unlink()
-    (host.tls / "ca-signed").unlink()
-    assert "on trust" not in host.run(0, passphrase=WORDS)
-    assert "on trust" not in host.changes_nothing(0, passphrase=WORDS)
-
-    ca_directory.remove_anchor(host.ca)
-    host.changes_nothing(1, "is missing, though this cluster has one", passphrase=WORDS)
-    (host.tls / "ca-signed").write_text("as in data format 5")
-    host.changes_nothing(1, "manifest.json is missing, though", passphrase=WORDS)
-
-
-def test_format_5_ca_directory_gets_a_trust_anchor_and_cannot_be_reverted_to_format_5(host):
-    signing_keys.add_accepted_public_key(
-        host.ca / "issued", "payments", signing_keys.generate_signing_key()
-    )
-    ca_directory.as_format_5(host.ca)
-    host.run(0, "stays without a trust anchor", passphrase=WORDS, limit=True)
-    (host.tls / "ca-signed").write_text("as in data format 5")
-    carried = ("with these signed entries", "issued/writer-payments.pem")
-    host.changes_nothing(0, "will be created", *carried, how="--dry")
-    # No host trusts the clients CA here, so authenticating it needs the passphrase.
-    host.changes_nothing(0, "was not written", "STRONGBOX_CA_PASSPHRASE")
-    host.run(0, "review and commit the new trust anchor", *carried, passphrase=WORDS)
-    assert not [*host.ca.glob("*manifest*")]
-    assert "anchor" not in host.changes_nothing(0).replace("TLS: trust anchor", "").replace(
-        str(host.folder), ""
-    )
-    ca_directory.as_format_5(host.ca)
-    for how in ("-y", "--dry"):
-        host.changes_nothing(
-            1, "is missing, though this cluster has one", how=how, passphrase=WORDS
-        )
-
-
 @pytest.mark.parametrize("data_format", [4, 5])
-def test_certificate_renewal_does_not_create_the_trust_anchor_of_an_older_ca_directory(
-    host, data_format
-):
-    signing_keys.add_accepted_public_key(
-        host.ca / "issued", "stranger", signing_keys.generate_signing_key()
-    )
+def test_deploys_name_the_conversion_of_an_older_directory_and_work_after_it(host, data_format):
+    host.run(0, passphrase=WORDS)
     ca_directory.as_format(data_format, host.ca)
-    for path in host.ca.glob("zookeeper*"):  # the renewal would retire this CA
-        path.unlink()
-    host.run(0, passphrase=WORDS, limit=True)
-    output = host.changes_nothing(0, passphrase=WORDS, steps=RENEW)
-    assert output.count("stays without a trust anchor") == 1
+    marker = host.tls / "ca-signed"
+    marker.write_text("as in data format 5") if data_format == 5 else marker.unlink()
+    for options in ({}, {"how": "--dry"}, {"steps": RENEW}, {"steps": RECOVER}):
+        host.changes_nothing(1, "convert it with `strongbox ca sign", passphrase=WORDS, **options)
+    ca_directory.convert(host.ca)
+    host.run(0, "record that the CA directory has a trust anchor")
+    host.changes_nothing(0)
 
 
-def test_format_5_ca_directory_is_authenticated_by_host_truststores_without_the_passphrase(host):
-    ca_directory.as_format_5(host.ca)
-    for path in host.ca.glob("zookeeper*"):
-        path.unlink()
-    steps = f"""
-spec = certificate_profiles.broker_client_listener("payments", "kafka1.test")
-stores[{str(host.tls / "client")!r}] = StoreSpec(spec)
-{SITE}
-"""
-    host.run(0, passphrase=WORDS, steps=steps, limit=True)
-    host.run(0, "was created", steps=steps)
-    assert (anchor_of(host.ca) / "cas.txt").exists()
+@pytest.mark.parametrize("was_converted", [False, True])
+@pytest.mark.parametrize("data_format", [4, 5])
+def test_directory_that_was_put_back_is_refused_also_after_its_conversion(
+    host, data_format, was_converted
+):
+    if was_converted:
+        ca_directory.as_format_5(host.ca)
+        ca_directory.convert(host.ca)
+    host.run(0, passphrase=WORDS)
+    ca_directory.as_format(data_format, host.ca)
+    host.changes_nothing(1, "is missing, though this cluster has one", passphrase=WORDS)
+    ca_directory.convert(host.ca)
+    for options in ({}, {"how": "--dry"}, {"steps": RENEW}):
+        host.changes_nothing(1, PUT_BACK, "--anchor-lost", passphrase=WORDS, **options)
+    anchor_conversions.forget_conversions(anchor_of(host.ca))  # as that option does
+    host.run(0)
 
 
-def test_removed_ca_manifests_are_detected_through_hosts_outside_the_limit(host):
+@pytest.mark.parametrize("is_outside_limit", [False, True])
+def test_removed_manifests_are_detected_by_a_hosts_marker(host, is_outside_limit):
     ca_directory.as_released(host.ca)
-    for store in ("unmarked", "marked"):
-        (host.folder / store).mkdir()
-    (host.folder / "marked/ca-signed").touch()
-    marked, unmarked = (
-        WITH_OTHER_HOST.format(base=str(host.folder / store / "internal"))
-        for store in ("marked", "unmarked")
-    )
+    ca_directory.convert(host.ca)
+    (other := host.folder / "other").mkdir()
+    marker = (other if is_outside_limit else host.tls) / "ca-signed"
+    marker.write_text("as in data format 5")
+    options = {"passphrase": WORDS, "limit": True}
+    options["steps"] = WITH_OTHER_HOST.format(base=str(other / "internal"))
     for how in ("-y", "--dry"):
-        host.changes_nothing(
-            1,
-            "manifest.json is missing, though",
-            how=how,
-            passphrase=WORDS,
-            steps=marked,
-            limit=True,
-        )
-    host.run(0, passphrase=WORDS, steps=unmarked, limit=True)
+        host.changes_nothing(1, PUT_BACK, how=how, **options)
+    marker.unlink()
+    host.run(0, **options)
 
 
 def test_ca_retired_by_a_killed_run_cannot_be_reinstated_after_the_next_run(host):
@@ -262,7 +203,7 @@ def test_ca_retired_by_a_killed_run_cannot_be_reinstated_after_the_next_run(host
     host.changes_nothing(1, "does not list cluster-g1.crt", passphrase=WORDS)
 
 
-def test_recovery_adopts_a_released_directory_and_replaces_its_expired_ca(host):
+def test_recovery_replaces_the_expired_ca_of_a_converted_directory(host):
     shutil.rmtree(host.ca)
     then = NOW - datetime.timedelta(days=9)
     with pytest.raises(CaMissingError):  # raised as the other CAs are created only below
@@ -273,21 +214,18 @@ def test_recovery_adopts_a_released_directory_and_replaces_its_expired_ca(host):
         host.ca.parent, CLUSTER, PASSPHRASE, NOW
     ).get_generation(NAME, 1)
     ca_directory.as_released(host.ca)
+    ca_directory.convert(host.ca)
     (host.tls / "internal-trust.pem").write_bytes(pem(expired.certificate))
     warning = "this run replaces CA cluster. This cannot be undone"
-    host.run(0, "ca-trust/payments was created", warning, passphrase=WORDS, steps=RECOVER)
+    host.run(0, warning, passphrase=WORDS, steps=RECOVER)
     assert host.trusted() == (ca_directory.load(host.ca).get_generation(NAME, 2).certificate,)
     assert "trusted cluster-g1" not in (anchor_of(host.ca) / "cas.txt").read_text()
     host.changes_nothing(0)
 
 
-def test_ca_rotation_lists_the_signed_entries_it_keeps_and_says_if_it_reuses_the_successor_ca(host):
-    signing_keys.add_accepted_public_key(
-        host.ca / "issued", "orders", signing_keys.generate_signing_key()
-    )
-    ca_directory.as_format_5(host.ca)
-    host.run(0, passphrase=WORDS, limit=True)
-    first = host.run(0, "signed entries: the key ending in", passphrase=WORDS, steps=ANNOUNCE)
+def test_ca_rotation_says_if_it_reuses_the_successor_ca(host):
+    host.run(0, passphrase=WORDS)
+    first = host.run(0, passphrase=WORDS, steps=ANNOUNCE)
     assert "no new" not in first
     host.run(0, "no new cluster CA is created, and g2 stays", passphrase=WORDS, steps=ANNOUNCE)
 

@@ -185,7 +185,7 @@ def test_refused_renewal_lists_the_real_certificates(pipeline):
 
 
 def test_deploy_refuses_to_create_the_trust_anchor(pipeline):
-    ended(pipeline.run("deploy"), 1, "no trust anchor: run `strongbox ca sign`")
+    ended(pipeline.run("deploy"), 1, "has no trust anchor", "`strongbox ca sign")
     assert git(pipeline.root / "origin", "branch") == "* main\n"
 
 

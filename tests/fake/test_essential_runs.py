@@ -272,12 +272,13 @@ def _revoke_on_hosts(site):
 def test_clone_knows_of_a_colleagues_revocation_and_can_pull_it(site, deploy, tmp_path):
     entry, colleague = _revoke_on_hosts(site), tmp_path / "colleague"
     git(tmp_path, "clone", site.folder, colleague)
-    revoked_certificates.add_revoked_certificates(colleague / "ca/payments", [entry])
+    revoked_certificates.add_revoked_certificates(colleague / "ca-trust/payments", [entry])
     commit_all(colleague, "Revoke a certificate")
     output = ended(site.run(deploy, mode="-y"), 0)
-    assert git(site.folder, "status", "--porcelain", "ca") == ""
+    assert git(site.folder, "status", "--porcelain", "ca", "ca-trust") == ""
     assert "git pull" in output
-    assert revoked_certificates.list_known_revocations(site.folder / "ca/payments") == {entry}
+    folders = site.folder / "ca/payments", site.folder / "ca-trust/payments"
+    assert revoked_certificates.list_known_revocations(*folders) == {entry}
     git(site.folder, "pull", "--autostash", colleague)
 
 
@@ -285,7 +286,8 @@ def test_unlock_restores_the_list_of_revocations_without_git(site):
     entry = _revoke_on_hosts(site)
     shutil.rmtree(site.folder / ".git")
     ended(site.run("unlock", mode="-y"), 0)
-    assert str(entry) in (site.folder / "ca/payments" / revoked_certificates.FILE).read_text()
+    listed = revoked_certificates.locate_revoked_certificates(site.folder / "ca-trust/payments")
+    assert str(entry) in listed.read_text()
 
 
 @pytest.mark.parametrize("is_outdated", [False, True], ids=["invalid setting", "outdated"])

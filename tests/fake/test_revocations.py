@@ -10,7 +10,6 @@ from strongbox.roles.access import revocation_list
 from strongbox.roles.access.host.acl_propagation import UnconfirmedBrokers
 from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import revocation_acls
-from strongbox.roles.access.revocation_list import FILE
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.services.broker_confirmation import describe_unconfirmed_brokers
 from strongbox.services.host.own_broker import BrokerReport, BrokerState
@@ -20,6 +19,7 @@ from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.fake.revocations_support import FAILS, JOINS, REVOKE, kafka_has
 from tests.support.hosts.call_replies import answer, problem
+from tests.unit.ca_directory import anchor_of
 
 DENIED = sorted(revocation_acls("User:billing"))
 KAFKA3 = "kafka3.fake.test:9093"
@@ -55,6 +55,7 @@ from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
 set_scram_passwords(get_host_context(begin_deploy(), host.name).brokers)
 """
+LIST = "revoked-clients/principals.list"
 
 
 @pytest.fixture
@@ -68,8 +69,12 @@ def step(tmp_path):
     return str(tmp_path / "step.py")
 
 
+def locate(folder):
+    return anchor_of(folder) / LIST
+
+
 def listed(folder):
-    return revocation_list.load(folder).principals
+    return revocation_list.load(folder, anchor_of(folder)).principals
 
 
 def confirms(inventory, reply):
@@ -104,7 +109,7 @@ def verified(inventory, pyinfra, tmp_path):
 
 
 def test_deleted_deny_acls_are_reported_and_restored(inventory, pyinfra, folder, step, verified):
-    revocation_list.update(folder, add=["billing"])
+    revocation_list.update(folder, anchor_of(folder), add=["billing"])
     kafka_has(inventory, DENIED[1:])
     assert "finding: billing is revoked, but DENY ACLs are missing in Kafka" in verified()
     ended(pyinfra(inventory, step, "-y"), 1, "restore the DENY ACLs of billing", FAILS["stderr"])
@@ -119,25 +124,29 @@ def test_deny_acls_missing_from_the_revocation_list_are_reported_and_recorded(
     inventory, pyinfra, folder, verified
 ):
     kafka_has(inventory, DENIED)
-    assert f"finding: billing is revoked in Kafka, but missing from {folder / FILE}" in verified()
-    ended(pyinfra(inventory, "deploys/access.py", "--dry"), 0, f"add billing to {folder / FILE}")
+    assert f"finding: billing is revoked in Kafka, but missing from {locate(folder)}" in verified()
+    ended(
+        pyinfra(inventory, "deploys/access.py", "--dry"),
+        0,
+        f"add billing to {locate(folder)}",
+    )
     assert not folder.exists()
     ended(pyinfra(inventory, "deploys/access.py", "-y"), 0)
     assert listed(folder) == {"billing"}
-    assert FILE not in ended(pyinfra(inventory, "deploys/access.py", "--dry"), 0)
+    assert LIST not in ended(pyinfra(inventory, "deploys/access.py", "--dry"), 0)
 
 
 def test_invalid_entries_in_the_revocation_list_are_reported(
     inventory, pyinfra, folder, step, verified
 ):
     folder.mkdir(parents=True)
-    (folder / FILE).write_text("broker@cluster\nadmin@operators\n")
+    locate(folder).write_text("broker@cluster\nadmin@operators\n")
     kafka_has(inventory, sorted(revocation_acls("User:admin@operators")))
     found = verified()
     assert "line 1 is not a principal that can be revoked" in found
     assert "admin@operators is revoked, but is a super user" in found
     ended(pyinfra(inventory, step, "-y"), 0, "line 1", "is a super user")
-    assert "broker@cluster" not in (folder / FILE).read_text()
+    assert "broker@cluster" not in locate(folder).read_text()
 
 
 def test_revocation_check_is_unknown_if_no_broker_lists_acls(inventory, pyinfra, step, verified):
@@ -158,7 +167,7 @@ def test_revocation_check_is_unknown_if_no_broker_lists_acls(inventory, pyinfra,
     ids=["lags", "down", "call fails"],
 )
 def test_revocation_check_asks_every_broker(inventory, folder, verified, reply, message):
-    revocation_list.update(folder, add=["billing"])
+    revocation_list.update(folder, anchor_of(folder), add=["billing"])
     kafka_has(inventory, DENIED)
     confirms(inventory, reply)
     assert message in verified()
@@ -191,7 +200,7 @@ def test_each_broker_confirms_a_revocation_or_is_stopped_or_skipped(
         lift = ["--lift"] * (command == "lift")
         return pyinfra(inventory, "billing", *lift, *options, before=REVOKE)
 
-    revocation_list.update(folder, add=["billing"])
+    revocation_list.update(folder, anchor_of(folder), add=["billing"])
     kafka_has(inventory, DENIED, change=answer(None))
     confirms(inventory, answer(UnconfirmedBrokers([], [KAFKA3])))
     set_replies(inventory, ".confirm_access", kafka3=reply)
@@ -282,7 +291,7 @@ def test_revoke_during_a_takeover_fails_unless_every_server_enforces_acls(
 def test_no_deny_acl_is_added_during_an_adoption(inventory, pyinfra, folder, step):
     del inventory.groups["zookeepers"]
     inventory.everywhere(kafka_joins=JOINS)
-    revocation_list.update(folder, add=["billing"])
+    revocation_list.update(folder, anchor_of(folder), add=["billing"])
     kafka_has(inventory, [])
     for data in (data for _, data in inventory.groups["brokers"]):
         data["fake_responses"]["text_file_probes.probe_properties_file"] = answer({})
@@ -315,7 +324,7 @@ def test_revoke_suspends_each_delivery_in_the_trust_anchor(inventory, pyinfra, f
 
 
 def test_unwritable_revocation_list_does_not_prevent_the_deny_acls(inventory, pyinfra, folder):
-    (folder / FILE).mkdir(parents=True)
+    locate(folder).mkdir(parents=True)
     kafka_has(inventory, DENIED[1:], change=answer(None))
     ended(pyinfra(inventory, "billing", before=REVOKE), 1, "billing has its DENY ACLs, but")
 
@@ -376,7 +385,7 @@ def test_revoked_operator_is_denied_at_the_connect_rest_api(
         ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, FAILS["stderr"], message)
     kafka_has(inventory, [], change=answer(None))
     if code:  # and it is named even if the revocation list cannot be written
-        (unwritable := recorded.authorities.folder / FILE).mkdir()
+        (unwritable := anchor_of(recorded.authorities.folder) / LIST).mkdir(parents=True)
         ended(pyinfra(inventory, "anna@operators", before=REVOKE), 1, "has its DENY ACLs", message)
         unwritable.rmdir()
     ended(pyinfra(inventory, "anna@operators", before=REVOKE), code, message)
@@ -399,7 +408,7 @@ def test_operator_whose_revocation_is_restored_is_blocked_on_the_workers(
 ):
     add_workers(inventory, answer(True), problem("disk full"), answer(False))
     if lost == "ACLs":
-        revocation_list.update(folder, add=["anna@operators"])
+        revocation_list.update(folder, anchor_of(folder), add=["anna@operators"])
     acls = sorted(revocation_acls("User:anna@operators")) if lost == "line" else []
     kafka_has(inventory, acls, change=answer(None))
     yes, no = answer([True]), answer([False])
@@ -433,18 +442,18 @@ def test_run_on_workers_alone_is_refused_if_the_revocation_list_lacks_an_operato
     kafka_has(inventory, [*DENIED, *sorted(revocation_acls("User:anna@operators"))])
     words = (step, "-y", "--limit", "@fake/connect1")
     ended(pyinfra(inventory, *words), 1, "anna@operators is revoked in Kafka, but missing")
-    revocation_list.update(folder, add=["anna@operators"])
+    revocation_list.update(folder, anchor_of(folder), add=["anna@operators"])
     ended(pyinfra(inventory, *words), 0)
 
 
 def test_restore_blocks_a_name_that_was_deleted_from_the_ca_directory(
     inventory, pyinfra, folder, step
 ):
-    revocation_list.update(folder, add=["billing"])
+    revocation_list.update(folder, anchor_of(folder), add=["billing"])
     kafka_has(inventory, DENIED)
     ended(pyinfra(inventory, "billing", before=REVOKE), 0)
-    (folder / FILE).unlink()
-    ended(pyinfra(inventory, step, "--dry"), 0, f"add billing to {folder / FILE}")
+    locate(folder).unlink()
+    ended(pyinfra(inventory, step, "--dry"), 0, f"add billing to {locate(folder)}")
     kafka_has(inventory, [], change=answer(None))
     ended(pyinfra(inventory, step, "--dry"), 0, "restore the DENY ACLs of billing")
     ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 0, "no longer revoked")

@@ -27,6 +27,7 @@ from tests.fake.recorded_certificates import FAKE_KEYS, NOW, YEAR
 from tests.fake.rotation_support import Replaced
 from tests.support.hosts.call_replies import answer
 from tests.support.pki.crls import DAY
+from tests.unit.ca_directory import anchor_of
 from tests.unit.tls_support import CLUSTER
 
 _SUBJECT = f"CN=orders,OU=clients,O={CLUSTER}"
@@ -39,6 +40,10 @@ def recorded(inventory, tmp_path):
     made = Replaced(inventory, tmp_path / "ca")
     made.give("orders")
     return made
+
+
+def _locate_list(recorded):
+    return revoked_certificates.locate_revoked_certificates(anchor_of(recorded.authorities.folder))
 
 
 def _get_record(recorded):
@@ -82,7 +87,7 @@ def revoke(recorded, pyinfra):
 )
 def test_refused_revocation_records_nothing(recorded, revoke, words, reason):
     ended(revoke(*words.split()), 1, reason)
-    assert not revoked_certificates.load_revoked_certificates(recorded.authorities.folder)
+    assert not _locate_list(recorded).exists()
 
 
 def test_invalid_acls_and_another_clients_damaged_record_stop_no_revocation(recorded, revoke):
@@ -100,7 +105,7 @@ def test_another_clients_serial_and_an_outdated_clone_are_named(recorded, revoke
     ended(
         revoke("orders", "--superseded", before=(f"serial {serial} {_SUBJECT}",)), 1, "out of date"
     )
-    assert not revoked_certificates.load_revoked_certificates(recorded.authorities.folder)
+    assert not _locate_list(recorded).exists()
 
 
 def test_newest_certificate_must_be_recorded_genuine_and_delivered(recorded, revoke):
@@ -120,7 +125,7 @@ def test_newest_certificate_must_be_recorded_genuine_and_delivered(recorded, rev
     for item in (record, replace(record, certificate=older.certificate, listener="NOPE")):
         issued_client_certs.save_issued_cert_record(folder, item)
     ended(revoke("orders", "--superseded"), 1, "NOPE, which is not declared")
-    assert not revoked_certificates.load_revoked_certificates(folder)
+    assert not _locate_list(recorded).exists()
 
 
 def test_renewal_is_suspended_unless_the_listed_certificate_stays_valid(recorded, revoke):
@@ -141,7 +146,6 @@ def test_renewal_is_suspended_unless_the_listed_certificate_stays_valid(recorded
     # A record that was changed can hide which certificate is the newest.
     records.resume("orders")
     (records.anchor / "revoked-clients/certificates.list").unlink()
-    (folder / revoked_certificates.FILE).unlink()
     issued_client_certs.save_issued_cert_record(folder, replace(record, trusts=()))
     ended(revoke("orders", "--superseded"), 1, "may not be the newest")
     ended(revoke("orders", "--serial", "a1"), 0, "delivery of orders is suspended")
@@ -157,7 +161,7 @@ def test_newest_certificate_from_the_future_is_refused(recorded, revoke):
     record = replace(_get_record(recorded), certificate=postdated.certificate)
     issued_client_certs.save_issued_cert_record(folder, record)
     ended(revoke("orders", "--superseded"), 1, "dated in the future: correct this machine's clock")
-    assert not revoked_certificates.load_revoked_certificates(folder)
+    assert not _locate_list(recorded).exists()
 
 
 def test_unwritable_trust_anchor_does_not_delay_a_revocation(recorded, revoke):
@@ -166,8 +170,8 @@ def test_unwritable_trust_anchor_does_not_delay_a_revocation(recorded, revoke):
     shutil.rmtree(anchor / "revoked-clients", ignore_errors=True)
     anchor.mkdir(parents=True, exist_ok=True)
     (anchor / "revoked-clients").touch()
-    ended(revoke("orders", "--serial", "a1"), 1, "the trust anchor lacks the revocation")
-    assert _ENTRY in (folder / revoked_certificates.FILE).read_text()
+    output = ended(revoke("orders", "--serial", "a1"), 1, "certificates.list: Not a directory")
+    assert "certificates are revoked" in output and "lacks 1 certificate revocation" not in output
 
 
 def test_ca_rotation_does_not_wait_for_a_revoked_certificate(recorded, monkeypatch):
@@ -182,9 +186,9 @@ def test_ca_rotation_does_not_wait_for_a_revoked_certificate(recorded, monkeypat
 def test_revocation_is_recorded_but_fails_until_every_server_confirms(recorded, revoke):
     words = ("orders", "--serial", "00:A1")
     ended(revoke(*words, silent=("kafka",)), 1, "kafka2: kafka is starting, or runs the classes")
-    assert _ENTRY in (recorded.authorities.folder / revoked_certificates.FILE).read_text()
+    assert _ENTRY in _locate_list(recorded).read_text()
     ended(revoke(*words, lagging=("kafka",)), 1, "has not loaded the current list")
-    ended(revoke(*words, entries=()), 1, "lacks 1 certificate revocation", "and ca-trust/")
+    ended(revoke(*words, entries=()), 1, "lacks 1 certificate revocation", "commit ca-trust/")
     recorded.inventory.move("kafka1", ssh_hostname="127.0.0.1", ssh_port=1)
     ended(revoke(*words), 1, "--skip-hosts kafka1")
     ended(revoke(*words, "--skip-hosts", "kafka1"), 0, "revoked: certificate a1", "stays valid")
@@ -244,7 +248,7 @@ def test_ca_rotation_waits_for_a_connection_with_an_old_bundle(recorded, monkeyp
 def test_decimal_serial_selects_the_known_certificate_or_is_asked_about(recorded, revoke):
     ended(revoke("orders", "--serial", "161", "--dry"), 0, "would be revoked: certificate a1 ")
     ended(revoke("orders", "--serial", "162", "--unrecorded"), 1, "--serial 0xa2", "--serial 0x162")
-    assert not revoked_certificates.load_revoked_certificates(recorded.authorities.folder)
+    assert not _locate_list(recorded).exists()
 
 
 def test_revoked_key_is_listed_and_its_other_certificates_are_named(recorded, revoke):
@@ -266,13 +270,13 @@ def test_revoked_key_is_listed_and_its_other_certificates_are_named(recorded, re
     ended(revoke("orders", "--serial", f"0x{second}", entries=entries), 0, str(keys.anchor.name))
 
     shutil.rmtree(folder / issued_client_certs.FOLDER)
-    (folder / revoked_certificates.FILE).unlink()
+    _locate_list(recorded).unlink()
     assert keys.find_revoked_owner(spki_sha256(twin), (), NOW) == "orders"
 
 
-def test_new_host_gets_a_revocation_that_was_deleted_from_the_ca_directory(recorded, revoke):
+def test_new_host_gets_a_revocation_from_the_trust_anchor(recorded, revoke):
     ended(revoke("orders", "--serial", "a1"), 0)
-    (recorded.authorities.folder / revoked_certificates.FILE).unlink()
+    assert not [*recorded.authorities.folder.glob("revoked*")]
     scope = build_revocation_scope(build_cluster(recorded._declared(), FAKE_KEYS))
     plan = plan_revocations(scope, {}, NOW)
-    assert [*map(str, plan.entries)] == [f"serial a1 {_SUBJECT}"] == [*map(str, plan.unlisted)]
+    assert [*map(str, plan.entries)] == [f"serial a1 {_SUBJECT}"]

@@ -10,7 +10,6 @@ import pytest
 from strongbox.engine.file_plan import PathKind, PathState
 from strongbox.inventory.cluster import build_cluster
 from strongbox.protocol.kafka_api import ObservedQuorum, QuorumReplica
-from strongbox.roles.access import revocation_list
 from strongbox.roles.kafka.host.partition_state import BrokerMembers
 from strongbox.roles.tls.host.certificate_uses import CertificateUse
 from strongbox.roles.tls.host.clock_probe import ClockReading
@@ -18,7 +17,6 @@ from strongbox.roles.tls.host.revocation_file import HostRevocations, Revocation
 from strongbox.roles.tls.pki import (
     certified_hosts,
     revoked_certificates,
-    revoked_clients,
     revoked_hosts,
     trust_anchor,
 )
@@ -143,7 +141,9 @@ def test_removed_host_loses_every_certificate_and_the_others_none(cluster, revok
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert not cluster.is_revoked(cluster.issue_like(*own[0], 0 * second, common_name=_GONE))
     # Earlier releases refuse these entries there, and unknown files that end in .txt.
-    assert not revoked_certificates.load_revoked_certificates(cluster.authorities.folder)
+    assert not revoked_certificates.list_known_revocations(
+        cluster.authorities.folder, cluster.anchor
+    )
     assert not [*cluster.anchor.glob("*.txt")]
 
 
@@ -547,12 +547,3 @@ def test_former_host_of_a_zookeeper_cluster_is_reported_until_that_ca_is_retired
     assert "zk4.fake.test" in line and line.endswith("rotate_ca=zookeeper")
     (folder / "zookeeper-g1.crt").rename(folder / "zookeeper-g1.retired.crt")
     assert not _describe_unrevoked(recorded)
-
-
-def test_run_anchors_the_clients_that_an_earlier_release_has_revoked(cluster, site):
-    entry = RevocationEntry(f"CN=orders,OU=clients,O={CLUSTER}", "a1")
-    revoked_certificates.add_revoked_certificates(cluster.authorities.folder, [entry])
-    revocation_list.update(cluster.authorities.folder, add=["billing"])
-    site()
-    for name, line in {"certificates": str(entry), "principals": "billing"}.items():
-        assert revoked_clients.read_anchored_revocations(cluster.anchor, name) == {line}

@@ -15,6 +15,7 @@ import pytest
 
 from lab.dist.__main__ import KAFKA_4
 from strongbox.roles.access import revocation_list
+from strongbox.roles.tls.pki.trust_anchor import locate_anchor
 from tests.support.cluster.bank import APPLICATIONS, DEAD_LETTERS, OIDC_PORT, Bank, declared
 from tests.support.cluster.lab_cluster import SITE, Cluster
 from tests.support.cluster.run_results import changed, failure_output
@@ -220,7 +221,7 @@ def test_operator_has_rest_access_once_declared_and_until_revoked(bank: Bank) ->
     assert [rest_status(bank, "ann", worker) for worker in WORKERS] == ["403", "403"]
     assert "ann@operators" in bank.strongbox("audit", "--refused").stdout
     # As for a worker that is rebuilt from a folder whose list lacks the revocation.
-    revocation_list.update(bank.ca_dir, remove=["ann@operators"])
+    revocation_list.update(bank.ca_dir, locate_anchor(bank.ca_dir, None), remove=["ann@operators"])
     cluster.ssh("connect2", "rm /etc/strongbox/kafka-connect/revoked-ann@operators")
     assert rest_status(bank, "ann", "connect2") == "200"
     run_site(bank, *with_ann)

@@ -189,7 +189,7 @@ def test_move_to_vault_and_boot_unattended(cluster, kmip, openbao, in_lab, tmp_p
 def test_verify_before_decommissioning(cluster, openbao):
     """Steps 1 and 2 of "Decommission a cluster". The following tests are its other steps."""
     cluster.deploy("try_keys")
-    (record,) = cluster.lab.records.glob("tried/*")
+    (record,) = cluster.lab.authority_dir.parent.glob("ca-trust/lab/tried/*")
     volumes = {VOLUME, f"{FQDN}/data1", f"{FQDN}/data2"}
     assert json.loads(record.read_text())["volumes"].keys() == volumes
     cluster.assert_in_step()

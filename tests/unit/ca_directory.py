@@ -1,17 +1,23 @@
 """Helpers that convert a CA directory to an earlier format or change it without the passphrase."""
 
+import base64
 import datetime
+import json
 import os
 import shutil
 from dataclasses import replace
 from pathlib import Path
 
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
+
 from strongbox.cli.ca_chain_commands import _store_chains
+from strongbox.migrations import ca_manifests
+from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
 from strongbox.roles.tls.pki import (
     ca_lifecycle,
     cluster_cas,
     private_keys,
-    signed_directory_manifest,
     trust_anchor,
 )
 from strongbox.roles.tls.pki.ca_directory import CaDirectory
@@ -49,27 +55,47 @@ def as_format_5(folder, keyring=None):
     directory = directory_of(folder, keyring)
     remove_anchor(folder)
     for name in directory.cas.generations:
-        manifest = signed_directory_manifest.CaManifest(directory.cas, name, NOW, None)
-        used = [ca for ca in manifest.generations if ca.stage is not RotationStage.RETIRED]
-        manifest.sign_and_write(
-            manifest.required_entries | trust_anchor.list_output_entries(folder, name),
-            map(directory.keyring.get_private_key, used),
-        )
+        used = [ca for ca in directory.cas.generations[name] if ca.stage != RotationStage.RETIRED]
+        keys = map(directory.keyring.get_private_key, used)
+        write_manifest(folder, name, keys, trust_anchor.list_output_entries(folder, name))
+
+
+def sign_statement(label, entries, keys):
+    """Return a signed statement, as release 92111d4e wrote it."""
+    content = json.dumps([label, sorted(entries)], separators=(",", ":"))
+    data, signatures = f"strongbox signed statement 1\n{content}".encode(), []
+    for key in keys:
+        is_rsa = isinstance(key, rsa.RSAPrivateKey)
+        scheme = (padding.PKCS1v15(), hashes.SHA256()) if is_rsa else (ec.ECDSA(hashes.SHA256()),)
+        signatures.append(base64.b64encode(key.sign(data, *scheme)).decode())
+    return json.dumps({"type": label, "entries": sorted(entries), "signatures": signatures})
+
+
+def write_manifest(folder, name, keys, more_entries=()):
+    """Write a manifest that covers the CA's files, signed with these keys."""
+    manifest = ca_manifests.CaManifest(load(folder), name, NOW, None)
+    label = ca_manifests.format_manifest_type(CLUSTER, name)
+    entries = {*manifest.required_entries, *more_entries}
+    manifest.path.write_text(sign_statement(label, entries, keys))
 
 
 def as_format(number, folder):
     {4: as_released, 5: as_format_5, 6: lambda _: None}[number](folder)
 
 
-def remove_manifests(folder):
-    for path in folder.glob("*.manifest.json"):
-        path.unlink()
+def convert(folder, keyring=None):
+    """Give the directory its anchor as `strongbox ca sign` does, without an inventory."""
+    directory = directory_of(folder, keyring)
+    proven = prove_unconverted_directory(directory)
+    proven.record_conversion()
+    directory.write_anchor(directory.list_entries(proven.anchor))
+    remove_manifests(directory)
 
 
 def as_released(folder):
     """Convert the directory to data formats 1 to 4: no manifests, and keys without labels."""
     remove_anchor(folder)
-    remove_manifests(folder)
+    remove_manifests(directory_of(folder))
     for path in folder.glob("*.key.age"):
         key = cluster_cas.decrypt_ca_key(path, PASSPHRASE)
         path.write_bytes(FastAge.encrypt(private_keys.private_key_to_pem(key), WORDS))

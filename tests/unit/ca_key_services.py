@@ -4,6 +4,7 @@ import pkcs11
 import pyrage
 import pytest
 
+from strongbox.migrations.ca_directory import prove_unconverted_directory
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls.ca_key_storage_check import check_ca_keys_not_exportable
 from strongbox.roles.tls.key_services.settings import get_key_service_client
@@ -105,8 +106,12 @@ class Ca:
                 load(self.folder).list_superseded_generations(name)[0], RotationStage.RETIRED
             )
 
-    def authenticate(self, trusted=()):
-        return directory_of(self.folder, self.keyring()).authenticate([NAME], trusted)
+    def authenticate(self):
+        return directory_of(self.folder, self.keyring()).authenticate([NAME])
+
+    def prove(self):
+        """What the conversion of an older directory checks."""
+        return prove_unconverted_directory(directory_of(self.folder, self.keyring())).anchor
 
     def as_format_5(self):
         as_format_5(self.folder, self.keyring())

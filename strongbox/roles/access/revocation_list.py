@@ -1,8 +1,6 @@
-"""The revocation list: revoked principals, in ``revoked.txt`` beside the cluster's CAs.
+"""The revocation list: revoked principals, in the trust anchor.
 
-A revocation is stored twice, here and as DENY ACLs in Kafka, and each copy restores the other. The
-list needs no signature: it only ever adds DENY ACLs, so writing to it grants no access. The
-trust anchor has a third copy, for when both are lost.
+A revocation is stored twice, here and as DENY ACLs in Kafka, and each copy restores the other.
 """
 
 from __future__ import annotations
@@ -12,7 +10,6 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from strongbox.operator_io import atomic_write
 from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.text import decode_text
 from strongbox.protocol.any_server_query import BROKER_PRINCIPAL
@@ -20,17 +17,14 @@ from strongbox.protocol.kafka_api import Acl
 from strongbox.roles.access.plan import find_revocation_acls, revocation_acls
 from strongbox.roles.tls.pki.revoked_clients import (
     PRINCIPALS,
-    read_anchored_revocations,
-    update_anchored_revocations,
+    locate_anchored_revocations,
+    write_anchored_revocations,
 )
 from strongbox.roles.tls.pki.trust_anchor import TrustError
 from strongbox.services.broker_controller_common import CONTROLLER_PRINCIPAL
 
+#: The list of earlier releases, in the CA directory. It counts too, as it only denies.
 FILE = "revoked.txt"
-_HEADER = (
-    "# Revoked principals. Commit this file. Deleting a line does not lift a revocation:\n"
-    "# use `strongbox revoke --lift`.\n"
-)
 # An application, SCRAM user, operator or e-mail address; never `*`, which would deny everybody.
 _PRINCIPAL = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._+'-]{0,63}(@[A-Za-z0-9.-]{1,253})?")
 
@@ -41,17 +35,15 @@ class RevocationListError(OperatorError):
 
 @dataclass(frozen=True)
 class RevocationList:
-    """The parsed contents of ``revoked.txt``.
+    """The parsed list.
 
     :param principals: without ``User:``.
     :param invalid: numbers of the lines that name no principal that can be revoked.
-    :param deleted: the principals that the trust anchor has, and the file lacks.
     """
 
     path: Path
     principals: frozenset[str] = frozenset()
     invalid: tuple[int, ...] = ()
-    deleted: frozenset[str] = frozenset()
 
     @property
     def deny_acls(self) -> frozenset[Acl]:
@@ -65,13 +57,12 @@ class RevocationList:
     def find_unlisted_revoked_principals(
         self, acls: Iterable[Acl], declared: Collection[Acl]
     ) -> list[str]:
-        """Return the principals that DENY ACLs in Kafka or the trust anchor block completely, but
-        that the file lacks.
+        """Return the principals that DENY ACLs in Kafka block completely, but that the list lacks.
 
         Principals that the ``access_acls`` setting already blocks completely are left out.
         """
         in_kafka = revoked_principals({*acls, *declared}) - revoked_principals(declared)
-        return sorted((in_kafka - self.principals) | self.deleted)
+        return sorted(in_kafka - self.principals)
 
 
 def is_revocable(principal: str) -> bool:
@@ -90,22 +81,13 @@ def revoked_principals(acls: Iterable[Acl]) -> set[str]:
     return set(filter(is_revocable, (name.removeprefix("User:") for name in users)))
 
 
-def load(folder: Path, anchor: Path | None = None) -> RevocationList:
-    """Read the revocation list in a cluster's CA folder. A missing file is an empty list.
-
-    :param anchor: the trust anchor, whose copy then counts too.
-    """
-    listed = _read_file(folder)
-    try:
-        anchored = read_anchored_revocations(anchor, PRINCIPALS) if anchor else set()
-    except TrustError as error:
-        raise RevocationListError(str(error)) from None
-    deleted = frozenset(filter(is_revocable, anchored)) - listed.principals
-    return replace(listed, principals=listed.principals | deleted, deleted=deleted)
+def load(folder: Path, anchor: Path) -> RevocationList:
+    """Read the list of a cluster's CA folder and trust anchor. A missing file is an empty list."""
+    listed = _read_file(locate_anchored_revocations(anchor, PRINCIPALS))
+    return replace(listed, principals=listed.principals | _read_file(folder / FILE).principals)
 
 
-def _read_file(folder: Path) -> RevocationList:
-    path = folder / FILE
+def _read_file(path: Path) -> RevocationList:
     # Git stores links, and one to a secret would have it printed and committed as a principal.
     if path.is_symlink():
         raise RevocationListError(
@@ -133,34 +115,16 @@ def _read_file(folder: Path) -> RevocationList:
     )
 
 
-def update(
-    folder: Path, add: Iterable[str] = (), remove: Iterable[str] = (), anchor: Path | None = None
-) -> None:
-    """Add and remove principals in the revocation list, and drop invalid lines. Writes only on a
-    change.
-
-    :param anchor: the trust anchor, whose copy is then changed too.
-    """
-    added, removed = {*filter(is_revocable, add)}, {*remove}
-    _update_file(folder, added, removed)
-    if anchor:
-        try:
-            update_anchored_revocations(anchor, PRINCIPALS, added, removed)
-        except TrustError as error:
-            raise RevocationListError(str(error)) from None
-
-
-def _update_file(folder: Path, added: set[str], removed: set[str]) -> None:
-    before = _read_file(folder)
-    principals = (before.principals | added) - removed
-    if principals == before.principals and not before.invalid:
-        return
-    text = _HEADER + "".join(f"{name}\n" for name in sorted(principals))
+def update(folder: Path, anchor: Path, add: Iterable[str] = (), remove: Iterable[str] = ()) -> None:
+    """Add and remove principals, and drop invalid lines. Writes only on a change."""
+    principals = load(folder, anchor).principals.union(filter(is_revocable, add)).difference(remove)
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        atomic_write.write_atomically(before.path, text.encode(), 0o644)
+        write_anchored_revocations(anchor, PRINCIPALS, principals)
+        (folder / FILE).unlink(missing_ok=True)  # it would undo a removal
+    except TrustError as error:
+        raise RevocationListError(str(error)) from None
     except OSError as error:
         raise RevocationListError(
-            f"{before.path} cannot be written ({error.strerror}): make its folder writable, then "
+            f"{folder / FILE} cannot be removed ({error.strerror}): make its folder writable, then "
             "run again"
         ) from None

@@ -41,7 +41,8 @@ class RevocationContext:
     """The location of a cluster's list of revoked principals, and the settings that affect its
     enforcement.
 
-    :param folder: the folder that holds the list.
+    :param folder: the cluster's CA directory.
+    :param anchor: the trust anchor, which holds the list.
     :param declared: the ACLs declared in the inventory.
     :param super_users: the declared super users, without ``User:``.
     :param suspended: an existing cluster is being taken over and still has plaintext ports, so ACLs
@@ -50,16 +51,15 @@ class RevocationContext:
     :param block_on_workers: blocks operators at Connect's REST API, where ACLs do not apply; None
         if the cluster has no workers.
     :param confirm_on_workers: returns a line for each worker that may accept one of the operators.
-    :param anchor: the trust anchor, which has a copy of the list.
     """
 
     folder: Path
+    anchor: Path
     declared: frozenset[Acl]
     super_users: Collection[str]
     suspended: bool = False
     block_on_workers: Callable[[Sequence[str]], None] | None = None
     confirm_on_workers: Callable[[Sequence[str]], list[str]] | None = None
-    anchor: Path | None = None
 
     def load_revocation_list(self) -> RevocationList:
         try:
@@ -165,7 +165,7 @@ def sync_revocations(
     if to_deny:
         yield from change_access(question, DesiredAccess(acls=listed.deny_acls))
     if is_list_outdated:
-        yield FunctionCommand(_add_to_revocation_list, (of.folder, unlisted), {})
+        yield FunctionCommand(_add_to_revocation_list, (of, unlisted), {})
 
 
 def _compare_or_predict_revocations(
@@ -210,10 +210,12 @@ def _fetch_acls(name: str, connection: ServerConnection | str) -> frozenset[Acl]
         ) from None
 
 
-def _add_to_revocation_list(state: Any, host: Any, folder: Path, principals: Sequence[str]) -> bool:
+def _add_to_revocation_list(
+    state: Any, host: Any, of: RevocationContext, principals: Sequence[str]
+) -> bool:
     try:
-        revocation_list.update(folder, add=principals)
+        revocation_list.update(of.folder, of.anchor, add=principals)
     except RevocationListError as error:
         return fail_operation(state, host, str(error))
-    add_next_step(f"commit {folder / revocation_list.FILE}")
+    add_next_step(f"commit {of.anchor}")
     return True

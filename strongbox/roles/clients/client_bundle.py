@@ -24,7 +24,7 @@ from strongbox.engine.bundler import bundle_program
 from strongbox.engine.settings import validate_principal_name
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.errors import OperatorError
-from strongbox.operator_io.secret_source import Secret, SecretError
+from strongbox.operator_io.secret_source import Secret
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.clients.oauth_config import (
     LOGIN,
@@ -190,17 +190,13 @@ class BundleClient:
 
 @dataclass(frozen=True)
 class ClientCertIssuer:
-    """Issues certificates to applications, users and operators, and records who has which.
-
-    :param unanchored: has no effect; earlier releases accept it.
-    """
+    """Issues certificates to applications, users and operators, and records who has which."""
 
     authorities: ClusterCas
     keyring: CaKeyring
     lifetime: datetime.timedelta
     now: datetime.datetime
     key_type: KeyType = KeyType.EC_P256
-    unanchored: bool = False
 
     @classmethod
     def from_settings(cls, settings: TlsSettings, cluster: str) -> ClientCertIssuer:
@@ -264,13 +260,7 @@ class ClientCertIssuer:
 
     def authenticate(self, name: CaName) -> TrustAnchor:
         """Return a trust anchor that covers the CA's files, or raise."""
-        try:
-            return self.directory.authenticate([name])
-        except SecretError as error:
-            raise SecretError(
-                f"{error}. {self.authorities.folder} has no trust anchor yet, so only the CA "
-                "passphrase can prove it: deploys/site.py creates the anchor"
-            ) from None
+        return self.directory.authenticate([name])
 
     def trusted_certificates(self, name: CaName) -> tuple[x509.Certificate, ...]:
         """Return the verified CA certificates, external roots included, for a bundle's
@@ -285,10 +275,6 @@ class ClientCertIssuer:
 
     def add_to_anchor(self, entries: Entries) -> None:
         self.directory.add_entries(entries)
-
-    def sign(self, name: CaName, entries: Entries) -> None:
-        """The former form of `add_to_anchor`."""
-        self.add_to_anchor(entries)
 
     def require_signed_output_folder(self, identity: ClientIdentity) -> None:
         """Raise BundleError unless the trust anchor lists the output folder of a client's record.

@@ -1,9 +1,8 @@
 """Logs recovery drills: when each key holder (an age recipient or a key service) last unwrapped the
 keys of each volume.
 
-The files are ``tried/<digest>.json`` in the trust anchor, with a copy in `custody_records_dir` for
-earlier releases. They hold no secret. There is one per holder, so that operators' Git commits do
-not conflict.
+The files are ``tried/<digest>.json`` in the trust anchor. They hold no secret. There is one per
+holder, so that operators' Git commits do not conflict.
 """
 
 from __future__ import annotations

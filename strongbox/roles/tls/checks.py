@@ -27,7 +27,7 @@ from strongbox.roles.tls.keystore_planning import (
     get_renewal_reference_time,
 )
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.pki.ca_directory import HOW_TO_CONVERT, CaDirectory
+from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.cluster_cas import RotationStage, load_cluster_cas
 from strongbox.roles.tls.pki.trust_anchor import SIGN
 from strongbox.roles.tls.store_specs import HostCertificates
@@ -43,20 +43,8 @@ def find_unauthenticated_ca_files(
     directory = CaDirectory.load(certificates.settings, certificates.cluster, now)
     cas, path = directory.cas, directory.anchor_path
     try:
-        manifests = ca_directory_authentication.load_manifests_with_anchors(
-            certificates, seen, cas, now
-        )
-        unproven = [
-            item
-            for ca_manifest, trusted in manifests
-            for item in ca_manifest.list_unauthenticated_generations(trusted)
-        ]
-        missing = [ca_manifest for ca_manifest, _ in manifests if not ca_manifest.signed]
-        unsigned = [
-            text for item in missing for text in item.external_root_and_writer_entries.values()
-        ]
-        anchor = directory.read_anchor()
-        gone = anchor.entries - directory.list_entries(anchor).keys() if anchor else set()
+        anchor = ca_directory_authentication.authenticate_host_cas(certificates, seen, cas, now)
+        gone = anchor.entries - directory.list_entries(anchor).keys()
     except OperatorError as error:
         return [str(error)]
     keys = {item.key_path for item in cas.all_generations()}
@@ -64,9 +52,6 @@ def find_unauthenticated_ca_files(
     stray += sorted(set(cas.folder.glob("[!.]*.key.json")) - keys)
     return [
         *(f"{key} has no certificate: unless a rotation was killed, remove it" for key in stray),
-        *(f"no CA that the host trusts has signed {item.path}" for item in unproven),
-        *([] if anchor else [f"the trust anchor {path} does not exist: {HOW_TO_CONVERT}"]),
-        *(f"{item} is not signed: {HOW_TO_CONVERT}" for item in unsigned),
         *(
             f"{path} lists `{entry}`, which {cas.folder} no longer has: run `{SIGN}`"
             for entry in sorted(gone)

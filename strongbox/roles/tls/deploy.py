@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from pyinfra import logger
 from pyinfra.api.operation import operation
 
 from strongbox.engine.operations import Commands
@@ -35,9 +34,8 @@ from strongbox.roles.tls.pki.trust_anchor import TrustAnchor
 from strongbox.roles.tls.plan import StoreDecision
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import (
-    get_cas_trusted_by_hosts,
     load_ca_directory,
-    reject_earlier_format_outside_limit,
+    reject_outdated_conversion_outside_limit,
     update_trust_anchor,
 )
 
@@ -50,8 +48,7 @@ def deploy_key_and_trust_stores(
     """Write the host's keystores and truststores that are missing, incorrect or due for renewal.
 
     CA keys are opened before anything is changed on any host, and only if a certificate must be
-    issued or a directory without a trust anchor proven. So a dry run, and a run that changes
-    nothing, need no passphrase.
+    issued. So a dry run, and a run that changes nothing, need no passphrase.
 
     :param all_hosts: returns the certificates of every host, also of those outside ``--limit``.
     :param renew: also replace the certificates that are not due.
@@ -64,7 +61,7 @@ def deploy_key_and_trust_stores(
 
     # 2. Refuse a CA directory or an external CA's certificate that does not fit the host.
     require_ca_dir_matches_host(certificates, plan.observed.stores)
-    reject_earlier_format_outside_limit(certificates, all_hosts)
+    reject_outdated_conversion_outside_limit(certificates, all_hosts)
     reject_unusable_external_certs(certificates, plan.decisions)
 
     # 3. Open the keys of the CAs that must issue.
@@ -108,57 +105,23 @@ def _authenticate_for_host(
     certificates: HostCertificates,
     observed: ca_directory_authentication.ObservedStoresByPath,
     authorities: ClusterCas,
-) -> None:
-    """Authenticate the CA directory for a host.
-
-    Without a trust anchor, a CA that the host's certificates do not vouch for is verified by
-    opening its private key; a dry run only warns about it.
-    """
+) -> TrustAnchor:
+    now = get_renewal_reference_time()
     try:
-        manifests = ca_directory_authentication.load_manifests_with_anchors(
-            certificates, observed, authorities, get_renewal_reference_time()
+        anchor = ca_directory_authentication.authenticate_host_cas(
+            certificates, observed, authorities, now
         )
-        trusted_issuers.require_listed_issuers(certificates, observed, get_renewal_reference_time())
-        if not get_run_options().dry:
-            for ca_manifest, trusted in manifests:
-                ca_manifest.authenticate(get_shared_ca_keyring(certificates.settings), trusted)
+        trusted_issuers.require_listed_issuers(certificates, observed, now)
     except OperatorError as error:
         message = f"{certificates.name}: {error}. Nothing was changed on any host"
         raise CertificateError(message) from None
-    unproven = [
-        ca
-        for ca_manifest, trusted in manifests
-        for ca in ca_manifest.list_unauthenticated_generations(trusted)
-    ]
-    if get_run_options().dry and any(store.trusted for store in observed.values()):
-        for ca in unproven:
-            proof = (
-                "a key service has its key" if ca.reference else "the passphrase decrypts its key"
-            )
-            logger.warning(
-                f"{certificates.name}: no CA that it trusts has signed {ca.path}: without --dry, "
-                f"the run is refused unless {proof}"
-            )
-    get_cas_trusted_by_hosts().extend(ca for _, trusted in manifests for ca in trusted)
+    return anchor
 
 
-def authenticate_ca_directory(certificates: HostCertificates, name: CaName) -> TrustAnchor:
-    """Return a trust anchor that covers a CA of this host. A dry run opens no key."""
-    directory = load_ca_directory(certificates)
-    _authenticate_for_host(
-        certificates, get_keystores_at_run_start(certificates).stores, directory.cas
-    )
-    return directory.authenticate([name], directory.cas.all_certificates())  # proven above
-
-
-def prepare_anchor_update(certificates: HostCertificates) -> None:
-    """Open the keys that converting the CA directory needs, so that a failure comes first."""
-    directory = load_ca_directory(certificates)
-    try:
-        if directory.count_manifests() and not get_run_options().dry:
-            directory.authenticate()
-    except OperatorError as error:
-        raise CertificateError(f"{error}; nothing was changed on any host") from None
+def authenticate_ca_directory(certificates: HostCertificates) -> TrustAnchor:
+    """Return the trust anchor, after comparing it with the CA directory and this host."""
+    stores = get_keystores_at_run_start(certificates).stores
+    return _authenticate_for_host(certificates, stores, load_ca_directory(certificates).cas)
 
 
 def reject_unusable_external_certs(

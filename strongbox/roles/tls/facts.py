@@ -82,8 +82,7 @@ def parse_host_keystore_report(there: HostStoresReport) -> ObservedHostStores:
             trusted=parse_pem_or_empty(report.trusted.encode()),
             left_over=report.left_over,
             new_spki_sha256=_spki_sha256(report.new_key),
-            ca_signed=report.ca_signed,
-            ca_anchored=report.ca_anchored,
+            ca_marker=report.ca_marker,
             abandoned_key=report.abandoned_key,
         )
         for base, report in there.stores.items()

@@ -89,8 +89,7 @@ class ObservedStore:
     :param trusted: the truststore's certificates; empty if it is missing or cannot be read.
     :param left_over: whether files in the other format exist.
     :param new_spki_sha256: digest of the key generated for a CSR to an external CA; empty if none.
-    :param ca_signed: whether a marker file on the host records that the operator's CA directory has
-        signed manifests or, with *ca_anchored*, a trust anchor.
+    :param ca_marker: what the host has recorded of the CA directory: see `anchor_conversions`.
     :param abandoned_key: whether an interrupted run left a key that it had generated.
     """
 
@@ -101,8 +100,7 @@ class ObservedStore:
     trusted: Chain = ()
     left_over: bool = False
     new_spki_sha256: str = ""
-    ca_signed: bool = False
-    ca_anchored: bool = False
+    ca_marker: str | None = None
     abandoned_key: bool = False
 
     @property

@@ -228,7 +228,7 @@ def _authenticate_newly_trusted_cas(
     }
     if not gained and not chains:
         return
-    # The external roots are covered by the manifest, which is authenticated below.
+    # The external roots are covered by the trust anchor, which is checked below.
     known_cas = (
         *authorities.all_certificates(),
         *external_ca.read_external_roots(authorities.folder, get_renewal_reference_time()),
@@ -240,9 +240,8 @@ def _authenticate_newly_trusted_cas(
             f"{authorities.folder} changed during the run: find out who changed this CA directory "
             "(git status), then run again"
         )
-    keys = get_shared_ca_keyring(certificates.settings)
     ca_directory_authentication.authenticate_host_cas(
-        certificates, plan.observed.stores, authorities, get_renewal_reference_time(), keys
+        certificates, plan.observed.stores, authorities, get_renewal_reference_time()
     )
 
 

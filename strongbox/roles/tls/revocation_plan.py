@@ -29,13 +29,12 @@ from strongbox.roles.tls.pki import (
     revoked_certificates,
     revoked_clients,
     revoked_hosts,
-    trust_anchor,
 )
 from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW
 from strongbox.roles.tls.pki.external_ca import read_external_client_cas
 from strongbox.services.restart_order import ONE_AT_A_TIME
 
-# Half of what the folder's list may hold, so that a host cannot fill it.
+# Keeps a host from filling the folder's list.
 _MAX_MIB_WITH_HOSTS = 4
 
 
@@ -43,6 +42,7 @@ _MAX_MIB_WITH_HOSTS = 4
 class RevocationScope:
     """Where a cluster's revocations come from, and which hosts enforce them.
 
+    :param anchor: the trust anchor, which has the entries of clients, hosts and connectors.
     :param hosts: those with a broker, a controller or a Connect worker.
     :param sources: the hosts whose entries are copied to the others. Workers are not among them, as
         they are no super users.
@@ -50,19 +50,18 @@ class RevocationScope:
         is explicitly empty. Only brokers get CRLs.
     :param worker_subject: that of the certificates with which workers use Kafka, if there are any.
     :param complete_crl_urls: that setting, by listener.
-    :param anchor: the trust anchor, which has the entries for hosts and connectors.
     :param connector_subjects: those of the declared connectors.
     """
 
     cluster: str
     folder: Path
+    anchor: Path
     hosts: Sequence[str]
     sources: Collection[str]
     brokers: Collection[str]
     crls: Mapping[str, tuple[str, Sequence[str]]] = field(default_factory=dict)
     worker_subject: str = ""
     complete_crl_urls: Mapping[str, Collection[str]] = field(default_factory=dict)
-    anchor: Path | None = None
     connector_subjects: Collection[str] = ()
 
     def is_of_host(self, entry: RevocationEntry) -> bool:
@@ -91,7 +90,7 @@ class RevocationPlan:
     :param stale: a line for each enforced CRL that is past its next update, or lacks its delta,
         and for hosts that have revoked a host which the trust anchor has not.
     :param ignored: a line for each CRL that no listener needs.
-    :param anchored: the entries from the trust anchor, which the folder's list must not get.
+    :param anchored: the entries for hosts and connectors, which the clients' list must not get.
     :param removed: the subjects of the hosts and connectors that, according to a host, were removed
         and revoked, which the trust anchor does not know.
     :param unanchored: the line of ``stale`` that reports such entries.
@@ -169,7 +168,7 @@ def plan_revocations(
     except OperatorError as error:
         plan.problems.append(str(error))
     _add_anchored_entries(plan)
-    _restore_client_entries(plan)
+    _add_client_entries(plan)
     for name in sorted(seen.keys() & scope.sources):
         _add_host_entries(plan, name, seen[name])
     _report_unanchored_entries(plan, seen)
@@ -212,8 +211,6 @@ def withhold_unenforced_crls(plan: RevocationPlan, seen: Mapping[str, HostRevoca
 
 def _add_anchored_entries(plan: RevocationPlan) -> None:
     anchor, latest = plan.scope.anchor, (plan.now + BACKDATED).timestamp()
-    if anchor is None:
-        return
     for name, entries in revoked_hosts.load_revoked_hosts(anchor).items():
         valid = [entry for entry in entries if entry and entry.before <= latest]
         plan.anchored.update(valid)
@@ -226,11 +223,9 @@ def _add_anchored_entries(plan: RevocationPlan) -> None:
     plan.entries |= plan.anchored
 
 
-def _restore_client_entries(plan: RevocationPlan) -> None:
-    """Add the clients' entries that the trust anchor has, and the CA directory has lost."""
+def _add_client_entries(plan: RevocationPlan) -> None:
+    """Add the clients' entries that the trust anchor has."""
     anchor, name = plan.scope.anchor, revoked_clients.CERTIFICATES
-    if anchor is None:
-        return
     try:
         parsed = {
             *map(parse_revocation_entry, revoked_clients.read_anchored_revocations(anchor, name))
@@ -241,10 +236,9 @@ def _restore_client_entries(plan: RevocationPlan) -> None:
     valid = {entry for entry in parsed if entry and plan.scope.allows(entry, plan.now)}
     if valid != parsed:
         plan.problems.append(
-            f"{trust_anchor.locate_list(anchor, revoked_clients.KIND, name)} has a line that is "
+            f"{revoked_certificates.locate_revoked_certificates(anchor)} has a line that is "
             "invalid, names one of the cluster's servers, or is dated in the future: remove it"
         )
-    plan.unlisted |= valid - plan.entries
     plan.entries |= valid
 
 

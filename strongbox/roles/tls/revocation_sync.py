@@ -86,7 +86,8 @@ def sync_revoked_certificates(
     if plan.unlisted and host.name == min(in_run):
         # Nobody commits after such a run, and a changed list would stop the next `git pull`.
         is_local = is_essential_run() and _is_tracked(scope.folder)
-        place = "a copy that Git ignores" if is_local else scope.folder / revoked_certificates.FILE
+        path = revoked_certificates.locate_revoked_certificates(scope.anchor)
+        place = "a copy that Git ignores" if is_local else path
         _change(
             name="TLS: revoked certificates in the cluster folder",
             what=f"add the hosts' entries to {place}",
@@ -172,8 +173,8 @@ def _update_local_copy(plan: RevocationPlan) -> bool:
 
 def _update_folder(plan: RevocationPlan) -> bool:
     try:
-        revoked_certificates.add_revoked_certificates(plan.scope.folder, plan.unlisted)
-        add_next_step(f"commit {plan.scope.folder / revoked_certificates.FILE}")
+        revoked_certificates.add_revoked_certificates(plan.scope.anchor, plan.unlisted)
+        add_next_step(f"commit {plan.scope.anchor}")
     except revoked_certificates.RevokedCertificatesError as error:
         add_next_step(str(error))
     return True

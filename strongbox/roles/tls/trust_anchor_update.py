@@ -1,6 +1,6 @@
-"""Updates the trust anchor during a deploy, and converts the CA directory of an earlier release.
+"""Updates the trust anchor during a deploy.
 
-Each host then gets a marker file, so that no clone can go back to the earlier release's rules.
+Each host then gets a marker file, so that no clone can go back to a directory without an anchor.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-from cryptography import x509
-from pyinfra import host, inventory, logger, state
+from pyinfra import host, logger, state
+from pyinfra.api.exceptions import PyinfraError
 from pyinfra.api.operation import operation
 
 from strongbox.engine.file_plan import ManagedFile
@@ -25,16 +25,16 @@ from strongbox.engine.operations import (
 )
 from strongbox.operator_io.errors import OperatorError
 from strongbox.roles.tls import trusted_issuers
-from strongbox.roles.tls.ca_directory_authentication import reject_earlier_format
-from strongbox.roles.tls.host.keystore_probe import CA_ANCHORED, CA_SIGNED
+from strongbox.roles.tls.ca_directory_authentication import reject_outdated_conversion
+from strongbox.roles.tls.host.keystore_probe import CA_SIGNED
 from strongbox.roles.tls.keystore_planning import (
     CertificateError,
     get_keystores_at_run_start,
     get_renewal_reference_time,
 )
 from strongbox.roles.tls.operations import MODE, get_shared_ca_keyring
-from strongbox.roles.tls.pki import ca_passphrase, trust_anchor
-from strongbox.roles.tls.pki.ca_directory import HOW_TO_CONVERT, CaDirectory
+from strongbox.roles.tls.pki import anchor_conversions
+from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.store_specs import HostCertificates
 
 
@@ -44,71 +44,75 @@ def load_ca_directory(certificates: HostCertificates) -> CaDirectory:
     return replace(directory, keyring=get_shared_ca_keyring(settings))
 
 
-def get_cas_trusted_by_hosts() -> list[x509.Certificate]:
-    """Return the list to which each host adds its CAs, once it has accepted the manifests."""
-    return once_per_run("CAs that hosts trust", list)
-
-
-def reject_earlier_format_outside_limit(
+def reject_outdated_conversion_outside_limit(
     certificates: HostCertificates, all_hosts: Callable[[], Iterable[HostCertificates]]
 ) -> None:
-    """Stop the run if a host that ``--limit`` leaves out knows of a lost anchor or manifest.
+    """Stop the run if a host that ``--limit`` leaves out has seen a later CA directory.
 
     The hosts within the limit check this for themselves, but they may all be new.
     """
+    anchor = trusted_issuers.locate_anchor(certificates)
 
     def find_problem() -> str:
-        try:
-            if not (directory := load_ca_directory(certificates)).read_anchor():
-                for item in all_hosts():
-                    if not is_host_in_limit(item.name):
-                        reject_earlier_format(directory, get_keystores_at_run_start(item).stores)
-        except OperatorError as error:
-            return str(error)
-        return ""
+        conversions, unreadable = anchor_conversions.read_conversions(anchor), ""
+        if not conversions.lines:
+            return ""
+        for member in sorted(all_hosts(), key=lambda member: not is_host_in_limit(member.name)):
+            try:
+                stores = get_keystores_at_run_start(member).stores
+            except (OperatorError, PyinfraError) as error:
+                unreadable = "" if is_host_in_limit(member.name) else str(error)
+                continue
+            if any(store.ca_marker in conversions.markers for store in stores.values()):
+                return ""  # an earlier run has compared this conversion with all hosts
+            try:
+                reject_outdated_conversion(anchor, member.name, stores)
+            except OperatorError as error:
+                return str(error)
+        return unreadable
 
-    if problem := once_per_run("earlier format", find_problem):
+    if problem := once_per_run("outdated conversion", find_problem):
         raise CertificateError(f"{problem}. Nothing was changed on any host")
 
 
-def update_trust_anchor(certificates: HostCertificates, convert: bool = True) -> None:
-    """Create or update the anchor. Call this on every host, after `require_ca_dir_matches_host`.
+def update_trust_anchor(certificates: HostCertificates, may_add_issuers: bool = True) -> None:
+    """Update the anchor. Call this on every host, after `require_ca_dir_matches_host`.
 
-    :param convert: False for a renewal. It runs on a schedule, where nobody would review a new
-        anchor, and other clones would be refused until somebody commits it.
+    :param may_add_issuers: False for a renewal. It runs on a schedule, where nobody would review
+        what it takes on trust.
     """
+    anchor = trusted_issuers.locate_anchor(certificates)
+    markers = anchor_conversions.read_conversions(anchor).markers
     stores = get_keystores_at_run_start(certificates).stores.values()
+    is_marked = any(store.ca_marker in markers for store in stores)
     update_anchor_and_mark_host(
         name="TLS: trust anchor",
         certificates=certificates,
-        recorded=any(store.ca_anchored for store in stores),
-        convert=convert,
+        marker="" if is_marked else markers[0],
+        may_add_issuers=may_add_issuers,
     )
 
 
 @operation()
 def update_anchor_and_mark_host(
-    certificates: HostCertificates, recorded: bool, convert: bool = True
+    certificates: HostCertificates, marker: str, may_add_issuers: bool
 ) -> Commands:
-    """Create or update the trust anchor once per run, then record on this host that it exists.
+    """Update the trust anchor once per run, then record on this host that it exists.
 
-    + recorded: whether the host already has the marker file
-    + convert: whether a missing anchor may be created
+    + marker: the text of the marker file; empty if the host has it
+    + may_add_issuers: whether the CAs of a new ``issuers`` file are listed
     """
-    has_anchor = once_per_run(
-        f"trust anchor, executing: {state.is_executing}", lambda: sync_anchor(certificates, convert)
-    )
-    if has_anchor and state.is_executing:
-        _record_issuers(certificates, may_add=convert)
+    if state.is_executing and once_per_run("trust anchor", lambda: sync_anchor(certificates)):
+        _record_issuers(certificates, may_add=may_add_issuers)
     folders = [
         PurePosixPath(base).parent for base in certificates.stores if base not in certificates.pem
     ]
-    if recorded or not has_anchor or not folders:
+    if not marker or not folders:
         host.noop("nothing to record about the CA directory")
         return
     report_change("record that the CA directory has a trust anchor")
     path = str(folders[0] / CA_SIGNED)
-    yield write_file_command(ManagedFile(path, CA_ANCHORED, "root", certificates.owner, MODE))
+    yield write_file_command(ManagedFile(path, marker.encode(), "root", certificates.owner, MODE))
 
 
 def _record_issuers(certificates: HostCertificates, may_add: bool) -> None:
@@ -133,50 +137,17 @@ def _record_issuers(certificates: HostCertificates, may_add: bool) -> None:
         add_next_step(f"commit {anchor}")
 
 
-def sync_anchor(certificates: HostCertificates, convert: bool = False) -> bool:
-    """Drop what is retired or gone from the anchor, or create it; return whether it then exists.
+def sync_anchor(certificates: HostCertificates) -> bool:
+    """Drop what is retired or gone from the anchor, and return whether that worked.
 
-    While pyinfra is planning, this only logs. A failure is only a warning, as a run that issues no
-    certificate must work without the CA passphrase.
+    A failure is only a warning, as the anchor stays valid.
     """
     directory = load_ca_directory(certificates)
     try:
-        if not (anchor := directory.read_anchor()):
-            if convert and _can_convert(directory, certificates):
-                _convert(directory)
-                return True
-            warning = f"{directory.cas.folder} stays without a trust anchor: {HOW_TO_CONVERT}"
-            once_per_run("no trust anchor", lambda: logger.warning(warning))
-            return False
-        if state.is_executing and directory.update_anchor() != anchor:
+        anchor = directory.authenticate()
+        if directory.update_anchor() != anchor:
             add_next_step(f"commit {anchor.path}")
     except OperatorError as error:
         logger.warning(f"the trust anchor {directory.anchor_path} was not written: {error}")
         return False
     return True
-
-
-def _is_signed(directory: CaDirectory) -> bool:
-    return directory.count_manifests() == len(directory.cas.generations)
-
-
-def _can_convert(directory: CaDirectory, certificates: HostCertificates) -> bool:
-    has_passphrase = ca_passphrase.is_passphrase_available(certificates.settings.passphrase_source)
-    # A host that --limit leaves out might know that the directory was converted before.
-    return all(map(is_host_in_limit, inventory.hosts)) and (_is_signed(directory) or has_passphrase)
-
-
-def _convert(directory: CaDirectory) -> None:
-    folder, path, is_signed = directory.cas.folder, directory.anchor_path, _is_signed(directory)
-    entries = trust_anchor.list_root_and_writer_entries(folder, directory.now)
-    outputs = {} if is_signed else trust_anchor.list_output_entries(folder)
-    if state.is_executing:
-        trusted = get_cas_trusted_by_hosts() if is_signed else ()
-        directory.update_anchor(outputs, directory.authenticate(trusted=trusted))
-        add_next_step(f"review and commit the new trust anchor {path}, together with {folder}")
-    listed = "; ".join((entries | outputs).values())
-    how = "with these signed entries" if is_signed else "taking on trust"
-    logger.warning(
-        f"the trust anchor {path} {'was' if state.is_executing else 'will be'} created"
-        + (f", {how}: {listed}" if listed else "")
-    )

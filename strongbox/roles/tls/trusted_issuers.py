@@ -84,9 +84,8 @@ def require_listed(
     :param on_host: what it holds now, which stands in for a list that earlier releases lack.
     """
     anchor, file = locate_anchor(certificates), certificates.stores[base].issuers
-    if (anchor / trust_anchor.MAIN_FILE).exists():
-        known = read_listed(anchor, file) or {*map(certificate_fingerprint, on_host)}
-        reject_unlisted(anchor, file, cas, known)
+    known = read_listed(anchor, file) or {*map(certificate_fingerprint, on_host)}
+    reject_unlisted(anchor, file, cas, known)
 
 
 def require_listed_issuers(

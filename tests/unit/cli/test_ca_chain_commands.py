@@ -269,7 +269,7 @@ def test_chain_that_no_server_would_present_is_refused(cluster):
 def test_folder_of_an_earlier_format_is_converted_first(cluster, number):
     ca_directory.as_format(number, CA)
     words = save_response(*_sign(csr()))
-    assert "no trust anchor yet" in refused(cluster, *words)
+    assert "convert it with `strongbox ca sign" in refused(cluster, *words)
     (CA / "chains").mkdir()
     shutil.copy("signed", _ca().get_chain_path(1))
     assert "is missing, though this cluster has one" in refused(cluster, "show", "--check")
@@ -339,7 +339,7 @@ def test_stored_chains_of_format_7_stay_readable(tmp_path):
     directory = directory_of(tmp_path / CA)
     chained = {ca.id: ca for ca in directory.cas.all_generations() if ca.chain}
     then = chained["clients-g1"].chain[0].not_valid_before_utc
-    assert replace(directory, now=then).read_anchor()
+    assert replace(directory, now=then).authenticate()
     assert {name: (len(it.chains), len(it.chain)) for name, it in chained.items()} == {
         "cluster-g1": (2, 3),
         "clients-g1": (1, 4),

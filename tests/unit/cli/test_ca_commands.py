@@ -12,9 +12,16 @@ from click.testing import CliRunner
 
 from strongbox.cli import main
 from strongbox.engine.settings import SettingsError
+from strongbox.migrations.ca_directory import prove_unconverted_directory, remove_manifests
 from strongbox.operator_io import atomic_write
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.pki import ca_lifecycle, ca_passphrase, keystores
+from strongbox.roles.tls.pki import (
+    anchor_conversions,
+    ca_lifecycle,
+    ca_passphrase,
+    keystores,
+    revoked_clients,
+)
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import CaKeyring, RotationStage
 from strongbox.roles.tls.settings import TlsSettings
@@ -28,7 +35,6 @@ from tests.unit.ca_directory import (
     directory_of,
     plant,
     remove_anchor,
-    remove_manifests,
     rotate,
     snapshot,
 )
@@ -50,7 +56,9 @@ def renewal(words):
 
 
 CHECK = ("ca", "show", "--check")
+UNCONVERTED = "or convert it with `strongbox ca sign"
 ANCHOR = anchor_of(CA)
+REAL_AGE = pyrage.passphrase
 READER = str(pyrage.x25519.Identity.generate().to_public())
 
 
@@ -114,7 +122,8 @@ def edit_record(name, line):
 def test_planted_ca_is_refused_before_it_reaches_a_truststore(cluster, name, words, data_format):
     as_format(data_format, CA)
     plant(CA, name, 2, RotationStage.ANNOUNCED)
-    refused(cluster, f"{name}-g2.announced.crt", *words)
+    is_stopped_earlier = data_format < 6 and words != SIGN
+    refused(cluster, UNCONVERTED if is_stopped_earlier else f"{name}-g2.announced.crt", *words)
 
 
 def without_passphrase(monkeypatch, *words):
@@ -122,21 +131,11 @@ def without_passphrase(monkeypatch, *words):
     return CliRunner().invoke(main, [*words, *INVENTORY])
 
 
-@pytest.mark.parametrize("data_format", [5, 6])
-def test_replaced_ca_directory_is_refused_even_for_a_bundle_without_a_certificate(
-    cluster, monkeypatch, data_format
-):
-    as_format(data_format, CA)
+def test_replaced_ca_directory_is_refused_even_for_a_bundle_without_a_certificate(cluster):
     shutil.rmtree(CA)
     other = ca_passphrase.Passphrase("somebody else's words")
-    made = ca_lifecycle.create_initial_cas("other", CLUSTER, other, NOW).folder
-    as_format_5(made, CaKeyring(lambda: other))
-    made.rename(CA)
-    reason = {5: "the passphrase does not decrypt", 6: "does not list clients-g1.crt"}
-    refused(cluster, reason[data_format], *PARTNER)
-    result = without_passphrase(monkeypatch, *PARTNER)
-    assert result.exit_code == 1 and not Path("clients/partner").exists()
-    assert (reason | {5: "only the CA passphrase can prove it"})[data_format] in result.output
+    ca_lifecycle.create_initial_cas("other", CLUSTER, other, NOW).folder.rename(CA)
+    refused(cluster, "does not list clients-g1.crt", *PARTNER)
 
 
 def test_external_root_ca_is_trusted_only_after_ca_sign_confirms_it(cluster):
@@ -160,11 +159,16 @@ def test_writer_public_key_planted_in_the_ca_directory_is_refused(cluster, words
     (CA / "issued/writer-payments.pem").write_bytes(genuine)
     works(cluster, *SIGN)
     works(cluster, "clients", "renew", "payments")
+
+
+def test_conversion_takes_what_a_manifest_does_not_sign_only_with_anchor_lost(cluster):
+    works(cluster, "clients", "issue", "payments")
     as_format_5(CA)
     plant_writer_key()
-    refused(cluster, "in issued/writer-payments.pem", *words)
-    remove_manifests(CA)
-    refused(cluster, "is missing, though this CA directory was signed", *words)
+    refused(cluster, "has no signature for the key ending in", *SIGN)
+    remove_manifests(directory_of(CA))
+    refused(cluster, "is missing, though this CA directory was signed", *SIGN)
+    works(cluster, *SIGN, "--anchor-lost")
 
 
 def test_public_key_of_one_writer_copied_to_another_writers_file_is_refused(cluster):
@@ -193,26 +197,43 @@ def test_trust_anchor_authenticates_the_ca_directory_without_the_passphrase(clus
     for words in ((*PARTNER, "--out", "elsewhere"), renewal(PARTNER)):
         result = without_passphrase(monkeypatch, *words)
         assert (result.exit_code, result.stderr) == (0, "")
-    as_format_5(CA)
-    result = without_passphrase(monkeypatch, *SETTINGS)
-    assert result.exit_code == 1 and "only the CA passphrase can prove it" in result.output
 
 
-def test_unsigned_ca_directory_of_an_earlier_release_works_with_a_warning(cluster):
-    as_released(CA)
+@pytest.mark.parametrize("data_format", [4, 5])
+def test_commands_name_the_conversion_of_an_older_directory_and_work_after_it(
+    cluster, monkeypatch, data_format
+):
     add_root()
+    works(cluster, *SIGN)
     works(cluster, "clients", "issue", "payments")
-    for words in (BILLING, SETTINGS):
-        output = works(cluster, *words).stderr
-        assert (
-            "without authentication: the root 'CN=Bank root" in output
-            and "writer-payments.pem" in output
-        )
-    assert not ANCHOR.exists()
-    works(cluster, "ca", "sign", "--yes")
-    assert works(cluster, *SETTINGS).stderr == ""
+    as_format(data_format, CA)
+    commands = (BILLING, PARTNER, SETTINGS, CHECK, ("metrics",), ("clients", "renew", "payments"))
+    for words in commands:
+        refused(cluster, UNCONVERTED, *words)
+    with monkeypatch.context() as patch:
+        assert "STRONGBOX_CA_PASSPHRASE" in without_passphrase(patch, *SIGN).output
+    for shown in ("+ the root 'CN=Bank root", "writer-payments.pem", "+ the record of payments"):
+        refused(cluster, shown, "ca", "sign")  # unconfirmed
+    works(cluster, *SIGN)
+    for words in commands:
+        works(cluster, *words)
+    assert "nothing to do" in works(cluster, "ca", "sign").output
     plant_writer_key()
     refused(cluster, "does not list the key", *SETTINGS)
+
+
+def test_ca_sign_moves_the_revocations_of_an_earlier_release_to_the_anchor(cluster):
+    entry = "serial a1 CN=shop,OU=clients,O=payments"
+    (CA / "revoked.txt").write_text("# Revoked principals.\nbilling\n")
+    (CA / "revoked-certificates.txt").write_text(f"# Revoked.\n{entry}\ninvalid\n")
+    refused(cluster, "+ the revocation billing", "ca", "sign")  # unconfirmed
+    assert f"+ the revocation {entry}" in works(cluster, *SIGN).output
+    for name, line in {"principals": "billing", "certificates": entry}.items():
+        assert revoked_clients.read_anchored_revocations(ANCHOR, name) == {line}
+    assert [path.name for path in CA.glob("revoked*")] == ["revoked-certificates.txt"]
+    (CA / "revoked-certificates.txt").write_text(f"{entry}\n")  # without the invalid line
+    assert works(cluster, "ca", "sign").output.startswith("signed: commit")
+    assert not [*CA.glob("revoked*")]
 
 
 @pytest.mark.parametrize("data_format", [4, 5, 6])
@@ -226,6 +247,7 @@ def test_renewal_refuses_an_output_folder_that_was_edited_into_the_certificate_e
     works(cluster, *words, "--out", "safe")
     works(cluster, *renewal(words))
     as_format(data_format, CA)
+    works(cluster, *SIGN)
     edit_record(record, "out: ca/shared")
     refused(cluster, "names 'ca/shared' as the folder for its private key", *renewal(words))
     works(cluster, *renewal(words), "--out", "safe")
@@ -262,6 +284,7 @@ def test_restoring_an_older_ca_directory_does_not_restore_trust_in_removed_cas_o
     works(cluster, "clients", "issue", "payments")
     as_format(data_format, CA)
     earlier = snapshot(CA)
+    works(cluster, *SIGN)
     if removed == "clients-g1.crt":
         rotate(CA, CaName.CLIENTS, RotationStage.ISSUING)
         (CA / removed).rename(CA / "clients-g1.retired.crt")
@@ -319,13 +342,10 @@ def test_ca_init_says_when_it_replaces_the_cas_of_a_trust_anchor(cluster):
     assert works(cluster, "ca", "init").stderr == ""
 
 
-@pytest.mark.parametrize("data_format", [4, 5, 6])
-def test_ca_check_needs_no_passphrase_and_changes_nothing(cluster, monkeypatch, data_format):
-    as_format(data_format, CA)
+def test_ca_check_needs_no_passphrase_and_changes_nothing(cluster, monkeypatch):
     before = snapshot(cluster.folder)
     result = without_passphrase(monkeypatch, *CHECK)
     assert result.exit_code == 0, result.output
-    assert ("no trust anchor yet" in result.stderr) == (data_format < 6)
     assert snapshot(cluster.folder) == before
 
 
@@ -530,34 +550,29 @@ def test_trust_anchor_folder_inside_the_ca_directory_is_refused(folder):
     assert TlsSettings.load({"tls_ca_dir": ".", "tls_trust_dir": "reviewed"}).trust_dir
 
 
-@pytest.mark.parametrize("killed_at", [1, 2, 3, 4])
-def test_interrupted_conversion_to_a_trust_anchor_is_finished_with_the_same_result(
-    cluster, monkeypatch, killed_at
-):
+@pytest.mark.parametrize("killed_at", range(1, 8))
+def test_interrupted_conversion_is_finished_with_the_same_result(cluster, monkeypatch, killed_at):
     add_root()
     works(cluster, *SIGN)
     works(cluster, "clients", "issue", "payments", "--out", "safe")
-    for name in ("records", "complete"):  # only `ca sign` takes records on trust
+    for name in ("salts", "origin"):  # only a new cluster gets these
         shutil.rmtree(ANCHOR / name)
-    (ANCHOR / "salts/scram.list").unlink()  # only a new cluster gets one
-    shutil.rmtree(ANCHOR / "origin")  # likewise
     converted = snapshot(CA) | snapshot(ANCHOR)
     as_format_5(CA)
-    before, left = snapshot(cluster.folder), [None] * killed_at
-    for words in (SETTINGS, ("ca", "show"), ("clients", "list")):
-        works(cluster, *words)
-    assert snapshot(cluster.folder) == before
+    left = [None] * killed_at
 
     def sync_folder(_):
         left.pop()
         if not left:
             raise KeyboardInterrupt
 
-    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+    with monkeypatch.context() as patch:
         patch.setattr(atomic_write, "sync_folder", sync_folder)
-        directory_of(CA).update_anchor()
-    works(cluster, *SETTINGS)
-    directory_of(CA).update_anchor()
+        assert cluster.run(*SIGN, *INVENTORY).exit_code
+    works(cluster, *SIGN)
+    (line,) = anchor_conversions.read_conversions(ANCHOR).lines
+    assert line.startswith("signed ")
+    works(cluster, *SIGN, "--anchor-lost")  # which only removes that line
     assert snapshot(CA) | snapshot(ANCHOR) == converted
 
 
@@ -585,17 +600,25 @@ def test_absolute_bundle_output_folder_is_remembered_for_renewal_but_kept_out_of
 
 
 @pytest.mark.parametrize("fixture", ["format-5", "format-6"])
-def test_format_5_and_format_6_fixtures_produce_the_same_trust_anchor(cluster, fixture):
+def test_format_5_and_format_6_fixtures_produce_the_same_trust_anchor(
+    cluster, monkeypatch, fixture
+):
     """Both fixtures are in the middle of a CA rotation, with an external root and a signing key."""
     data = Path(__file__).parents[2] / "data"
     shutil.rmtree("ca")
     shutil.rmtree("ca-trust")
     shutil.copytree(data / fixture, ".", dirs_exist_ok=True)
-    directory = directory_of(CA, CaKeyring(lambda: pytest.fail("the passphrase was read")))
+    words = ca_passphrase.Passphrase(Path("ca-passphrase").read_text().strip())
+    directory = directory_of(CA, CaKeyring(lambda: words))
     then = directory.cas.get_generation(CaName.CLIENTS, 2).certificate.not_valid_before_utc
     directory = replace(directory, now=then)
-    first = [generations[0].certificate for generations in directory.cas.generations.values()]
-    entries = directory.update_anchor(proven=directory.authenticate(trusted=first)).entries
+    if fixture == "format-5":
+        monkeypatch.setattr(pyrage, "passphrase", REAL_AGE)
+        directory.write_anchor(
+            directory.list_entries(prove_unconverted_directory(directory).anchor)
+        )
+        remove_manifests(directory)
+    entries = directory.update_anchor().entries
     assert {entry.split()[0] for entry in entries} >= {"ca", "trusted", "root", "writer", "output"}
     for folder in (CA, ANCHOR):
         stored = data / "format-6" / folder

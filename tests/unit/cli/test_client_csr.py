@@ -30,7 +30,7 @@ from strongbox.roles.tls.pki.revoked_certificates import (
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from tests.support.manual.folder_files import assert_all_listed
 from tests.unit import ca_directory
-from tests.unit.ca_directory import snapshot
+from tests.unit.ca_directory import anchor_of, snapshot
 from tests.unit.cli.client_support import site as site
 from tests.unit.roles.clients.check_connection_support import check
 from tests.unit.roles.messages.bundles_support import INVENTORY
@@ -245,7 +245,7 @@ def test_revoked_key_is_refused_under_any_name_without_its_record(site, key, how
         KEYS.revoke_by_name("billing")
     else:
         entry = (serial,) if how == "serial" else ("", issued + 1, ("1",))
-        add_revoked_certificates(CA, [RevocationEntry(subject, *entry)])
+        add_revoked_certificates(anchor_of(CA), [RevocationEntry(subject, *entry)])
     refuses(site, "a key of billing that was revoked", "renew", "billing", *CSR)
     run(site, "forget", "billing")
     shutil.rmtree(CA / "issued")

@@ -16,6 +16,7 @@ from strongbox.roles.tls.pki import revoked_certificates
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import RotationStage
 from tests.unit import ca_directory
+from tests.unit.ca_directory import anchor_of
 from tests.unit.cli.client_support import site as site
 from tests.unit.roles.messages import bundles_support
 from tests.unit.roles.messages.bundles_support import INVENTORY, ORDERS
@@ -211,7 +212,7 @@ def test_revoked_certificate_is_replaced_only_by_name(site):
     run(site, "issue", "a")
     site.write(tls_client_delivery={"a": entry()})
     revoked = RevocationEntry("CN=a,OU=clients,O=payments", f"{serials(site)[0]:x}")
-    revoked_certificates.add_revoked_certificates(CA, [revoked])
+    revoked_certificates.add_revoked_certificates(anchor_of(CA), [revoked])
     for flag in ("--due", "--all"):
         assert "a: is revoked" in run(site, "renew", flag)
     assert not Path("store").exists()

@@ -115,7 +115,7 @@ class Folder:
         return replace(self.cluster.any_host.evidence.signing, key=str(self.beside / "signer"))
 
     def load_exchange(self):
-        ca_directory.directory_of(CA).read_anchor()  # as every deploy does first
+        ca_directory.directory_of(CA).authenticate()  # as every deploy does first
         exchange = external_ca.load_external_ca_csr_exchange(CA, BROKER, (), NOW)
         return exchange.load_csr_and_response("client")
 
@@ -135,7 +135,7 @@ class Folder:
         self.must("clients", "issue", "billing", "--out", str(self.out))
         self.must("metrics")
         self.must("clients", "renew", "leaked")
-        revocation_list.update(CA, add=["former"])
+        revocation_list.update(CA, ANCHOR, add=["former"])
 
     def advance(self, epoch):
         """Replace all that comes from outside: roots, issuers, chains, host keys and reports."""
@@ -174,7 +174,8 @@ class Folder:
         self.must("ca", "sign", "--yes")
         self.must("evidence")
         self.backups.hide_unused_backup(self.backups.save_header_backup(VOLUME, UUID, 3, b"stray"))
-        # What a conversion and `ca init` may leave.
+        # What earlier releases, a conversion and `ca init` may leave.
+        (CA / revocation_list.FILE).write_text("former\n")
         shutil.copy(DATA / "format-5/ca/payments/cluster.manifest.json", CA)
         shutil.copy(CA / "cluster-g1.key.age", CA / "cluster-g2.key.age.unused-00000000")
 
@@ -183,13 +184,13 @@ class Folder:
     def revoke(self, name):
         records = TrustedRecords(CA, ANCHOR)
         if name == "blocked":
-            revocation_list.update(CA, add=[name])
+            revocation_list.update(CA, ANCHOR, add=[name])
             records.suspend([name])
             records.delete(name, operator=False)
         else:
             record = issued_client_certs.find_issued_cert_record(CA, name, operator=False)
             entry = revoked_certificates.identify_certificate(record.certificate)[:2]
-            revoked_certificates.add_revoked_certificates(CA, [RevocationEntry(*entry)])
+            revoked_certificates.add_revoked_certificates(ANCHOR, [RevocationEntry(*entry)])
             records.suspend([name])
 
     def import_chain(self):
@@ -316,7 +317,7 @@ WRITING_MODULES = """
     cli/ca_chain_commands cli/certs_report cli/evidence_period_summary cli/metrics
     cli/mirror_progress cli/mirror_setup cli/new_cluster project/__init__ project/pipelines
     engine/host_enrollment
-    roles/access/revocation_list roles/clients/client_bundle roles/custody/age_identity
+    roles/clients/client_bundle roles/custody/age_identity
     roles/custody/header_backup_list roles/custody/key_backups roles/custody/recovery_drill_log
     roles/evidence/report roles/evidence/report_signing roles/messages/signing_keys
     roles/tls/key_services/ca_key_creation roles/tls/pki/ca_directory roles/tls/pki/ca_lifecycle

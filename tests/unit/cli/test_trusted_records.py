@@ -11,12 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from strongbox.cli.common import load_cluster_for_cli
 from strongbox.roles.clients import delivery
 from strongbox.roles.clients.client_bundle import ClientCertIssuer
 from strongbox.roles.tls import crypto_assets
 from strongbox.roles.tls.host.revocation_file import RevocationEntry
-from strongbox.roles.tls.pki import certificate_profiles, issued_client_certs, revoked_certificates
+from strongbox.roles.tls.pki import issued_client_certs, revoked_certificates
 from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from tests.unit.ca_directory import load, snapshot
 from tests.unit.cli.client_support import site as site
@@ -128,16 +127,16 @@ def test_forgotten_client_is_not_renewed_from_a_record_that_was_put_back(deliver
         as_earlier_release()
     run(delivered, "clients", "forget", *ADMIN)
     RECORD.write_bytes(former)
-    refuses(delivered, "is not listed" if is_listed else "suspends its renewal")
+    refuses(delivered, "is not listed")
 
 
 def test_revocation_outlasts_its_line_until_a_renewal_by_name_is_delivered(delivered, monkeypatch):
     as_earlier_release()
     (record,) = issued_client_certs.load_issued_cert_records(CA)
     entry = RevocationEntry(*revoked_certificates.identify_certificate(record.certificate)[:2])
-    revoked_certificates.add_revoked_certificates(CA, [entry])
+    (CA / revoked_certificates.FILE).write_text(f"{entry}\n")
     run(delivered, *SIGN)
-    (CA / revoked_certificates.FILE).unlink()
+    revoked_certificates.locate_revoked_certificates(ANCHOR).unlink()
     let_days_pass(monkeypatch, 25)
     run(delivered, *SIGN)
     refuses(delivered, "suspends its renewal")
@@ -149,65 +148,13 @@ def test_revocation_outlasts_its_line_until_a_renewal_by_name_is_delivered(deliv
     assert "0 bundles renewed" in run(delivered, *DUE)
 
 
-def test_earlier_releases_record_is_believed_only_as_far_as_its_certificate(delivered, monkeypatch):
-    as_earlier_release()
-    assert "0 bundles renewed" in run(delivered, *DUE)
-    edit("delivery: done", "delivery: pending")
-    refuses(delivered, "run `strongbox ca sign -i cluster.py` once", ["--due"])
-    assert "+ the record of admin@operators" in run(delivered, *SIGN)
-    assert "1 bundle renewed" in run(delivered, *DUE)
+def test_earlier_releases_record_is_renewed_only_after_its_conversion(delivered, monkeypatch):
     as_earlier_release()
     let_days_pass(monkeypatch, 25)
-    assert "1 bundle renewed" in run(delivered, *DUE)
-    assert not RECORDS.is_complete
-
-
-def test_all_renews_an_earlier_releases_valid_certificates(delivered):
-    run(delivered, "clients", "issue", "shop")
-    as_earlier_release()
-    assert "2 bundles renewed" in run(delivered, "clients", "renew", "--all")
-    assert not RECORDS.is_complete
-
-
-def test_all_takes_no_hosts_certificate_for_an_operators(delivered):
-    as_earlier_release()
-    (record,) = issued_client_certs.load_issued_cert_records(CA)
-    settings = load_cluster_for_cli("cluster.py").any_host.tls
-    issuer = ClientCertIssuer.from_settings(settings, "payments")
-    of_broker = issuer.issue(certificate_profiles.broker_internal("payments", "admin"))
-    issued_client_certs.save_issued_cert_record(
-        CA, replace(record, certificate=of_broker.certificate)
-    )
-    refuses(delivered, "admin@operators: not renewed", ["--all"])
-
-
-def test_all_takes_a_given_lifetime_in_place_of_an_unproven_one(delivered):
-    as_earlier_release()
-    edit("days: 30", "days: 825")
-    assert "1 bundle renewed" in run(delivered, "clients", "renew", "--all", "--days", "40")
-    assert "days: 40\n" in RECORD.read_text()
-
-
-@pytest.mark.parametrize(
-    "doubt", ["expired", "longer lifetime", "default lifetime", "no certificate"]
-)
-def test_all_renews_an_unproven_record_only_after_its_review(delivered, monkeypatch, doubt):
-    as_earlier_release()
-    if doubt == "expired":
-        let_days_pass(monkeypatch, 31)
-    elif doubt == "longer lifetime":
-        edit("days: 30", "days: 825")
-    elif doubt == "default lifetime":
-        edit("days: 30\n", "")
-    else:  # as a bundle for SCRAM has it
-        (record,) = issued_client_certs.load_issued_cert_records(CA)
-        forged = replace(record, certificate=record.trusts[0])
-        issued_client_certs.save_issued_cert_record(CA, forged)
-    refuses(delivered, "admin@operators: not renewed", ["--all"])
-    refuses(delivered, "run `strongbox ca sign -i cluster.py` once", ["--all"])
+    refuses(delivered, "records of an earlier release with `strongbox ca sign -i cluster.py`")
     assert "run this again with -y" in run(delivered, "ca", "sign", code=1)  # there is no input
     assert "+ the record of admin@operators" in run(delivered, *SIGN)
-    assert "1 bundle renewed" in run(delivered, "clients", "renew", "--all")
+    assert "1 bundle renewed" in run(delivered, *DUE)
 
 
 @pytest.mark.parametrize("auth", ["scram", "certificate+scram"])
@@ -220,6 +167,7 @@ def test_all_renews_an_earlier_releases_bundle_with_a_password(site, auth):
     )
     run(site, "clients", "issue", "shop", "--listener", "PARTNERS")
     as_earlier_release()
+    run(site, *SIGN)
     assert "1 bundle renewed" in run(site, "clients", "renew", "--all")
 
 

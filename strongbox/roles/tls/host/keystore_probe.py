@@ -13,10 +13,8 @@ from strongbox.engine.host.probe_helpers import read_file_lines
 from strongbox.roles.tls.host.certificate_uses import CertificateUse, read_certificate_uses
 from strongbox.roles.tls.host.revocation_file import HostRevocations, read_host_revocations
 
-#: A file beside the stores, which records that the cluster's CA directory is signed.
+#: A file beside the stores, which records that the cluster's CA directory has a trust anchor.
 CA_SIGNED = "ca-signed"
-#: Its content since data format 6.
-CA_ANCHORED = b"The CA directory of this cluster has a trust anchor.\n"
 #: See `roles.tls.missed_renewals`.
 MISSED_RENEWALS = "/etc/strongbox/missed-renewals"
 
@@ -47,8 +45,7 @@ class StoreReport:
 
     :param key: the public key of the keystore's private key.
     :param new_key: the public key of the key that awaits an external CA's certificate.
-    :param ca_signed: whether a marker file (`CA_SIGNED`) on the host records that the operator's CA
-        directory has signed manifests or, with *ca_anchored*, a trust anchor.
+    :param ca_marker: the text of the file `CA_SIGNED`; None if there is none.
     :param abandoned_key: whether an interrupted run left a key that it had generated.
     """
 
@@ -59,8 +56,7 @@ class StoreReport:
     trusted: str = ""
     left_over: bool = False
     new_key: str = ""
-    ca_signed: bool = False
-    ca_anchored: bool = False
+    ca_marker: str | None = None
     abandoned_key: bool = False
 
 
@@ -128,8 +124,7 @@ def inspect_store(asked: StoreQuery) -> StoreReport:
         trusted=extract_certificate_blocks(trusted),
         left_over=any(Path(path).exists() for path in asked.others),
         new_key=extract_public_key(read_store_as_pem(asked.new_key, "")),
-        ca_signed=marker.exists(),
-        ca_anchored=marker.is_file() and marker.read_bytes() == CA_ANCHORED,
+        ca_marker=marker.read_text("ascii", "replace") if marker.is_file() else None,
         abandoned_key=Path(asked.next_key).is_file(),
     )
 

@@ -1,8 +1,4 @@
-"""Authenticates the CA directory with its trust anchor, and keeps the anchor up to date.
-
-A directory of data formats 1 to 5 has no anchor until it is converted. Meanwhile its manifests and
-keys yield one in memory: see `signed_directory_manifest`.
-"""
+"""Authenticates the CA directory with its trust anchor, and keeps the anchor up to date."""
 
 from __future__ import annotations
 
@@ -15,36 +11,37 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from cryptography import x509
-
 from strongbox.operator_io import atomic_write, git
 from strongbox.operator_io.links import refuse_links
-from strongbox.operator_io.text import abbreviate
 from strongbox.roles.tls.pki import (
     external_ca,
     issued_client_certs,
-    signed_directory_manifest,
+    private_keys,
     trust_anchor,
 )
 from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.cluster_cas import (
     CHAINS_FOLDER,
     CaKeyring,
+    CertificateAuthority,
     ClusterCas,
     RotationStage,
     load_cluster_cas,
 )
-from strongbox.roles.tls.pki.trust_anchor import SIGN, TrustAnchor, TrustError
+from strongbox.roles.tls.pki.trust_anchor import RESTORE, SIGN, TrustAnchor, TrustError
 from strongbox.roles.tls.settings import TlsSettings
 
-HOW_TO_CONVERT = "run deploys/site.py with the CA passphrase and without --limit"
 #: A file in the CA directory, which shows that it has had an anchor.
 FORMAT_FILE = "format"
 
 
+class UnconvertedDirectoryError(TrustError):
+    """The CA directory has no trust anchor, and nothing on this machine shows that it had one."""
+
+
 @dataclass(frozen=True)
 class CaDirectory:
-    """A cluster's CA directory. Only one without an anchor makes *keyring* open a key."""
+    """A cluster's CA directory. Authenticating it opens no key."""
 
     cas: ClusterCas
     keyring: CaKeyring
@@ -59,25 +56,33 @@ class CaDirectory:
     def anchor_path(self) -> Path:
         return trust_anchor.locate_anchor(self.cas.folder, self.keyring.trust_dir)
 
-    def read_anchor(self, names: Collection[CaName] = tuple(CaName)) -> TrustAnchor | None:
-        """Return the anchor, or None if the directory was never converted.
+    def authenticate(self, names: Collection[CaName] = tuple(CaName)) -> TrustAnchor:
+        """Return the trust anchor.
 
-        :raises TrustError: if the anchor is gone, or does not cover the named CAs' files.
+        :raises TrustError: if there is none, or it does not cover the named CAs' files.
         """
         # Files would be written and deleted wherever a link leads.
         for subfolder in (CHAINS_FOLDER, external_ca.FOLDER, issued_client_certs.FOLDER):
             refuse_links(self.cas.folder, self.cas.folder / subfolder, TrustError)
-        if anchor := trust_anchor.read_anchor(self.anchor_path):
-            for name in self.cas.generations.keys() & names:
-                signed_directory_manifest.reject_inconsistent_ca_stages(self.cas, name)
-            anchor.require_listed(trust_anchor.list_required_entries(self.cas, self.now, names))
-        elif self.has_had_anchor() or _is_in_git_history(self.anchor_path):
-            raise self.make_missing_anchor_error()
+        anchor = self._require_anchor()
+        for name in self.cas.generations.keys() & names:
+            reject_inconsistent_ca_stages(self.cas, name)
+        anchor.require_listed(trust_anchor.list_required_entries(self.cas, self.now, names))
         return anchor
 
+    def _require_anchor(self) -> TrustAnchor:
+        if anchor := trust_anchor.read_anchor(self.anchor_path):
+            return anchor
+        if self.has_had_anchor() or _is_in_git_history(self.anchor_path):
+            raise self.make_missing_anchor_error()
+        raise UnconvertedDirectoryError(
+            f"{self.cas.folder} has no trust anchor, as an earlier release wrote it: run `git "
+            f"pull`, or convert it with `{SIGN}` and commit the result"
+        )
+
     def has_had_anchor(self) -> bool:
-        """Return whether the directory's own files show that it was converted."""
-        has_chain = any(ca.chains for ca in self.cas.all_generations())  # no manifest covers them
+        """Return whether the directory's own files show that it has had an anchor."""
+        has_chain = any(ca.chains for ca in self.cas.all_generations())
         return has_chain or (self.cas.folder / FORMAT_FILE).exists()
 
     def make_missing_anchor_error(self) -> TrustError:
@@ -111,42 +116,9 @@ class CaDirectory:
                 "fetch --unshallow`, then run again"
             )
 
-    def authenticate(
-        self, names: Collection[CaName] = tuple(CaName), trusted: Collection[x509.Certificate] = ()
-    ) -> TrustAnchor:
-        """Return an anchor that covers the named CAs' files, or raise. Writes nothing.
-
-        :param trusted: the CA certificates that hosts trust, which can prove a manifest.
-        """
-        if anchor := self.read_anchor(names):
-            return anchor
-        entries = {*trust_anchor.list_required_entries(self.cas, self.now, names)}
-        unproven: dict[str, str] = {}
-        for name in (name for name in self.cas.generations if name in names):
-            manifest = signed_directory_manifest.load_manifest_covering_ca_dir(
-                self.cas, name, self.now
-            ).authenticate(self.keyring, trusted)
-            entries |= {f"lost {ca.id}" for ca in manifest.lost_key_generations}
-            if manifest.signed:
-                entries |= {
-                    entry for entry in manifest.signed.entries if entry.startswith("output ")
-                }
-            else:
-                unproven |= manifest.external_root_and_writer_entries
-        return TrustAnchor(self.anchor_path, frozenset(entries), tuple(unproven.values()))
-
-    def count_manifests(self) -> int:
-        folder, names = self.cas.folder, self.cas.generations
-        return sum(signed_directory_manifest.manifest_path(folder, name).exists() for name in names)
-
     def list_lost_key_ids(self) -> set[str]:
-        if anchor := trust_anchor.read_anchor(self.anchor_path):
-            return {
-                entry.removeprefix("lost ") for entry in anchor.entries if entry.startswith("lost ")
-            }
-        read = signed_directory_manifest.read_ca_manifest
-        manifests = (read(self.cas, name, self.now) for name in self.cas.generations)
-        return {ca.id for manifest in manifests for ca in manifest.lost_key_generations}
+        entries = self._require_anchor().entries
+        return {entry.removeprefix("lost ") for entry in entries if entry.startswith("lost ")}
 
     def list_entries(self, anchor: TrustAnchor) -> dict[str, str]:
         """Return the entries for all that the directory holds, with the lost keys of *anchor*."""
@@ -159,41 +131,23 @@ class CaDirectory:
         )
 
     def add_entries(self, entries: trust_anchor.Entries) -> None:
-        """Add entries that the anchor lacks.
-
-        Does nothing in data formats 1 to 4: only the hosts can show that no manifest was deleted.
-        """
-        anchor = self.read_anchor() if entries else None
-        if anchor.describe_unlisted(entries) if anchor else entries and self.count_manifests():
+        """Add entries that the anchor lacks."""
+        if entries and self.authenticate().describe_unlisted(entries):
             self.update_anchor(entries)
 
-    def update_anchor(
-        self, added: Iterable[str] = (), proven: TrustAnchor | None = None
-    ) -> TrustAnchor:
-        """Add entries, and drop those whose files are gone. Converts a directory without an anchor.
-
-        :param proven: the result of `authenticate`, if the caller accepts what it leaves unproven.
-        """
+    def update_anchor(self, added: Iterable[str] = ()) -> TrustAnchor:
+        """Add entries, and drop those whose files are gone."""
         with self.lock():
-            anchor = self.read_anchor() or proven or self.authenticate()
-            if anchor.unproven and not proven:
-                raise TrustError(
-                    f"{self.cas.folder} has no trust anchor, and nothing proves "
-                    f"{abbreviate([*anchor.unproven])}: {HOW_TO_CONVERT}, or `{SIGN}`"
-                )
+            anchor = self.authenticate()
             entries = anchor.entries.intersection(self.list_entries(anchor)).union(added)
             self.write_anchor(entries)
         return replace(anchor, entries=entries)
 
     def write_anchor(self, entries: Iterable[str]) -> None:
-        """Write the anchor, then remove what it replaces. The directory must be locked."""
-        folder = self.cas.folder
+        """Make the anchor list exactly these entries. The directory must be locked."""
         trust_anchor.write_anchor(self.anchor_path, entries)
-        if not (folder / FORMAT_FILE).exists():
-            issued_client_certs.move_absolute_paths_out_of_records(folder)
-            atomic_write.write_atomically(folder / FORMAT_FILE, b"6\n", 0o644)
-        for path in folder.glob("*.manifest*.json"):
-            path.unlink()
+        if not (self.cas.folder / FORMAT_FILE).exists():
+            atomic_write.write_atomically(self.cas.folder / FORMAT_FILE, b"6\n", 0o644)
 
     @contextmanager
     def lock(self) -> Iterator[None]:
@@ -207,6 +161,34 @@ class CaDirectory:
                 f"{error.filename or self.anchor_path}: {error.strerror}: check permissions, free "
                 "space and tls_trust_dir, then run the same command again to finish"
             ) from None
+
+
+def reject_inconsistent_ca_stages(authorities: ClusterCas, name: CaName) -> None:
+    """Raise TrustError if a CA's generations have keys or stages that no rotation can
+    produce.
+    """
+    issuing, newest = (
+        authorities.get_newest_at_rotation_stage(name, RotationStage.ISSUING),
+        authorities.generations[name][-1],
+    )
+    by_key: dict[str, CertificateAuthority] = {}
+    for ca in authorities.generations[name]:
+        first = by_key.setdefault(private_keys.spki_sha256(ca.certificate), ca)
+        if first is not ca:
+            raise TrustError(
+                f"{ca.path} has the same key as {first.path.name}, which no CA rotation "
+                f"produces: {RESTORE}"
+            )
+        if ca.stage in (RotationStage.ANNOUNCED, RotationStage.OFFERED) and ca is not newest:
+            raise TrustError(
+                f"{ca.path} is marked as the next CA but is older than {newest.path.name}, "
+                f"which no CA rotation produces: {RESTORE}"
+            )
+        if ca.stage is RotationStage.RETIRED and ca.generation > issuing.generation:
+            raise TrustError(
+                f"{ca.path} is newer than the issuing CA {issuing.path.name} but is marked as "
+                f"retired, which no CA rotation produces: {RESTORE}"
+            )
 
 
 def _is_in_git_history(anchor: Path) -> bool:

@@ -232,7 +232,6 @@ def create_next_ca_generation(
     days: int = 3650,
     key_type: KeyType = KeyType.EC_P256,
     lost: Collection[str] = (),
-    anchors: Collection[x509.Certificate] = (),
 ) -> CertificateAuthority:
     """Create the key and certificate that will replace a CA's current ones, or return them if they
     are already pending.
@@ -240,8 +239,6 @@ def create_next_ca_generation(
     This new CA generation starts at the first rotation stage, ANNOUNCED, and issues nothing yet.
 
     :param lost: IDs of CA generations whose private keys are lost.
-    :param anchors: the CA certificates that hosts trust, which can prove a directory that has no
-        trust anchor yet.
     """
     folder, cluster, keyring = authorities.folder, authorities.cluster, _as_keyring(passphrase)
     successor = authorities.get_pending_successor(name)
@@ -256,10 +253,10 @@ def create_next_ca_generation(
     if issuing not in lost_cas:
         keyring.get_private_key(issuing)  # all keys must share one passphrase
     directory = CaDirectory(authorities, keyring, now)
-    proven = directory.authenticate(trusted=anchors if lost else ())
+    directory.authenticate()
 
     def record(made: CertificateAuthority) -> None:
-        directory.update_anchor([*trust_anchor.make_ca_entries(made), *losses], proven)
+        directory.update_anchor([*trust_anchor.make_ca_entries(made), *losses])
         # Advance only now, so that the previous generation keeps issuing if no new key can be
         # created.
         if issuing.stage is not RotationStage.ISSUING:

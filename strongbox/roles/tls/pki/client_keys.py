@@ -161,7 +161,7 @@ class ClientKeys:
             if key in trust_anchor.read_list(self.anchor, _REVOKED, principal):
                 return principal
         # Revocations by earlier releases, and those that were merged from the hosts.
-        entries = list_known_revocations(self.folder)
+        entries = list_known_revocations(self.folder, self.anchor)
         for record in self.list_certified(now):
             if record.key == key and (record.principal in blocked or record.is_revoked(entries)):
                 return record.principal

@@ -20,7 +20,6 @@ from __future__ import annotations
 import datetime
 import difflib
 import glob
-import os
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -273,13 +272,6 @@ def load_superseded_certificates(folder: Path, now: datetime.datetime) -> list[C
 
 def _local_out_path(record: Path) -> Path:
     return record.parent / _LOCAL / record.stem
-
-
-def move_absolute_paths_out_of_records(folder: Path) -> None:
-    """Rewrite the records of earlier releases that name an output folder on this machine."""
-    for identity in load_issued_cert_records(folder):
-        if identity.options.out.startswith("/") and os.path.isdir(identity.options.out):  # noqa: PTH112
-            save_issued_cert_record(folder, identity)
 
 
 def _find_issued_cert_files(

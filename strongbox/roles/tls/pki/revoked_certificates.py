@@ -1,7 +1,7 @@
-"""The cluster folder's copy of the revoked certificates, in ``revoked-certificates.txt``.
+"""The cluster folder's copy of the clients' revoked certificates, in the trust anchor.
 
-Hosts have the same entries (`host.revocation_file`), and each copy restores the others. The file
-needs no signature, as writing to it grants no access.
+Hosts have the same entries (`host.revocation_file`), and each copy restores the others. Lists in
+the CA directory count too, and need no signature, as writing to them grants no access.
 """
 
 from __future__ import annotations
@@ -17,10 +17,12 @@ from strongbox.operator_io.errors import OperatorError
 from strongbox.operator_io.links import refuse_links
 from strongbox.operator_io.text import decode_text
 from strongbox.roles.tls.host.revocation_file import RevocationEntry, parse_revocation_entry
+from strongbox.roles.tls.pki import revoked_clients
 from strongbox.roles.tls.pki.certificate_profiles import BACKDATED, CLOCK_SKEW, infer_backdating
+from strongbox.roles.tls.pki.trust_anchor import TrustError
 
+#: The list of earlier releases, and the name of this clone's own list in `_LOCAL`.
 FILE = "revoked-certificates.txt"
-_HEADER = "# Revoked client certificates. Commit this file. Deleting a line lifts nothing.\n"
 _LOCAL = ".local"
 _MAX_MIB = 8
 # Both sides of a merge conflict count.
@@ -66,10 +68,14 @@ def load_revoked_certificates(folder: Path) -> dict[int, RevocationEntry | None]
     return {at: parse_revocation_entry(line) for at, line in lines if not _IGNORED.match(line)}
 
 
-def list_known_revocations(folder: Path) -> set[RevocationEntry]:
-    """Return the valid entries of the list, and those from `remember_revocations`."""
-    lists = map(load_revoked_certificates, (folder, folder / _LOCAL))
-    return {entry for entries in lists for entry in entries.values() if entry}
+def list_known_revocations(folder: Path, anchor: Path) -> set[RevocationEntry]:
+    """Return the valid entries of all lists, also those from `remember_revocations`."""
+    entries = (
+        *map(parse_revocation_entry, _read_anchored_lines(anchor)),
+        *load_revoked_certificates(folder).values(),
+        *load_revoked_certificates(folder / _LOCAL).values(),
+    )
+    return {entry for entry in entries if entry}
 
 
 def remember_revocations(folder: Path, entries: Iterable[RevocationEntry]) -> None:
@@ -81,9 +87,8 @@ def remember_revocations(folder: Path, entries: Iterable[RevocationEntry]) -> No
     try:
         local.mkdir(mode=0o755, exist_ok=True)
         atomic_write.write_atomically(local / ".gitignore", b"*\n", 0o644)
-        text = "".join(
-            sorted(f"{entry}\n" for entry in {*entries, *list_known_revocations(folder)})
-        )
+        known = filter(None, load_revoked_certificates(local).values())
+        text = "".join(sorted(f"{entry}\n" for entry in {*entries, *known}))
         atomic_write.write_atomically(local / FILE, text.encode(), 0o644)
     except OSError as error:
         raise RevokedCertificatesError(
@@ -91,18 +96,24 @@ def remember_revocations(folder: Path, entries: Iterable[RevocationEntry]) -> No
         ) from None
 
 
-def add_revoked_certificates(folder: Path, entries: Iterable[RevocationEntry]) -> None:
-    """Append the entries that the list lacks."""
-    path = folder / FILE
-    if new := {*entries}.difference(load_revoked_certificates(folder).values()):
-        text = "\n".join([_read_text(path).rstrip(), *sorted(map(str, new)), ""])
-        try:
-            atomic_write.write_atomically(path, text.encode(), 0o644)
-        except OSError as error:
-            raise RevokedCertificatesError(
-                f"{path} cannot be written ({error.strerror}): make its folder writable, then run "
-                "again"
-            ) from None
+def add_revoked_certificates(anchor: Path, entries: Iterable[RevocationEntry]) -> None:
+    """Add the entries that the trust anchor lacks."""
+    lines = _read_anchored_lines(anchor).union(map(str, entries))
+    try:
+        revoked_clients.write_anchored_revocations(anchor, revoked_clients.CERTIFICATES, lines)
+    except TrustError as error:
+        raise RevokedCertificatesError(str(error)) from None
+
+
+def locate_revoked_certificates(anchor: Path) -> Path:
+    return revoked_clients.locate_anchored_revocations(anchor, revoked_clients.CERTIFICATES)
+
+
+def _read_anchored_lines(anchor: Path) -> set[str]:
+    try:
+        return revoked_clients.read_anchored_revocations(anchor, revoked_clients.CERTIFICATES)
+    except TrustError as error:
+        raise RevokedCertificatesError(str(error)) from None
 
 
 def _read_text(path: Path) -> str:
@@ -113,7 +124,7 @@ def _read_text(path: Path) -> str:
             raise ValueError(f"it is larger than {_MAX_MIB} MiB")
         return decode_text(path.read_bytes())
     except FileNotFoundError:
-        return _HEADER
+        return ""
     except (OSError, ValueError) as error:
         raise RevokedCertificatesError(
             f"{path}: {getattr(error, 'strerror', None) or error}: restore it from Git, or remove "

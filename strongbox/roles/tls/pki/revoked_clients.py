@@ -1,7 +1,7 @@
-"""The trust anchor's copy of the clients' revocations, in ``revoked-clients/``.
+"""The clients' revocations, in the trust anchor's ``revoked-clients/``.
 
 After a restore onto new hosts, only the folder knows a revocation, and more people can delete a
-line in the CA directory than here. The lists there stay, as earlier releases read only those.
+line in the CA directory than here.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 from strongbox.roles.tls.pki import trust_anchor
 
 KIND = "revoked-clients"
-#: The lists: the lines of ``revoked-certificates.txt``, and those of ``revoked.txt``.
+#: The lists: see `revoked_certificates` and `roles.access.revocation_list`.
 CERTIFICATES, PRINCIPALS = "certificates", "principals"
 
 
@@ -20,11 +20,9 @@ def read_anchored_revocations(anchor: Path, name: str) -> set[str]:
     return trust_anchor.read_list(anchor, KIND, name)
 
 
-def update_anchored_revocations(
-    anchor: Path, name: str, add: Iterable[str] = (), remove: Iterable[str] = ()
-) -> bool:
-    """Change a list, and return whether that was necessary."""
-    before = read_anchored_revocations(anchor, name)
-    if (after := before.union(add).difference(remove)) != before:
-        trust_anchor.write_list(anchor, KIND, name, after)
-    return after != before
+def write_anchored_revocations(anchor: Path, name: str, lines: Iterable[str]) -> None:
+    trust_anchor.write_list(anchor, KIND, name, lines)
+
+
+def locate_anchored_revocations(anchor: Path, name: str) -> Path:
+    return trust_anchor.locate_list(anchor, KIND, name)

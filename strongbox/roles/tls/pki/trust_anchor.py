@@ -16,11 +16,11 @@ Each client has its own file, so that operators' commits do not conflict. The di
 less than the anchor lists, never more. So an entry is added before its file is written, and a
 killed command leaves a valid directory.
 
-Earlier releases refuse other lines in these files. So further entries are in a subfolder for each
-kind, as ``KIND/SUBJECT.list``, with one value on each line:
+Further entries are in a subfolder for each kind, as ``KIND/SUBJECT.list``, with one value on each
+line:
 
     records/BUNDLE      SHA256  the client's record in ``issued/``: see `trusted_records`
-    complete/records    yes     every record must be listed
+    complete/records    yes     no record awaits its conversion
     suspended/BUNDLE    yes     it was revoked, and is renewed only by name
     issuers/FILE        SHA256  a CA in that file, which a listener names in ``issuers``
     requests/FILE       SHA256  a CSR for an external CA
@@ -29,6 +29,7 @@ kind, as ``KIND/SUBJECT.list``, with one value on each line:
     revoked-keys/NAME   SHA256  a key that is never certified again
     unused-keys/NAME    KEY     a connector's new signing key, until its configuration names it
     salts/scram         HEX     a random value that is part of the salt of each SCRAM password
+    converted/ca        TEXT    the conversion of an older directory: see `anchor_conversions`
     origin/NAME         TEXT    how the cluster began: see `wiring._readiness._cluster_origin`
 """
 
@@ -82,13 +83,11 @@ class TrustError(CaError):
 class TrustAnchor:
     """The entries that are trusted.
 
-    :param unproven: for a directory of an earlier release, descriptions of what nothing proves.
     :param conflicting: the entries that stand between the markers of a merge conflict.
     """
 
     path: Path
     entries: frozenset[str]
-    unproven: tuple[str, ...] = ()
     conflicting: frozenset[str] = frozenset()
 
     def describe_unlisted(self, entries: Entries) -> list[str]:

@@ -24,10 +24,9 @@ def _hash_csr(request: bytes) -> str:
 
 
 def list_csr(path: Path, request: bytes, trust_dir: str | None) -> None:
-    """List a CSR that is about to be saved as *path*, if the CA directory has an anchor."""
+    """List a CSR that is about to be saved as *path*."""
     anchor = trust_anchor.locate_anchor(path.parent.parent, trust_dir)
-    if (anchor / trust_anchor.MAIN_FILE).exists():
-        trust_anchor.write_list(anchor, _KIND, path.name, [_hash_csr(request)])
+    trust_anchor.write_list(anchor, _KIND, path.name, [_hash_csr(request)])
 
 
 def is_csr_changed(path: Path, request: bytes, trust_dir: str | None) -> bool:

@@ -2,9 +2,6 @@
 
 A record decides whether a bundle is renewed without a person naming it, and for how long. So the
 anchor lists the digest of each record that strongbox wrote, and the bundles that were revoked.
-
-The records of earlier releases are not listed until they are renewed, or `strongbox ca sign` has
-run. Until then, the anchor lacks the entry `complete`, and a record without an entry is accepted.
 """
 
 from __future__ import annotations
@@ -54,7 +51,7 @@ class TrustedRecords:
 
     @property
     def is_complete(self) -> bool:
-        """Whether every record must be listed."""
+        """Whether `strongbox ca init` or `strongbox ca sign` has listed all records."""
         return bool(trust_anchor.read_list(self.anchor, *_COMPLETE))
 
     def mark_complete(self) -> None:
@@ -69,7 +66,12 @@ class TrustedRecords:
             return ""
         if self._read_digests(identity.bundle_name):
             return f"is not the one that {self.anchor} lists"
-        return f"is not listed in {self.anchor}" if self.is_complete else ""
+        if self.is_complete:
+            return f"is not listed in {self.anchor}"
+        return (
+            f"is not listed in {self.anchor} (convert the records of an earlier release with "
+            f"`{trust_anchor.SIGN}`)"
+        )
 
     def list_bundle_names(self) -> set[str]:
         """Return the bundles that the anchor lists."""
@@ -96,13 +98,11 @@ class TrustedRecords:
 
     def save(self, identity: ClientIdentity) -> None:
         """Write a record. Both digests are listed meanwhile, so that a kill leaves a valid one."""
-        name, has_anchor = identity.bundle_name, (self.anchor / trust_anchor.MAIN_FILE).exists()
-        if has_anchor:
-            digests = {*self._read_digests(name), _hash_record(identity)}
-            trust_anchor.write_list(self.anchor, _RECORDS, name, digests)
+        name = identity.bundle_name
+        digests = {*self._read_digests(name), _hash_record(identity)}
+        trust_anchor.write_list(self.anchor, _RECORDS, name, digests)
         issued_client_certs.save_issued_cert_record(self.folder, identity)
-        if has_anchor:
-            self.accept(identity)
+        self.accept(identity)
 
     def accept(self, identity: ClientIdentity) -> None:
         """List this record in place of its bundle's earlier ones."""
@@ -118,8 +118,6 @@ class TrustedRecords:
         if listener is None:
             principal = issued_client_certs.format_client_principal(name, operator)
             deleted |= self.list_bundles_of(principal)
-        if (self.anchor / trust_anchor.MAIN_FILE).exists() and not self.is_complete:
-            self.suspend(deleted)
         issued_client_certs.delete_issued_cert_records(self.folder, name, operator, listener)
         self.drop(deleted)
 

@@ -72,7 +72,6 @@ from strongbox.roles.tls.rotation.plan import (
 from strongbox.roles.tls.rotation.settings import CertRotationMode
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.roles.tls.trust_anchor_update import (
-    get_cas_trusted_by_hosts,
     load_ca_directory,
     sync_anchor,
     update_trust_anchor,
@@ -564,7 +563,7 @@ def run_create_cas_step(rotation: RotationHosts, plan: RotationPlan) -> None:
     wait for this step.
     """
     names = sorted(plan.announces)
-    update_trust_anchor(rotation.hosts[host.name], convert=bool(names))
+    update_trust_anchor(rotation.hosts[host.name], may_add_issuers=bool(names))
     run_once_on_operator_machine(
         rotation,
         "TLS: create new CAs",
@@ -717,9 +716,9 @@ def run_once_on_operator_machine(
 def create_planned_cas(rotation: RotationHosts, names: Sequence[CaName]) -> None:
     """Create a replacement for each named CA, and retire a CA that no host uses."""
     operations.retire_unused_cas(list_unused_ca_generations(rotation), rotation.first.settings)
-    lost, trusted = rotation.settings.lost_keys, get_cas_trusted_by_hosts()
+    lost = rotation.settings.lost_keys
     operations.create_successor_cas(
-        names, partial(load_cas_and_clients, rotation), rotation.first.settings, lost, trusted
+        names, partial(load_cas_and_clients, rotation), rotation.first.settings, lost
     )
 
 

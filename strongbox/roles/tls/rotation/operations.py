@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-from cryptography import x509
 from pyinfra import host, state
 from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
@@ -62,7 +61,6 @@ def create_successor_cas(
     load: Load,
     settings: TlsSettings,
     lost: Collection[str] = (),
-    anchors: Collection[x509.Certificate] = (),
 ) -> None:
     """Create a replacement key and certificate for each named CA."""
     keyring, now = get_shared_ca_keyring(settings), get_renewal_reference_time()
@@ -73,7 +71,6 @@ def create_successor_cas(
             keyring,
             now,
             lost=lost,
-            anchors=anchors,
             days=settings.ca_days,
             key_type=settings.key_type,
         )

@@ -38,6 +38,7 @@ from strongbox.roles.tls.rotation.plan import (
 )
 from strongbox.roles.tls.rotation.settings import CertRotationMode, RotateSettings
 from strongbox.roles.tls.store_specs import HostCertificates
+from strongbox.roles.tls.trusted_issuers import locate_anchor
 from strongbox.services.systemd_commands import ServiceState
 
 
@@ -136,7 +137,7 @@ def load_cas_and_clients(rotation: RotationHosts) -> tuple[ClusterCas, Sequence[
     }
     issued = [item for item in issued if item.principal not in cut_off]
     with suppress(RevokedCertificatesError):  # the run reports it at its end
-        revoked = list_known_revocations(authorities.folder)
+        revoked = list_known_revocations(authorities.folder, locate_anchor(rotation.first))
         issued = [item for item in issued if not is_certificate_revoked(item.certificate, revoked)]
     return authorities, issued
 

@@ -26,7 +26,7 @@ def run_recovery_drill(
 
     Passing shows that this operator could unlock the volume, even after the loss of its header.
 
-    :param trust_folder: the cluster's trust anchor. If it has one, only the record there counts.
+    :param trust_folder: the cluster's trust anchor. If it has one, the test is recorded there.
     :raises OperatorError, CustodyError: if any test fails.
     """
     volume = executor.volume
@@ -51,8 +51,8 @@ def run_recovery_drill(
         )
     holders = executor.custody.opened_as()
     tested = _identify_keys(volume, header)
-    for folder in filter(None, (trust_folder, records_dir)):  # earlier releases read the second
-        recovery_drill_log.record_drill_date(folder, holders, volume.name, today_utc(), tested)
+    folder = trust_folder or records_dir
+    recovery_drill_log.record_drill_date(folder, holders, volume.name, today_utc(), tested)
     yield f"both keys and the header backup passed the test, run as {', '.join(holders)}"
 
 

@@ -14,8 +14,11 @@ from tests.unit.roles.kafka.operations_support import NAMES, Run
 
 @pytest.mark.parametrize(("is_blocked", "commands"), [(True, 1), (False, 2)])
 def test_acls_are_read_again_only_if_they_differ_from_the_list(tmp_path, is_blocked, commands):
-    revocation_list.update(tmp_path, add=["billing"])
-    context, connection = RevocationContext(tmp_path, frozenset(), ()), ServerConnection(("a:1",))
+    revocation_list.update(tmp_path, tmp_path, add=["billing"])
+    context, connection = (
+        RevocationContext(tmp_path, tmp_path, frozenset(), ()),
+        ServerConnection(("a:1",)),
+    )
     listed = context.load_revocation_list()
     acls = sorted(listed.deny_acls) if is_blocked else []
     with Run(

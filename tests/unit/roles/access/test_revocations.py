@@ -20,6 +20,7 @@ from strongbox.roles.access.plan import (
 )
 from strongbox.roles.access.revocation_list import FILE, RevocationListError
 from strongbox.wiring.access import desired_access_state
+from tests.unit.ca_directory import anchor_of
 from tests.unit.roles.access.settings_support import cluster
 from tests.unit.roles.kafka.files_support import file, host
 
@@ -29,20 +30,20 @@ ALLOWED = Acl("TOPIC", "orders", "LITERAL", "User:billing", "*", "READ", True)
 
 @pytest.fixture
 def declared(tmp_path):
-    return cluster(tls_ca_dir=str(tmp_path))
+    return cluster(tls_ca_dir=str(tmp_path / "ca"))
 
 
 def test_symlinked_revocation_list_is_refused(tmp_path):
     (tmp_path / "passphrase").write_text("Zm9vYmFyYmF6cXV4\n")
     (tmp_path / FILE).symlink_to("passphrase")
     with pytest.raises(RevocationListError, match="is a symbolic link"):
-        revocation_list.update(tmp_path, add=["billing"])
+        revocation_list.update(tmp_path, tmp_path, add=["billing"])
     assert (tmp_path / FILE).is_symlink()
 
 
 @pytest.mark.parametrize("deleted", [*({acl} for acl in sorted(DENIED)), DENIED])
 def test_deleted_deny_acls_are_restored_and_the_others_stay(declared, deleted):
-    revocation_list.update(declared.ca_folder, add=["billing"])
+    revocation_list.update(declared.ca_folder, anchor_of(declared.ca_folder), add=["billing"])
     changes = plan_access_changes(
         ObservedAccess(acls=DENIED - deleted), desired_access_state(declared)
     )
@@ -51,20 +52,21 @@ def test_deleted_deny_acls_are_restored_and_the_others_stay(declared, deleted):
 
 @pytest.mark.parametrize("content", [b"", b"orders\n", b"# billing\n", b"-billing\n", b"\xff\0"])
 def test_emptied_or_damaged_revocation_list_removes_no_deny_acl(declared, content):
-    declared.ca_folder.mkdir()
+    declared.ca_folder.mkdir(parents=True)
     (declared.ca_folder / FILE).write_bytes(content)
     assert not plan_access_changes(
         ObservedAccess(acls=DENIED), desired_access_state(declared)
     ).old_acls
-    assert revocation_list.load(declared.ca_folder).find_unlisted_revoked_principals(
-        DENIED, ()
-    ) == ["billing"]
+    assert revocation_list.load(
+        declared.ca_folder, anchor_of(declared.ca_folder)
+    ).find_unlisted_revoked_principals(DENIED, ()) == ["billing"]
 
 
 def test_server_wildcard_and_malformed_entries_in_the_list_are_invalid_and_yield_no_acls(tmp_path):
     lines = ["broker@cluster", "controller@cluster", "*", "User:*", "<<<<<<< HEAD", "billing"]
-    (tmp_path / FILE).write_text("\n".join(lines))
-    listed = revocation_list.load(tmp_path)
+    (tmp_path / "revoked-clients").mkdir()
+    (tmp_path / "revoked-clients/principals.list").write_text("\n".join(lines))
+    listed = revocation_list.load(tmp_path, tmp_path)
     assert (listed.deny_acls, listed.invalid) == (DENIED, (1, 2, 3, 4, 5))
     planted = [
         acl
@@ -76,20 +78,32 @@ def test_server_wildcard_and_malformed_entries_in_the_list_are_invalid_and_yield
 
 def test_every_kind_of_principal_can_be_added_to_the_list(tmp_path):
     names = {"billing", "Scram_user.1", "monitor@operators", "anna.o'neil+x@example.com"}
-    revocation_list.update(tmp_path, add=names)
-    revocation_list.update(tmp_path, remove=["billing"])
-    listed = revocation_list.load(tmp_path)
+    revocation_list.update(tmp_path, tmp_path, add=names)
+    revocation_list.update(tmp_path, tmp_path, remove=["billing"])
+    listed = revocation_list.load(tmp_path, tmp_path)
     assert (listed.principals, listed.invalid) == (names - {"billing"}, ())
 
 
+def test_list_of_an_earlier_release_counts_and_does_not_undo_a_lift(tmp_path):
+    anchor = tmp_path / "trust"
+    (tmp_path / FILE).write_text("billing\nshop\n")
+    assert revocation_list.load(tmp_path, anchor).principals == {"billing", "shop"}
+    revocation_list.update(tmp_path, anchor, remove=["billing"])
+    assert revocation_list.load(tmp_path, anchor).principals == {"shop"}
+    assert [*tmp_path.iterdir()] == [anchor]
+
+
 def test_declared_deny_acl_is_not_reported_as_an_unlisted_revocation(tmp_path):
-    assert revocation_list.load(tmp_path).find_unlisted_revoked_principals(DENIED, DENIED) == []
+    assert (
+        revocation_list.load(tmp_path, tmp_path).find_unlisted_revoked_principals(DENIED, DENIED)
+        == []
+    )
 
 
 def test_unreadable_revocation_list_raises_an_error(tmp_path):
     (tmp_path / FILE).mkdir()
     with pytest.raises(RevocationListError, match="Is a directory: make it a readable file"):
-        revocation_list.load(tmp_path)
+        revocation_list.load(tmp_path, tmp_path)
 
 
 def test_lifting_a_revocation_removes_only_its_deny_acls():

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from strongbox.migrations import ca_manifests
 from strongbox.operator_io import atomic_write
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls.ca_chain import build_ca_request
@@ -17,7 +18,6 @@ from strongbox.roles.tls.pki import (
     certificate_profiles,
     cluster_cas,
     private_keys,
-    signed_directory_manifest,
 )
 from strongbox.roles.tls.pki.ca_directory import CaDirectory
 from strongbox.roles.tls.pki.certificate_profiles import CaName
@@ -26,7 +26,16 @@ from strongbox.roles.tls.pki.name_constraints import propose_name_constraints
 from strongbox.roles.tls.pki.private_keys import KeyType
 from strongbox.roles.tls.settings import TlsSettings
 from tests.support.key_services import softhsm, vault
-from tests.unit.ca_directory import NOW, anchor_of, directory_of, load, plant, snapshot
+from tests.unit.ca_directory import (
+    NOW,
+    anchor_of,
+    convert,
+    directory_of,
+    load,
+    plant,
+    snapshot,
+    write_manifest,
+)
 from tests.unit.ca_key_services import (  # noqa: F401
     EVERYWHERE,
     NAME,
@@ -58,7 +67,7 @@ def test_key_service_ca_issues_without_a_key_file_in_the_directory(tmp_path, ser
     request = build_ca_request(own, key, propose_name_constraints([SPEC]))
     assert request.is_signature_valid and request.public_key() == own.public_key()
     ca.authenticate()
-    ca.as_format_5().authenticate()
+    ca.as_format_5().prove()
     assert not list(ca.folder.glob("*.age"))
     found = ca.check()
     assert not (found.wrong or found.unclear or found.off)
@@ -103,13 +112,13 @@ def test_edited_key_reference_file_is_refused(tmp_path, hsm, change, format_5):
     path = ca.current.key_path
     path.write_text(json.dumps(json.loads(path.read_text()) | change))
     with refused("(does not list|no signature for) cluster-g1.key.json|is damaged"):
-        ca.authenticate()
+        ca.prove() if format_5 else ca.authenticate()
 
 
 def test_ca_key_file_is_refused_once_a_key_service_is_declared(tmp_path, hsm):
     Ca(tmp_path, None).init().as_format_5()
     with refused("is a key file"):
-        Ca(tmp_path, hsm).authenticate()
+        Ca(tmp_path, hsm).prove()
 
 
 def test_wrong_hsm_pin_is_tried_only_once_and_not_shown(tmp_path, hsm):
@@ -218,23 +227,16 @@ def test_rotated_vault_key_still_signs_and_unsafe_config_changes_are_reported(
         ca.issue()
 
 
-@pytest.mark.parametrize("format_5", [False, True])
 def test_ca_whose_key_was_deleted_is_rotated_only_if_the_key_is_declared_lost(
-    tmp_path, transit, bao, monkeypatch, format_5
+    tmp_path, transit, bao, monkeypatch
 ):
     ca = Ca(tmp_path, transit).init()
-    if format_5:
-        ca.as_format_5()
     old = ca.current
     vault.as_printed(bao, ca.service.destroy_command(old.reference.name), tmp_path)
     assert "in no declared key service" in ca.check().wrong[0]
     with refused("has no key"):
         ca.announce()
-    if format_5:
-        with refused("has no key"):  # no host vouches for the manifest
-            ca.announce(lost=[old.id])
-    trusted = load(ca.folder).all_certificates() if format_5 else ()
-    options = {"lost": [old.id], "anchors": trusted}
+    options = {"lost": [old.id]}
     update = CaDirectory.update_anchor
     with monkeypatch.context() as patch, pytest.raises(ZeroDivisionError):
         patch.setattr(CaDirectory, "update_anchor", lambda *given: update(*given) and 1 / 0)
@@ -243,7 +245,7 @@ def test_ca_whose_key_was_deleted_is_rotated_only_if_the_key_is_declared_lost(
     assert ca.announce(**options) == new
     assert f"lost {old.id}" in ca.authenticate().entries
     # The successor is lost too.
-    last = ca.announce(lost=[old.id, new.id], anchors=[old.certificate, new.certificate])
+    last = ca.announce(lost=[old.id, new.id])
     ca_lifecycle.set_rotation_stage(last, RotationStage.ISSUING)
     ca.issue()
 
@@ -252,9 +254,9 @@ def test_current_ca_keeps_issuing_while_replacing_its_lost_successor_is_interrup
     tmp_path, hsm, monkeypatch
 ):
     ca = Ca(tmp_path, hsm).init()
-    old, lost = ca.current, ca.announce()
+    lost = ca.announce()
     softhsm.destroy(ca.service, lost.reference.name)
-    options = {"lost": [lost.id], "anchors": [old.certificate]}
+    options = {"lost": [lost.id]}
     killed(monkeypatch, ca.service, "create", lambda: ca.announce(**options))
     ca.issue()
     killed(monkeypatch, ca_lifecycle, "set_rotation_stage", lambda: ca.announce(**options))
@@ -275,9 +277,8 @@ def test_second_key_loss_mid_rotation_is_refused_until_the_directory_is_restored
 
 def sign_loss(ca, old, key):
     """Write the manifest of data format 5 in which only the successor signs the loss of *old*."""
-    found = signed_directory_manifest.CaManifest(load(ca.folder), NAME, NOW, None)
     loss = f"lost g{old.generation} {private_keys.spki_sha256(old.certificate)}"
-    found.sign_and_write([*found.required_entries, loss], [key])
+    write_manifest(ca.folder, NAME, [key], [loss])
 
 
 def test_lost_key_entry_of_a_format_5_directory_is_carried_into_the_trust_anchor(tmp_path, hsm):
@@ -285,21 +286,17 @@ def test_lost_key_entry_of_a_format_5_directory_is_carried_into_the_trust_anchor
     old, new = ca.current, ca.announce()
     sign_loss(ca.as_format_5(), old, ca.keyring().get_private_key(new))
     softhsm.destroy(ca.service, old.reference.name)
-    directory = directory_of(ca.folder, ca.keyring())
-    assert directory.list_lost_key_ids() == {old.id}
-    directory.update_anchor()
-    assert not directory.count_manifests() and directory.list_lost_key_ids() == {old.id}
+    convert(ca.folder, ca.keyring())
+    assert directory_of(ca.folder).list_lost_key_ids() == {old.id}
 
 
-def test_second_lost_key_in_a_format_5_directory_is_refused_with_advice_to_restore_from_git(
-    tmp_path, hsm
-):
+def test_second_lost_key_in_a_format_5_directory_stops_its_conversion(tmp_path, hsm):
     ca = Ca(tmp_path, hsm).init()
     old, new = ca.current, ca.announce()
     sign_loss(ca.as_format_5(), old, ca.keyring().get_private_key(new))
     softhsm.destroy(ca.service, new.reference.name)
-    with refused("restore the CA directory from Git as it was before this rotation"):
-        ca.announce(lost=[old.id, new.id], anchors=[old.certificate])
+    with refused("replace it with the release that wrote this CA directory"):
+        ca.prove()
 
 
 def test_declaring_a_key_lost_is_refused_while_another_command_locks_the_ca_directory(
@@ -334,7 +331,7 @@ def test_ca_certificate_made_for_an_unused_or_retired_hsm_key_is_not_trusted(
     for path, data in spare.items():
         path.write_bytes(data)
     anchor_of(ca.folder).rename("reviewed")
-    ca.as_format_5().authenticate()  # which that format accepts
+    ca.as_format_5().prove()  # which that format accepts
     Path("reviewed").rename(anchor_of(ca.folder))
     for command in ("clients issue ann --operator", "ca sign --yes"):
         result = site.run(*command.split(), *INVENTORY)
@@ -343,11 +340,11 @@ def test_ca_certificate_made_for_an_unused_or_retired_hsm_key_is_not_trusted(
 
 def test_backup_manifest_does_not_hide_a_damaged_manifest(tmp_path):
     ca = Ca(tmp_path, None).init().as_format_5()
-    path = signed_directory_manifest.manifest_path(ca.folder, NAME)
-    shutil.copy(path, signed_directory_manifest.backup_manifest_path(ca.folder, NAME))
+    path = ca_manifests.manifest_path(ca.folder, NAME)
+    shutil.copy(path, ca_manifests.backup_manifest_path(ca.folder, NAME))
     path.write_text("junk")
     with refused("is damaged"):
-        ca.authenticate()
+        ca.prove()
 
 
 def test_key_imported_into_the_hsm_does_not_authenticate_a_ca(tmp_path, hsm):
@@ -361,7 +358,7 @@ def test_key_imported_into_the_hsm_does_not_authenticate_a_ca(tmp_path, hsm):
     softhsm.import_key(ca.service, named.name, key)
     sign_loss(ca, old, key)
     with refused("was imported, so it does not prove cluster-g2.announced.crt"):
-        ca.authenticate([old.certificate])
+        ca.prove()
 
 
 def test_two_keys_of_one_name_in_the_hsm_are_refused(tmp_path, hsm):
@@ -393,10 +390,10 @@ def test_forged_lost_key_entry_does_not_authenticate_a_planted_successor_ca(tmp_
     key = plant(ca.folder, NAME, 2, RotationStage.ANNOUNCED)
     sign_loss(ca, old, key)
     with refused("cluster-g2.key.age is a key file"):
-        ca.authenticate([old.certificate])
+        ca.prove()
     ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
     with refused("cluster-g2.announced.crt"):
-        ca.authenticate([old.certificate])
+        ca.prove()
 
 
 def test_printed_vault_policies_grant_exactly_the_needed_permissions(tmp_path, transit, bao):
@@ -434,9 +431,7 @@ def test_key_service_directory_of_data_format_5_loads():
     )
     old, new = found.generations[NAME]
     assert new.reference.name.startswith("strongbox_payments_cluster-g2_")
-    own = signed_directory_manifest.load_manifest_covering_ca_dir(
-        found, NAME, new.certificate.not_valid_before_utc
-    )
+    own = ca_manifests.load_manifest(found, NAME, new.certificate.not_valid_before_utc)
     assert (own.lost_key_generations, own.generations_that_must_sign) == ([old], [new])
     # What an earlier release looks for, and refuses the directory without.
     assert not list(found.folder.glob("*.key.age"))

@@ -39,7 +39,9 @@ class _Site:
         self.issuers.write_bytes(CA.pem)
         self.crl.write_bytes(CA.crl(0xABC, 7, age=1, number=5))
         crls = {"BANK": (str(self.issuers), [str(self.crl)])}
-        self.scope = RevocationScope("pay", folder, ["b", "worker"], ["b"], ["b"], crls)
+        self.scope = RevocationScope(
+            "pay", folder, folder / "trust", ["b", "worker"], ["b"], ["b"], crls
+        )
 
     def sync(self):
         seen = read_host_revocations(str(self.host))

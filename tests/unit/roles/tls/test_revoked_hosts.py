@@ -18,7 +18,7 @@ _SHOP = "CN=shop,OU=clients,O=pay"
 @pytest.fixture
 def scope(tmp_path):
     return RevocationScope(
-        "pay", tmp_path, ["a", "b"], ["a", "b"], ["a", "b"], anchor=tmp_path / "trust",
+        "pay", tmp_path, tmp_path / "trust", ["a", "b"], ["a", "b"], ["a", "b"],
         worker_subject="CN=connect,OU=clients,O=pay", connector_subjects=[_SHOP],
     )  # fmt: skip
 
@@ -53,7 +53,7 @@ def test_anchored_entry_reaches_every_host_but_not_the_folders_list(scope):
     assert (plan.unlisted, plan.problems, plan.stale) == (set(), [], [])
     assert plan.plan_host("b", HostRevocations())[0] == ["lacks 2 certificate revocations"]
     # An earlier release copies the entries that look like clients' into the folder's list.
-    revoked_certificates.add_revoked_certificates(scope.folder, [deleted])
+    (scope.folder / revoked_certificates.FILE).write_text(f"{deleted}\n")
     assert _plan(scope).problems == []
 
 

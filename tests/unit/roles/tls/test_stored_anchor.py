@@ -40,7 +40,7 @@ def _read_creation_time():
 
 
 def test_cas_and_records_are_authenticated():
-    assert replace(directory_of(CA), now=_read_creation_time()).read_anchor()
+    assert replace(directory_of(CA), now=_read_creation_time()).authenticate()
     records = TrustedRecords(CA, ANCHOR)
     assert records.is_complete and records.list_bundle_names() == {"billing", "shop"}
     assert records.describe_changes() == []

@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import shutil
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -83,7 +84,9 @@ def test_key_test_counts_only_if_the_trust_anchor_records_it(volume, tmp_path, c
     records = tmp_path / "custody"
     list(run_recovery_drill(volume.make_executor(), str(records)))
     assert "is not in the trust anchor" in check_key_tests()[0]
+    shutil.rmtree(records / "tried")
     list(run_recovery_drill(volume.make_executor(), str(records), str(tmp_path)))
+    assert not (records / "tried").exists()
     assert not check_key_tests()
     converge(volume, Purpose.RECOVERY)
     list(
