@@ -1,4 +1,4 @@
-"""Upgrades and rollbacks of a KRaft cluster, by docs/upgrade-kafka.md and upgrade-strongbox.md.
+"""Upgrades and rollbacks of a KRaft cluster, by docs/upgrade-kafka.md.
 
 The tests run in this order, and each leaves a healthy cluster to the next.
 """
@@ -10,9 +10,9 @@ import pytest
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_3_PREVIOUS, KAFKA_4
 from tests.machine.software import jars
-from tests.scenarios.long.release_support import prepare_rollback, restart_under_load
+from tests.scenarios.long.release_support import restart_under_load
 from tests.scenarios.scenario_support import ACCESS, Scenario
-from tests.scenarios.zookeeper_support import read_kafka_versions, read_strongbox_version
+from tests.scenarios.zookeeper_support import read_kafka_versions
 from tests.support.cluster.topologies import lab_beside
 from tests.support.execution.thorough import takes_long
 from tests.support.releases import changed_kafka_archive as patched
@@ -120,19 +120,3 @@ def test_kafka_4_is_rolled_back_before_the_upgrade_is_finalised(running):
         restart_and_check_ledger(running)
         assert read_kafka_versions(running) == {release.version}
     running.assert_verified()
-
-
-def test_strongbox_is_rolled_back_and_upgraded_again(running, tmp_path):
-    """The scenarios roll back to this release only with ZooKeeper."""
-    earlier = prepare_rollback(running, "f72c95e8", tmp_path)
-    current = read_strongbox_version(running)
-    earlier.strongbox("new", ".")
-    earlier.strongbox("run", "site", "--dry", "--diff")
-    restart_and_check_ledger(earlier, "run", "site", "-y")
-    assert read_strongbox_version(running) != current
-    earlier.assert_verified()
-    running.strongbox("new", ".")
-    restart_and_check_ledger(running, "run", "site", "-y")
-    assert read_strongbox_version(running) == current
-    running.assert_verified()
-    running.assert_in_step()

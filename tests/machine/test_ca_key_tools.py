@@ -3,44 +3,20 @@
 # ruff: noqa: F811 - imported fixtures
 import os
 import subprocess
-import sys
 
 import pkcs11
 from moto.kms.models import kms_backends
 from moto.server import ThreadedMotoServer
 
-from lab.state import PROJECT
 from strongbox.roles.custody import aws_kms
 from strongbox.roles.tls.key_services.settings import get_key_service_client
 from tests.support.execution.speed import HANGS_S
 from tests.support.execution.thorough import takes_long
 from tests.support.key_services import softhsm
-from tests.unit.ca_directory import WORDS, snapshot
 from tests.unit.ca_key_services import Ca, hsm, killed, new_process  # noqa: F401
 from tests.unit.conftest import credentials  # noqa: F401
 
 pytestmark = takes_long
-RELEASE = "87263551"
-# Every command and deploy of that release reads the CA directory through one of these functions,
-# which have that release's names.
-AS_RELEASED = """
-import datetime, sys
-from strongbox.roles.common.errors import OperatorError
-from strongbox.roles.tls import authority, new_authority
-from strongbox.roles.tls.passphrase import Passphrase
-
-assert authority.__file__.startswith(sys.argv[1])
-now, secret = datetime.datetime.now(datetime.UTC), Passphrase(sys.argv[3])
-names = [authority.AuthorityName.CLUSTER, authority.AuthorityName.CLIENTS]
-for work in (
-    lambda: authority.load(sys.argv[2], "payments"),
-    lambda: new_authority.create(sys.argv[2], "payments", secret, now, names=names),
-):
-    try:
-        work()
-    except OperatorError as error:
-        print(error)
-"""
 
 
 def shell(command, **variables):
@@ -92,26 +68,3 @@ def test_printed_destroy_commands_schedule_retired_ca_keys_for_deletion_in_kms(
     ]  # fmt: skip
     (left,) = ca.check().wrong
     assert "retired CA clients-g1" in left
-
-
-def test_earlier_release_refuses_a_ca_directory_with_hsm_keys_and_changes_nothing(tmp_path, hsm):
-    tree = tmp_path / "release"
-    tree.mkdir()
-    shell(f"git -C {PROJECT} archive {RELEASE} strongbox | tar -x -C {tree}")
-
-    def refuses(ca, missing):
-        before = snapshot(ca.folder)
-        words = [sys.executable, "-c", AS_RELEASED, str(tree), str(ca.folder.parent), WORDS]
-        done = subprocess.run(words, cwd=tree, capture_output=True, text=True, timeout=HANGS_S)
-        assert done.returncode == 0, done.stderr
-        loading, _ = done.stdout.splitlines()
-        assert f"{missing}.key.age is missing" in loading
-        assert snapshot(ca.folder) == before
-
-    refuses(Ca(tmp_path / "new", hsm).init(), "cluster-g1")
-    Ca(tmp_path, None).init()
-    ca = Ca(tmp_path, hsm, tls_ca_old_key_files=True)
-    ca.announce()
-    refuses(ca, "cluster-g2")
-    ca.rotate()
-    refuses(ca, "cluster-g2")

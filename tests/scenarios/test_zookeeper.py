@@ -4,11 +4,9 @@ The steps follow docs/upgrade-strongbox.md, docs/kraft-migration.md and docs/upg
 """
 
 import secrets
-import shutil
 
 from lab import fetch
 from lab.dist.__main__ import KAFKA_3, KAFKA_4
-from lab.state import PROJECT
 from strongbox.roles.tls.pki.cluster_cas import load_cluster_cas
 from tests.scenarios import company_root_support as company
 from tests.scenarios import revocation_support as revocation
@@ -22,6 +20,7 @@ from tests.scenarios.zookeeper_support import (
     read_strongbox_version,
     read_znode,
     up_with_release,
+    upgrade_folder,
 )
 from tests.support.clients.tls_connections import ALL
 from tests.support.cluster.kraft_quorum import followers
@@ -63,7 +62,7 @@ def test_earlier_release_installs_the_cluster(cluster):
 def test_upgrade_strongbox(cluster):
     ignored = cluster.folder / ".gitignore"
     assert "*.hprof" not in ignored.read_text()
-    cluster.strongbox("new", ".")
+    upgrade_folder(cluster)
     assert "*.hprof" in ignored.read_text()
     early = cluster.python("-m", "strongbox", "revoke", "demo", "--superseded")
     assert early.returncode == 1 and "classes of an earlier release" in early.stderr, early.stderr
@@ -75,8 +74,6 @@ def test_upgrade_strongbox(cluster):
     assert _deploy(cluster, "site") == {*cluster.hosts}
     assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()
     assert not revocation.can_connect(cluster, *leaked)
-    # The folder has kept the release's files. Later steps must run the ones that count as tested.
-    shutil.copytree(PROJECT / "deploys", cluster.folder / "deploys", dirs_exist_ok=True)
 
 
 def test_short_tests(cluster):

@@ -10,6 +10,7 @@ from strongbox.roles.custody import age_identity
 from tests.fake.conftest import ended
 from tests.scenarios.scenario_support import LEDGER
 from tests.support.releases.earlier_releases import extract_release
+from tests.support.releases.upgrade_steps import edit_folder
 
 # As in tests/fake/ready.py: scrypt would cost every later run a second for each CA key.
 _WITH_FAST_SCRYPT = """
@@ -35,6 +36,13 @@ def up_with_release(cluster, commit, *options):
     age_identity.create_age_identity(cluster.lab.identity)
     ended(release.python("-c", _WITH_FAST_SCRYPT, "strongbox", "ca", "init"), 0)
     return release
+
+
+def upgrade_folder(cluster):
+    """Take the steps of docs/upgrade-strongbox.md that come before the first run."""
+    edit_folder(cluster.folder)
+    cluster.strongbox("new", ".")
+    cluster.strongbox("ca", "sign", "-y")
 
 
 def observe_clients(cluster, commit=False):

@@ -1,19 +1,51 @@
-"""A KRaft cluster with LUKS goes back to each release before f72c95e8, and forward."""
+"""Each release before f72c95e8 installs a cluster with LUKS, which this one then upgrades.
+
+`test_first_release.py` has 87263551.
+"""
 
 import pytest
 
-from tests.scenarios.long.release_support import commit_offsets, roll_back_and_upgrade
+from tests.scenarios.long.release_support import (
+    commit_offsets,
+    install_with_clone,
+    restart_under_load,
+)
+from tests.scenarios.zookeeper_support import observe_clients, upgrade_folder
 from tests.support.execution.thorough import takes_long
 
 pytestmark = [pytest.mark.own_kernel, takes_long]
 
 
-def test_install_with_kraft(cluster):
-    cluster.up("--driver", "uml", "--brokers", "1", "--controllers", "1")
-    cluster.install()
+@pytest.fixture(autouse=True)
+def new_hosts(cluster):
+    cluster.hang_up()
+    cluster.tool("down")
+    cluster.state.clear()
+
+
+def _check_after_reboot(cluster):
+    cluster.assert_verified()
+    cluster.assert_in_step()
+    cluster.tool("reboot", "kafka1")
+    cluster.deploy("unlock")
+
+
+@pytest.mark.parametrize("commit", ["92111d4e", "d65b259", "c739e52"])
+def test_upgrade_under_load(cluster, commit, tmp_path):
+    install_with_clone(cluster, commit, tmp_path, "--brokers", "1", "--controllers", "1")
     commit_offsets(cluster)
+    upgrade_folder(cluster)
+    restart_under_load(cluster, metrics_drop_host_sans=True)
+    assert observe_clients(cluster) == cluster.state["clients"]
+    _check_after_reboot(cluster)
 
 
-@pytest.mark.parametrize("commit", ["92111d4e", "87263551", "d65b259", "c739e52"])
-def test_roll_back_and_upgrade_again(cluster, commit, tmp_path):
-    roll_back_and_upgrade(cluster, commit, tmp_path)
+def test_upgrade_the_first_release(cluster, tmp_path):
+    """It has no KRaft, and declares no topics for a load."""
+    size = ("--brokers", "2", "--zookeepers", "1")
+    install_with_clone(cluster, "a2fed40", tmp_path, *size, has_access=False)
+    upgrade_folder(cluster)
+    cluster.deploy("site", metrics_drop_host_sans=True)
+    cluster.deploy("access")
+    cluster.check_ledger("with-its-bundle")
+    _check_after_reboot(cluster)

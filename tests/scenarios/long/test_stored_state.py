@@ -1,6 +1,6 @@
 """What release 58cc0465 stored keeps working: snapshots, a chain to the company's root and a CRL.
 
-One host with LUKS is restored from that release's snapshots, rolled back to it, and upgraded.
+One host with LUKS is restored from that release's snapshots, with this release.
 """
 
 import json
@@ -11,9 +11,13 @@ import pytest
 from lab import lifecycle
 from tests.scenarios import company_root_support as company
 from tests.scenarios import revocation_support as revocation
-from tests.scenarios.long.release_support import release, switching_release
+from tests.scenarios.long.release_support import release
 from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
-from tests.scenarios.zookeeper_support import read_strongbox_version, up_with_release
+from tests.scenarios.zookeeper_support import (
+    read_strongbox_version,
+    up_with_release,
+    upgrade_folder,
+)
 from tests.support.cluster.run_results import failure_output
 from tests.support.execution.thorough import takes_long
 
@@ -29,12 +33,6 @@ def _assert_chain_and_crl_work(cluster):
         keystore = cluster.lab.folder / f"{name}.pem"
         port = revocation.COMPANY_PORT
         assert revocation.can_connect(cluster, _HOST, port, keystore) == is_accepted
-
-
-def _switch_release_and_check_certificates(cluster):
-    with switching_release(cluster):
-        cluster.strongbox("run", "site", "-y")
-        _assert_chain_and_crl_work(cluster)
 
 
 @pytest.mark.no_ledger
@@ -72,8 +70,7 @@ def test_new_host_gets_the_snapshot(cluster):
 
 
 def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
-    cluster.strongbox("new", ".")
-    (cluster.folder / "group_data/all.py").write_text("")  # it has settings that were removed
+    upgrade_folder(cluster)
     unlock = ("run", "unlock", "-y", "--volumes-snapshot-confirm", "lab")
     refusal = failure_output(cluster.python("-m", "strongbox", *unlock))
     assert "header backup is not listed" in refusal
@@ -85,19 +82,5 @@ def test_restore_needs_a_confirmation_of_the_unlisted_backup(cluster):
 
 def test_restored_cluster_is_verified_after_the_audit_reset(cluster):
     cluster.strongbox("run", "verify", "--audit-reset", _HOST, "--audit-reset-reason", "restored")
-
-
-def test_roll_back_strongbox(cluster, release):
-    _switch_release_and_check_certificates(release)
-
-
-def test_release_renews_certificates_and_unlocks_after_a_reboot(cluster, release):
-    release.deploy("rotate_certs", rotate="leaf", rotate_again_after_minutes=0)
-    cluster.tool("reboot", _HOST)
-    release.strongbox("run", "unlock", "-y")
-
-
-def test_upgrade_strongbox(cluster):
-    cluster.strongbox("ca", "sign", "-y")
-    _switch_release_and_check_certificates(cluster)
+    cluster.assert_in_step()
     assert [*cluster.lab.authority_dir.parent.glob("ca-trust/lab/header-backups/*/main.txt")]

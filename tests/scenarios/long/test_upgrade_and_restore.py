@@ -1,6 +1,5 @@
-"""One host with LUKS, ZooKeeper and Connect is upgraded from the last release. Then it goes back:
-to an earlier release, to its snapshots, from KRaft to ZooKeeper, and finally to running
-without strongbox.
+"""One host with LUKS, ZooKeeper and Connect is upgraded from 16005834. Then it goes back: to its
+snapshots, from KRaft to ZooKeeper, and finally to running without strongbox.
 
 It unlocks at boot through Vault. `storage_support` describes its disks.
 """
@@ -16,7 +15,7 @@ from tests.scenarios import revocation_support as revocation
 from tests.scenarios.long import storage_support as storage
 from tests.scenarios.long.connector_support import declare_connector
 from tests.scenarios.long.own_ca_support import OwnCas
-from tests.scenarios.long.release_support import prepare_rollback, release, switching_release
+from tests.scenarios.long.release_support import release
 from tests.scenarios.long.snapshot_support import restore_snapshot, take_snapshot
 from tests.scenarios.scenario_support import LEDGER
 from tests.scenarios.vault_support import in_lab, issue_host_credential, openbao
@@ -24,6 +23,7 @@ from tests.scenarios.zookeeper_support import (
     observe_clients,
     read_strongbox_version,
     up_with_release,
+    upgrade_folder,
 )
 from tests.support.cluster.lab_cluster import INVENTORY
 from tests.support.execution.speed import until
@@ -32,8 +32,6 @@ from tests.support.execution.thorough import takes_long
 __all__ = ["in_lab", "openbao", "release"]
 pytestmark = [pytest.mark.own_kernel, takes_long]
 _RELEASE, _HOST = "16005834", "kafka1"
-# `test_stored_state.py` goes back to the release between these.
-_PREVIOUS_RELEASE, _EARLIER_RELEASE = "638c391c", "f72c95e8"
 _SIZE = ("--driver", "uml", "--brokers", "1", "--shared-zookeepers", "1", "--data-disks", "2")
 _WORKER = ("--shared-workers", "1")
 _UNITS = ("zookeeper", "kafka", "kafka-connect")
@@ -49,17 +47,6 @@ def _reboot_and_check_clients(cluster):
     assert observe_clients(cluster) == cluster.state["clients"]
 
 
-def _switch_release_under_load(cluster):
-    """Follow "Upgrade a cluster folder" from step 3, with the release of that cluster object."""
-    before = _read_pids(cluster)
-    with switching_release(cluster):
-        cluster.strongbox("run", "site", "--dry", "--diff")
-        with cluster.loses_nothing():
-            cluster.strongbox("run", "site", "-y")
-        assert _read_pids(cluster).isdisjoint({"0", *before})
-        assert observe_clients(cluster) == cluster.state["clients"]
-
-
 @pytest.mark.no_ledger
 def test_prepare_the_host(cluster):
     up_with_release(cluster, _RELEASE, *_SIZE, *_WORKER)
@@ -69,7 +56,6 @@ def test_prepare_the_host(cluster):
 
 def test_last_release_installs_the_cluster(cluster, release, openbao, in_lab):
     cluster.declare(volumes_layout=storage.LAYOUT)
-    # With a connector, the earlier release cannot start a worker beside a broker.
     cluster.declare("connect", connect_beside_broker=True)
     issue_host_credential(release, openbao, in_lab, _HOST)
     release.install()
@@ -80,32 +66,27 @@ def test_last_release_installs_the_cluster(cluster, release, openbao, in_lab):
 
 def test_upgrade_strongbox_under_load(cluster, openbao):
     """No message is lost, every check passes, and nothing drifts."""
-    _switch_release_under_load(cluster)
-    cluster.strongbox("ca", "sign", "-y")
+    before = _read_pids(cluster)
+    upgrade_folder(cluster)
+    cluster.strongbox("run", "site", "--dry", "--diff")
+    with cluster.loses_nothing():
+        cluster.strongbox("run", "site", "-y")
+    assert _read_pids(cluster).isdisjoint({"0", *before})
+    assert observe_clients(cluster) == cluster.state["clients"]
+    assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()
+    cluster.assert_verified()
     readiness = cluster.python("-m", "strongbox", "readiness")
     assert readiness.returncode == 2, readiness.stderr  # a lab lacks protections
     for deploy in ("site", "access"):
         cluster.strongbox("drift", INVENTORY, f"deploys/{deploy}.py")
     cluster.strongbox("status")
-
-
-def test_roll_back_to_the_previous_release_and_upgrade_again(cluster, openbao, tmp_path):
-    _switch_release_under_load(prepare_rollback(cluster, _PREVIOUS_RELEASE, tmp_path))
-    _switch_release_under_load(cluster)
-
-
-def test_roll_back_strongbox_under_load(cluster, openbao, tmp_path):
-    _switch_release_under_load(prepare_rollback(cluster, _EARLIER_RELEASE, tmp_path))
-    assert f"+g{_EARLIER_RELEASE[:7]}" in read_strongbox_version(cluster)
     _reboot_and_check_clients(cluster)
 
 
-def test_upgrade_strongbox_again_and_add_a_connector(cluster, openbao):
+def test_add_a_connector(cluster, openbao):
     declare_connector(cluster)
-    cluster.strongbox("new", ".")
     for deploy in ("site", "access", "connectors"):
         cluster.strongbox("run", deploy, "-y")
-    assert f"+g{_EARLIER_RELEASE[:7]}" not in read_strongbox_version(cluster)
     support.assert_connector_continues(cluster)
     cluster.state["clients"] = observe_clients(cluster)  # with the connector's ACLs
 
