@@ -134,8 +134,7 @@ def _is_replacement(context: HostContext) -> bool:
 
 @operation()
 def _list_certificates(hosts: list[HostContext], is_replacement: bool = False) -> Commands:
-    anchor = former_hosts.locate_cluster_anchor(hosts[0].cluster)
-    if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists():
+    if state.is_executing:
         for context in hosts:
             listed = _load_listing(context)
             if is_replacement:
@@ -150,8 +149,7 @@ def _list_certificates(hosts: list[HostContext], is_replacement: bool = False) -
 
 @operation()
 def _list_new_host(context: HostContext) -> Commands:
-    anchor = former_hosts.locate_cluster_anchor(context.cluster)
-    if state.is_executing and (anchor / trust_anchor.MAIN_FILE).exists():
+    if state.is_executing:
         listed = _load_listing(context)
         _save_listing(context, replace(listed, pending={*_map_subjects(context).values()}))
     host.noop("nothing to do on the host")

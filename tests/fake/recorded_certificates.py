@@ -15,21 +15,24 @@ from strongbox.roles.tls.host.keystore_probe import HostStoresReport, StoreRepor
 from strongbox.roles.tls.host.openssl_calls import HandshakeReport
 from strongbox.roles.tls.host.revocation_file import HostRevocations
 from strongbox.roles.tls.operations import MODE
-from strongbox.roles.tls.pki import issued_client_certs, keystores, private_keys
+from strongbox.roles.tls.pki import keystores, private_keys, trust_anchor
+from strongbox.roles.tls.pki.anchor_conversions import Conversions
 from strongbox.roles.tls.pki.certificate_profiles import CaName, IssuedLeaf, client, operator
-from strongbox.roles.tls.pki.cluster_cas import ClusterCas
+from strongbox.roles.tls.pki.cluster_cas import ClusterCas, load_cluster_cas
 from strongbox.roles.tls.pki.issued_client_certs import ClientIdentity
+from strongbox.roles.tls.pki.trusted_records import TrustedRecords
 from strongbox.roles.tls.rotation.participants import RotationHosts
 from strongbox.roles.tls.store_specs import HostCertificates
 from strongbox.wiring import build_rotation_hosts
 from tests.fake.conftest import Inventory
 from tests.support.hosts.call_replies import answer
-from tests.unit.ca_directory import WORDS
+from tests.unit.ca_directory import WORDS, directory_of
 from tests.unit.tls_support import CLUSTER, FastAge, make_cluster
 
 NOW = datetime.datetime.now(datetime.UTC)
 YEAR = datetime.timedelta(days=365)
 FAKE_KEYS = ("fake_delay", "fake_delay_jitter", "fake_responses")
+_MARKER = Conversions(()).markers[0]
 
 
 @dataclass
@@ -55,11 +58,18 @@ class Recorded:
             path = self.authorities.folder / f"{name}-g1.crt"
             path.write_bytes(keystores.encode_pem_certificates([certificate]))
             path.with_suffix(".key.age").write_text("sealed")
+        self.list_cas()
         self.rotation = build_rotation_hosts(build_cluster(self._declared(), FAKE_KEYS))
         self.hosts = dict(self.rotation.hosts)
         for host, certificates in self.hosts.items():
             for base in certificates.stores:
                 self.issue(host, base)
+
+    def list_cas(self):
+        """Make the trust anchor list the CAs that the directory holds now."""
+        cas = load_cluster_cas(self.folder, CLUSTER)
+        entries = trust_anchor.list_required_entries(cas, NOW)
+        directory_of(cas.folder).write_anchor(entries)
 
     def seal_keys(self):
         """Write the CAs' real keys, and return the variables of a command that can decrypt them."""
@@ -96,10 +106,8 @@ class Recorded:
         made = self.keyring.issue_certificate(
             spec, issuer, lasts, NOW - datetime.timedelta(minutes=1)
         )
-        issued_client_certs.save_issued_cert_record(
-            self.authorities.folder,
-            ClientIdentity(name, admin, made.certificate, (issuer.certificate,)),
-        )
+        records = TrustedRecords.locate(self.authorities.folder, None)
+        records.save(ClientIdentity(name, admin, made.certificate, (issuer.certificate,)))
 
     def record(self):
         """Turn the current state into each host's recorded replies. Call it after all changes."""
@@ -126,7 +134,9 @@ class Recorded:
             public = made.key.public_key().public_bytes(
                 Encoding.PEM, PublicFormat.SubjectPublicKeyInfo
             )
-            there[base] = StoreReport(True, _pem(made.certificate), public.decode(), True, trusted)
+            there[base] = StoreReport(
+                True, _pem(made.certificate), public.decode(), True, trusted, ca_marker=_MARKER
+            )
         report = HostStoresReport(there, files, [*there])
         if self.revocations:
             report = replace(report, revocations=HostRevocations(self.revocations))

@@ -29,6 +29,7 @@ class Replaced(Recorded):
         path = self.authorities.folder / replace(made, stage=stage).path.name
         path.write_bytes(keystores.encode_pem_certificates([made.certificate]))
         (self.authorities.folder / f"{name}-g2.key.age").write_text("sealed")
+        self.list_cas()
 
     def load(self):
         return cluster_cas.load_cluster_cas(self.folder, CLUSTER), []

@@ -13,11 +13,9 @@ from click.testing import CliRunner
 
 from strongbox.cli.new_project import new
 from strongbox.project.pipelines import PIPELINES
-from strongbox.roles.tls.pki.trust_anchor import list_required_entries
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.support.execution.thorough import takes_long
-from tests.unit.ca_directory import directory_of
 
 STEPS = {"validate", "plan", "deploy", "renew", "drift", "verify", "audit-reset"}
 SECRET = "CANARY-of-the-pipeline"
@@ -130,10 +128,6 @@ class Pipeline:
         assert not [*temporary.iterdir()], "no secret is left on the runner"
         return result
 
-    def write_anchor(self):
-        directory = directory_of(self.folder / "ca/payments")
-        directory.write_anchor(list_required_entries(directory.cas, directory.now))
-
     def make_key(self):
         key = self.root / "key"
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
@@ -153,8 +147,6 @@ def test_validation_refuses_a_wrong_setting(pipeline):
 
 
 def test_validation_refuses_a_deleted_trust_anchor(pipeline):
-    pipeline.write_anchor()
-    pipeline.push()
     ended(pipeline.run("validate"), 0, "the declaration is valid")
     git(pipeline.folder, "rm", "-rq", "ca-trust")
     pipeline.push()
@@ -184,7 +176,9 @@ def test_refused_renewal_lists_the_real_certificates(pipeline):
     ended(pipeline.run("renew"), 1, "no deploy was approved yet", "clients g1", "none is renewed")
 
 
-def test_deploy_refuses_to_create_the_trust_anchor(pipeline):
+def test_deploy_names_the_conversion_of_an_older_folder(pipeline):
+    git(pipeline.folder, "rm", "-rq", "ca-trust", "ca/payments/format")
+    pipeline.push()  # the job's checkout has no history
     ended(pipeline.run("deploy"), 1, "has no trust anchor", "`strongbox ca sign")
     assert git(pipeline.root / "origin", "branch") == "* main\n"
 
@@ -204,7 +198,6 @@ def test_pipeline_refuses_to_deploy_when_main_has_newer_commits(pipeline):
 
 @takes_long
 def test_a_failed_deploy_still_pushes_its_key_backups(pipeline, tmp_path):
-    pipeline.write_anchor()
     (pipeline.folder / "dist").mkdir()
     (pipeline.folder / "dist/kafka.tgz.sha512").write_text("0" * 128)
     # This deploy writes a key backup, pushes a commit from another clone, and then fails.

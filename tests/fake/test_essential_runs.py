@@ -111,6 +111,7 @@ def test_renewal_keeps_a_newer_truststore_and_reports_it(inventory, make_site, t
     (tmp_path / "bank.pem").write_bytes(signing_ca.pem(signing_ca.root("Old", NOW - DAY).root))
     inventory.everywhere(kafka_listeners=_listener(tmp_path / "bank.pem"))
     site = make_site()
+    ended(site.pyinfra(inventory, before=("-m", "strongbox", "ca", "sign", "--yes", "-i")), 0)
     site.has_record(NEWER)
     output = ended(site.run("rotate_certs"), 1, WORK["rotate_certs"], "keeps trusting a CA")
     assert "TLS: truststores" not in output

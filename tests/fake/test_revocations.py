@@ -140,6 +140,7 @@ def test_invalid_entries_in_the_revocation_list_are_reported(
     inventory, pyinfra, folder, step, verified
 ):
     folder.mkdir(parents=True)
+    locate(folder).parent.mkdir(parents=True)
     locate(folder).write_text("broker@cluster\nadmin@operators\n")
     kafka_has(inventory, sorted(revocation_acls("User:admin@operators")))
     found = verified()
@@ -446,14 +447,11 @@ def test_run_on_workers_alone_is_refused_if_the_revocation_list_lacks_an_operato
     ended(pyinfra(inventory, *words), 0)
 
 
-def test_restore_blocks_a_name_that_was_deleted_from_the_ca_directory(
-    inventory, pyinfra, folder, step
-):
+def test_restore_blocks_a_name_that_only_the_trust_anchor_has(inventory, pyinfra, folder, step):
     revocation_list.update(folder, anchor_of(folder), add=["billing"])
     kafka_has(inventory, DENIED)
     ended(pyinfra(inventory, "billing", before=REVOKE), 0)
-    locate(folder).unlink()
-    ended(pyinfra(inventory, step, "--dry"), 0, f"add billing to {locate(folder)}")
+    assert not [*folder.glob("revoked*")]
     kafka_has(inventory, [], change=answer(None))
     ended(pyinfra(inventory, step, "--dry"), 0, "restore the DENY ACLs of billing")
     ended(pyinfra(inventory, "billing", "--lift", before=REVOKE), 0, "no longer revoked")

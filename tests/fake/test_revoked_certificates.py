@@ -120,10 +120,10 @@ def test_newest_certificate_must_be_recorded_genuine_and_delivered(recorded, rev
         "no current certificate": {"certificate": record.trusts[0]},
         "superseded by an older one": {"certificate": older.certificate},
     }.items():
-        issued_client_certs.save_issued_cert_record(folder, replace(record, **change))
+        TrustedRecords.locate(folder, None).save(replace(record, **change))
         ended(revoke("orders", "--superseded"), 1, reason)
     for item in (record, replace(record, certificate=older.certificate, listener="NOPE")):
-        issued_client_certs.save_issued_cert_record(folder, item)
+        TrustedRecords.locate(folder, None).save(item)
     ended(revoke("orders", "--superseded"), 1, "NOPE, which is not declared")
     assert not _locate_list(recorded).exists()
 
@@ -159,7 +159,7 @@ def test_newest_certificate_from_the_future_is_refused(recorded, revoke):
     spec = client(CLUSTER, "orders")
     postdated = recorded.keyring.issue_certificate(spec, issuer, 30 * DAY, NOW + 3 * DAY)
     record = replace(_get_record(recorded), certificate=postdated.certificate)
-    issued_client_certs.save_issued_cert_record(folder, record)
+    TrustedRecords.locate(folder, None).save(record)
     ended(revoke("orders", "--superseded"), 1, "dated in the future: correct this machine's clock")
     assert not _locate_list(recorded).exists()
 

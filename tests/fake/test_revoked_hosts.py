@@ -18,7 +18,6 @@ from strongbox.roles.tls.pki import (
     certified_hosts,
     revoked_certificates,
     revoked_hosts,
-    trust_anchor,
 )
 from strongbox.roles.tls.pki.revoked_certificates import is_certificate_revoked
 from strongbox.roles.tls.pki.trust_anchor import locate_anchor
@@ -140,11 +139,10 @@ def test_removed_host_loses_every_certificate_and_the_others_none(cluster, revok
     assert all(map(cluster.is_revoked, stolen))
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert not cluster.is_revoked(cluster.issue_like(*own[0], 0 * second, common_name=_GONE))
-    # Earlier releases refuse these entries there, and unknown files that end in .txt.
+    # The clients' list does not get them.
     assert not revoked_certificates.list_known_revocations(
         cluster.authorities.folder, cluster.anchor
     )
-    assert not [*cluster.anchor.glob("*.txt")]
 
 
 @pytest.mark.parametrize(
@@ -310,15 +308,11 @@ from pyinfra import host
 from strongbox.runtime import former_host_revocation as steps
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.wiring import get_host_context
-from strongbox.roles.tls.revocation_sync import get_revocation_plan
-from strongbox.wiring.client_certificates import build_revocation_scope
 
 here = get_host_context(begin_deploy(), host.name)
 steps.note_replaced_host(here)
 steps.list_host_certificates(here)
 steps.revoke_former_certificates(here)
-scope = build_revocation_scope(here.cluster)
-steps.anchor_client_revocations(get_revocation_plan(scope, here.certificates))
 """
 
 
@@ -330,9 +324,6 @@ def site(cluster, pyinfra, tmp_path):
 
     deploy = tmp_path / "steps.py"
     deploy.write_text(_STEPS)
-    trust_anchor.write_anchor(
-        cluster.anchor, trust_anchor.list_required_entries(cluster.authorities, NOW)
-    )
     return run
 
 

@@ -39,6 +39,7 @@ def test_dry_run_shows_a_new_external_ca_being_added_to_a_listeners_truststore(
     inventory.everywhere(kafka_listeners={"COMPANY": company})
     recorded = Recorded(inventory, tmp_path / "ca")
     recorded.record()
+    ended(pyinfra(inventory, before=("-m", "strongbox", "ca", "sign", "--yes", "-i")), 0)
     # The keystores in the broker's configuration are exactly those that a run writes.
     here = get_host_context(build_cluster(recorded._declared(), FAKE_KEYS), "@fake/kafka1")
     shown = {item.keystore for item in here.broker.stores.stores_by_listener_name.values()}
@@ -62,6 +63,7 @@ def test_dry_run_does_not_call_the_external_signer(inventory, pyinfra, tmp_path)
     external.mkdir(parents=True)
     root = signing_ca.root("Bank root", NOW - DAY).root
     (external / "trusted.pem").write_bytes(signing_ca.pem(root))
+    recorded.list_cas()
     recorded.record()
     result = pyinfra(inventory, "deploys/rotate_certs.py", "--dry")
     rows = [line.split() for line in result.stderr.splitlines() if " external CA " in line]

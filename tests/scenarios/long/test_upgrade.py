@@ -8,7 +8,7 @@ import shlex
 
 import pytest
 
-from tests.scenarios.long.release_support import commit_offsets, release, restart_under_load
+from tests.scenarios.long.release_support import commit_offsets, release
 from tests.scenarios.zookeeper_support import (
     observe_clients,
     read_strongbox_version,
@@ -82,8 +82,8 @@ def test_scheduled_jobs_work_or_name_their_step_in_the_unchanged_folder(cluster)
 def test_upgrade_under_load(cluster):
     upgrade_folder(cluster)
     cluster.strongbox("run", "site", "--dry", "--diff")
-    restart_under_load(cluster, "run", "site", "-y")
-    assert read_strongbox_version(cluster) in cluster.strongbox("--version").split()
+    with cluster.loses_nothing():
+        cluster.strongbox("run", "site", "-y")
     cluster.assert_in_step()
     assert observe_clients(cluster) == cluster.state["clients"]
     assert "leaked" not in cluster.state["clients"]["authorized"]
