@@ -68,7 +68,9 @@ def test_service_that_cannot_reload_certificates_is_refused_before_any_change(
 
     def outlook(former):
         with Run({}) as run, run.on(KAFKA):
-            deploy.plan_cert_rotation(replace(replaced.rotation, former=lambda _: former))
+            deploy.plan_cert_rotation(
+                replace(replaced.rotation, needs_restart_to_load_keystores=lambda _: former)
+            )
 
     outlook(False)
     with pytest.raises(
