@@ -47,7 +47,6 @@ from strongbox.roles.zookeeper.settings import ZookeeperSettings
 from strongbox.runtime._membership_steps import check_members_for_site
 from strongbox.runtime.deploy_startup import begin_deploy
 from strongbox.runtime.former_host_revocation import (
-    anchor_client_revocations,
     list_host_certificates,
     note_replaced_host,
     revoke_former_certificates,
@@ -265,6 +264,5 @@ def _remove_what_is_no_longer_declared(
     """Remove former services, CRLs and stores, and revoke former hosts, now that none is in use."""
     remove_departed_services(context)
     revoke_former_certificates(context)
-    anchor_client_revocations(name="TLS: revocations in the trust anchor", plan=revocation_plan)
     remove_undeclared_crls(revocation_plan, context.certificates)
     clean_up_stores_and_check_csrs(context.certificates)

@@ -28,10 +28,9 @@ from strongbox.roles.connectors.plugins import EncryptionConverter, PluginArchiv
 from strongbox.roles.connectors.role import ConnectorsHost
 from strongbox.roles.connectors.settings import mirror_connector_names
 from strongbox.roles.messages import signing_keys
-from strongbox.roles.tls.deploy import authenticate_ca_directory, prepare_anchor_update
+from strongbox.roles.tls.deploy import authenticate_ca_directory
 from strongbox.roles.tls.operations import get_shared_ca_keyring
 from strongbox.roles.tls.pki import issued_client_certs, trust_anchor
-from strongbox.roles.tls.pki.certificate_profiles import CaName
 from strongbox.roles.tls.pki.producer_public_keys import SigningKeyError
 from strongbox.roles.tls.pki.trust_anchor import TrustAnchor, locate_anchor, read_anchor
 from strongbox.roles.tls.store_specs import HostCertificates
@@ -221,10 +220,9 @@ def load_declared_connectors(
     files = _build_secret_files(secrets, keys)
 
     first_worker = next(iter(_build_present_workers(cluster)))
-    prove_cas = cache(lambda: authenticate_ca_directory(stores(first_worker), CaName.CLIENTS))
+    prove_cas = cache(lambda: authenticate_ca_directory(stores(first_worker)))
     if new_keys:
         prove_cas()
-        prepare_anchor_update(stores(first_worker))
 
     numbers, missing = _plan_secret_versions(cluster, secrets_dir, files)
     as_files = _list_file_secrets(cluster)

@@ -75,7 +75,8 @@ deploy.adopt()
 _ROTATE = """\
 from strongbox.services.systemd_commands import ServiceState
 loaded = ServiceState(running=True, enabled=True, started_with={"stores": "x"}, stores="x")
-hosts = replace(build_rotation_hosts(cluster), former=lambda _: False, service=lambda _: loaded)
+hosts = replace(build_rotation_hosts(cluster), service=lambda _: loaded)
+hosts = replace(hosts, needs_restart_to_load_keystores=lambda _: False)
 """
 _RETIRE_CA = f"""{_ROTATE}
 plan = rotation.plan_cert_rotation(hosts)
@@ -311,6 +312,7 @@ class DestructiveSite(Site):
         hosts.authorities.generations[CaName.CLIENTS] = (made, *older)  # the first one issues
         hosts.keyring._keys[made.key_path] = key
         hosts.seal_keys()
+        hosts.list_cas()
         for host, base in hosts.leaves:
             if hosts.hosts[host].stores[base].spec.authority is CaName.CLIENTS:
                 hosts.issue(host, base, age=age)

@@ -19,6 +19,7 @@ from strongbox.roles.tls.rotation.settings import RotateSettings
 from tests.fake.conftest import ended
 from tests.fake.recorded_certificates import Recorded
 from tests.support.hosts.call_replies import answer
+from tests.unit.ca_directory import anchor_of
 from tests.unit.roles.kafka.settings_support import staff
 from tests.unit.tls_support import make_cluster
 
@@ -165,7 +166,10 @@ def test_revoke_fails_while_a_broker_lacks_the_deny_acls(recorded, revoke, acls)
     lagging = UnconfirmedBrokers(outdated=["kafka3.fake.test:9093", "other.example:9093"])
     result = revoke(in_force(*acls) | {".wait_for_acls": answer(lagging)}, "orders")
     ended(result, 1, "kafka3 has not confirmed the DENY ACLs, as it still has the previous state")
-    assert "orders" in (recorded.authorities.folder / "revoked.txt").read_text()
+    assert (
+        "orders"
+        in (anchor_of(recorded.authorities.folder) / "revoked-clients/principals.list").read_text()
+    )
 
 
 @pytest.mark.parametrize(

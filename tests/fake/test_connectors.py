@@ -2,7 +2,6 @@
 
 import json
 
-import pyrage
 import pytest
 from pyrage import x25519
 
@@ -13,8 +12,7 @@ from tests.fake.conftest import ended
 from tests.fake.connectors_support import CONNECTORS, SHOP, answer, replies
 from tests.fake.connectors_support import workers as workers
 from tests.fake.recorded_certificates import Recorded
-from tests.unit.ca_directory import anchor_of, as_format_5, snapshot
-from tests.unit.tls_support import FastAge
+from tests.unit.ca_directory import anchor_of, snapshot
 
 LIST = ("-m", "strongbox", "connectors", "-i")
 
@@ -57,7 +55,7 @@ def test_rejected_connector_config_stops_the_run_before_any_change(inventory, py
 
 
 def test_connector_signing_key_is_recorded_only_by_the_run_that_generates_it(
-    monkeypatch, inventory, pyinfra, workers, tmp_path
+    inventory, pyinfra, workers, tmp_path
 ):
     topics = {"shop.orders": {"keys": ["age:a"], "writers": ["shop-db"], "readers": ["billing"]}}
     inventory.everywhere(
@@ -85,9 +83,6 @@ def test_connector_signing_key_is_recorded_only_by_the_run_that_generates_it(
     assert recorded(1, "-y", "Nothing was changed", refused=["shop-db: topic is missing"]) == []
     assert recorded(1, "-y", "secrets that were not requested", held={"other": "key"}) == []
     assert recorded(0, "--dry", "record the signing key of shop-db", variables={}) == []
-    monkeypatch.setattr(pyrage, "passphrase", FastAge)
-    as_format_5(folder)
-    assert recorded(1, "-y", "no passphrase", "nothing was changed", variables={}) == []
     assert recorded(0, "-y") == ["writer-shop-db.pem"]
     (folder / "issued/writer-shop-db.pem").unlink()
     # One worker fails, and the other may have the key: the next run has to know it.

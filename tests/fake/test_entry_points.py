@@ -211,11 +211,11 @@ def test_missing_systemd_unit_stops_hardening_before_it_writes_files(project):
     assert "Hardening: files" not in output
 
 
-def test_a_ca_directory_without_its_anchor_or_manifest_is_refused(project):
+def test_a_ca_directory_without_its_anchor_is_refused(project):
     shutil.rmtree(project.folder / "ca-trust")
     project.refuses(KEYSTORES, "is missing, though this cluster has one")
     (project.folder / "ca/payments/format").unlink()
-    project.refuses(KEYSTORES, "manifest")
+    project.refuses(KEYSTORES, "convert it with `strongbox ca sign")
 
 
 def test_two_hosts_with_the_same_hostname_are_refused_despite_limit(project):

@@ -41,6 +41,7 @@ from tests.scenarios import status_faults_support as table
 from tests.scenarios.status_faults_support import FAULTS
 from tests.support.cluster.git_clones import commit_all, git
 from tests.support.hosts.call_replies import answer
+from tests.unit.ca_directory import anchor_of
 from tests.unit.roles.volumes.plan_support import EBS_READY
 from tests.unit.tls_support import CLUSTER
 from tests.unit.volumes_support import DEVICE, EBS, EMPTY
@@ -110,7 +111,7 @@ def test_revoked_certificate_that_gets_in_is_critical(hosts, status, plan_fix, p
     hosts.give("demo")
     subject, start = f"CN=demo,OU=clients,O={CLUSTER}", int(NOW.timestamp()) - 86400
     entry = revoked_certificates.RevocationEntry(subject, "a1")
-    revoked_certificates.add_revoked_certificates(hosts.authorities.folder, [entry])
+    revoked_certificates.add_revoked_certificates(anchor_of(hosts.authorities.folder), [entry])
     for own in hosts.differences.values():
         own["stores"] = {"revocations": {"entries": [str(entry)]}}
     use = CertificateUse(
@@ -303,7 +304,7 @@ def test_topic_size_is_shown_until_the_brokers_have_restarted(hosts, status):
 def test_restored_disks_are_opened_before_site_is_advised(hosts, status):
     main = _SIZE | {"encryption": "ebs", "ebs_volume": EBS}
     entry = revoked_certificates.RevocationEntry(f"CN=demo,OU=clients,O={CLUSTER}", "a1")
-    revoked_certificates.add_revoked_certificates(hosts.authorities.folder, [entry])
+    revoked_certificates.add_revoked_certificates(anchor_of(hosts.authorities.folder), [entry])
     for number, (name, own) in enumerate(hosts.differences.items()):
         ebs = f"{EBS[:-1]}{number}"
         layout = {"main": main | {"ebs_volume": ebs}}

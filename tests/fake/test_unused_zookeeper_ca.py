@@ -17,7 +17,8 @@ from strongbox.wiring import build_rotation_hosts
 from dataclasses import replace
 from pyinfra import state
 connect_and_lock_hosts()
-hosts = replace(build_rotation_hosts(state.strongbox_cluster), former=lambda name: False)
+hosts = build_rotation_hosts(state.strongbox_cluster)
+hosts = replace(hosts, needs_restart_to_load_keystores=lambda name: False)
 deploy.run_create_cas_step(hosts, deploy.plan_cert_rotation(hosts))
 """
 

@@ -8,7 +8,7 @@ import signal
 
 from strongbox.roles.tls.pki import certificate_profiles, cluster_cas, keystores
 from strongbox.roles.tls.pki.ca_passphrase import Passphrase
-from strongbox.roles.tls.pki.revoked_certificates import FILE
+from strongbox.roles.tls.pki.revoked_certificates import locate_revoked_certificates
 from strongbox.services.record_size_limit import PROPERTY
 from tests.scenarios import company_root_support as company
 from tests.scenarios import kraft_support as support
@@ -167,10 +167,11 @@ def revoke_without_a_host(cluster):
 
 
 def _locate_revocations(cluster):
-    return cluster.lab.authority_dir / "lab" / FILE
+    return locate_revoked_certificates(cluster.lab.authority_dir.parent / "ca-trust/lab")
 
 
 def damage_revocations(cluster):
+    _locate_revocations(cluster).parent.mkdir(exist_ok=True)
     with _locate_revocations(cluster).open("a") as file:
         file.write("invalid\n")
 

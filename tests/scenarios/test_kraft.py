@@ -258,7 +258,8 @@ def test_replace_the_leaked_keys_of_an_application_and_an_administrator(cluster)
 
 @takes_long
 def test_an_old_clone_restores_the_revocations_that_a_host_lacks(cluster):
-    listed = cluster.lab.authority_dir / "lab" / revoked_certificates.FILE
+    anchor = cluster.lab.authority_dir.parent / "ca-trust/lab"
+    listed = revoked_certificates.locate_revoked_certificates(anchor)
     entries = sorted(listed.read_text().splitlines())
     listed.unlink()
     cluster.ssh("kafka1", f"rm {revocation_file.FILE}")

@@ -353,9 +353,9 @@ _GAPS = (
         title="Retired CAs can be reinstated",
         statement="Whoever can write to `ca/` can put back an earlier state of it, with CAs that "
         "were retired since. Verification fails meanwhile.",
-        fix="Run `strongbox run site` without `--limit`, review what it takes on trust, and "
-        "commit `ca-trust/`. If the folder had a trust anchor, restore it from Git instead.",
-        page="release-notes.md#find-your-version",
+        fix="Run `strongbox ca sign`, review what it lists, and commit `ca-trust/`. If the folder "
+        "had a trust anchor, restore it from Git instead.",
+        page="upgrade-strongbox.md#what-the-conversion-does",
     ),
     KnownGap(
         "ca-rollback-without-git",

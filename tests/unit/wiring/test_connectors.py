@@ -25,6 +25,7 @@ from strongbox.wiring.connectors import (
     resolve_plugin_archives,
     rest_connection_by_worker,
 )
+from tests.unit.ca_directory import anchor_of
 from tests.unit.tls_support import YEAR, make_cluster
 from tests.unit.wiring.connectors_support import cluster
 
@@ -218,7 +219,9 @@ def test_rest_api_access_files_list_super_users_operators_viewers_and_revocation
         tls_ca_dir=str(tmp_path), kafka_super_users=["ann@operators"],
         connect_operators=["bob@operators"], connect_viewers=["monitor@operators"],
     )  # fmt: skip
-    revocation_list.update(declared.ca_folder, add=["bob@operators", "billing"])
+    revocation_list.update(
+        declared.ca_folder, anchor_of(declared.ca_folder), add=["bob@operators", "billing"]
+    )
     found = rest_api_principals(declared, declared.nodes["connect1"])
     assert found.access_list_lines == [
         *(f"operator {name}@operators" for name in ("admin", "ann", "bob")),

@@ -361,8 +361,7 @@ def drill_volume_recovery(volume: LuksVolume, keys: VolumesHost) -> Commands:
 
     def act(executor: KeyExecutor) -> Iterable[str]:
         yield from run_recovery_drill(executor, keys.records_dir, keys.trust_folder)
-        folders = " and ".join(filter(None, (keys.records_dir, keys.trust_folder)))
-        add_next_step(f"commit the record of this test, in {folders}")
+        add_next_step(f"commit the record of this test, in {keys.trust_folder or keys.records_dir}")
 
     yield make_key_action_command(volume, keys, act)
 

@@ -38,7 +38,7 @@ class _Listener:
             file.write_bytes(crl)
         declared = {"BANK": (str(self.folder / "issuers"), [*map(str, files)])}
         scope = RevocationScope(
-            "pay", self.folder, ["b"], ["b"], ["b"], declared, "", {"BANK": urls}
+            "pay", self.folder, self.folder, ["b"], ["b"], ["b"], declared, "", {"BANK": urls}
         )
         seen = read_host_revocations(self.host)
         self.plan = plan_revocations(scope, {"b": seen}, now)
