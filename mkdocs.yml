@@ -129,7 +129,6 @@ nav:
       - ports.md
       - support-matrix.md
       - known-gaps.md
-      - release-notes.md
       - folder-files.md
       - refused-disks.md
       - python-api.md

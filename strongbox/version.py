@@ -21,7 +21,16 @@ _ROOT = Path(__file__).resolve().parents[1]
 # `git archive` substitutes the commit's time and hash here.
 _ARCHIVED = "$Format:%ct %H$"
 # Only these paths affect the version, as an operator may keep a cluster's settings in a clone.
-_CODE = ("pyproject.toml", "strongbox", "roles", "deploys", "config.py", "docs", "libraries")
+_CODE = (
+    "pyproject.toml",
+    "strongbox",
+    "roles",
+    "deploys",
+    "config.py",
+    "docs",
+    "CHANGELOG.md",
+    "libraries",
+)
 _GENERATED = re.compile(r"cache|\.egg-info|/build/|/target/")
 
 

@@ -14,7 +14,8 @@ from strongbox.cli import manual_search
 from strongbox.cli.command_group import EXIT_UNKNOWN, CliError
 
 _MANUAL = Path(__file__).parents[1] / "docs"
-#: The aliases and former names of each page. A real page or example of the same name comes first.
+_CHANGELOG = Path(__file__).parents[1] / "CHANGELOG.md"
+#: Other names of each page. A real page or example of the same name comes first.
 PAGE_ALIASES = {
     "adopt": "existing-cluster takeover",
     "audit": "audit-log siem",
@@ -25,6 +26,7 @@ PAGE_ALIASES = {
     "ca-keys": "hsm pkcs11",
     "certificate-rotation": "ca-rotation rotation",
     "certificates": "ca cas certs pki renewal",
+    "changelog": "release-notes",
     "client-setup": "bundles client clients",
     "commands": "cli deploys",
     "company-root": "chain intermediate-ca subordinate-ca",
@@ -111,6 +113,7 @@ def show_manual(words: Sequence[str], searches: bool) -> None:
       strongbox help examples/sign-by-acme >sign
     """
     pages = {path.stem: path for path in sorted(_MANUAL.glob("*.md"))}
+    pages["changelog"] = _CHANGELOG
     examples = {f"examples/{path.name}": path for path in sorted(_MANUAL.glob("examples/*"))}
     name = _resolve_page_name(words, [*pages, *examples])
     if not words:

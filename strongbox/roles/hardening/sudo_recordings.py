@@ -11,7 +11,7 @@ from strongbox.operator_io.text import count_with_noun, escape_unprintable
 from strongbox.roles.hardening.host.sudo_recordings_probe import Recordings, probe_sudo_recordings
 
 _LIMIT_S = 60
-_HELP = "see `strongbox help release-notes`"
+_HELP = "see `strongbox help upgrade-strongbox`"
 _SETTING = "hardening_sudo_recordings_reviewed"
 _LATEST_TIME = 2**35
 

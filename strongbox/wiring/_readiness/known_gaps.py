@@ -903,7 +903,7 @@ _GAPS = (
         "check `host.recordings` passes once the recordings are deleted, even if the keys are "
         "still in use.",
         fix="Rotate the keys as the manual describes, and then delete the recordings.",
-        page="release-notes.md#recover-from-recorded-sudo-sessions",
+        page="upgrade-strongbox.md#recover-from-recorded-sudo-sessions",
         ruled_out_by=FIRST_RELEASE,
         asked_with="skipped-upgrade-steps",
     ),
@@ -917,8 +917,8 @@ _GAPS = (
         title="Old keys of monitoring agents can impersonate a host",
         statement="The keys that early releases gave node_exporter and the audit forwarder can "
         "pass as their host.",
-        fix="Replace their certificates, and rotate the `cluster` CA.",
-        page="release-notes.md#upgrade-the-certificates-of-node_exporter",
+        fix="Run `strongbox run site`, and rotate the `cluster` CA.",
+        page="upgrade-strongbox.md#upgrade-a-cluster-folder",
         ruled_out_by=FIRST_RELEASE,
         asked_with="skipped-upgrade-steps",
     ),
@@ -931,7 +931,7 @@ _GAPS = (
         statement="Running connectors are not checked against newer rules, Vault policies for "
         "message keys can be too wide, and old reports and dead letters can quote plaintext.",
         fix="Follow all upgrade steps for that release.",
-        page="release-notes.md#find-your-version",
+        page="upgrade-strongbox.md#upgrade-a-cluster-folder",
         ruled_out_by=FIRST_RELEASE,
     ),
     KnownGap(

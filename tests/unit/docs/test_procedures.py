@@ -63,17 +63,17 @@ def test_search_leads_first_to_the_section_on_large_messages():
 
 RELEASES = (
     "a2fed40", "c739e52", "d65b259", "8726355", "92111d4e", "f72c95e8", "58cc0465", "638c391c",
-    "16005834",
+    "16005834", "32796587",
 )  # fmt: skip
 
 
-def test_release_notes_list_every_recorded_release():
-    page = (PROJECT / "docs/release-notes.md").read_text()
+def test_changelog_lists_every_recorded_release():
+    page = (PROJECT / "CHANGELOG.md").read_text()
     table = page.partition("## Find your version")[2].partition("\n## ")[0]
     assert [release for release in RELEASES if release not in table] == []
 
 
-def test_only_the_release_notes_name_a_release_by_its_commit():
+def test_only_the_changelog_names_a_release_by_its_commit():
     pages = [*PROJECT.glob("*.md"), *PROJECT.glob("docs/*.md")]
     naming = [page.name for page in pages if re.search("|".join(RELEASES), page.read_text())]
-    assert naming == ["release-notes.md"]
+    assert naming == ["CHANGELOG.md"]

@@ -65,7 +65,9 @@ def _anchors(page):
 
 
 def test_files_and_headings_that_the_pages_name_exist():
-    pages = [PROJECT / name for name in ("README.md", "SECURITY.md", "bench/README.md")]
+    pages = [
+        PROJECT / name for name in ("README.md", "CHANGELOG.md", "SECURITY.md", "bench/README.md")
+    ]
     for page in [*pages, *(PROJECT / "docs").glob("*.md")]:
         for target, anchor in re.findall(r"\]\(([^)#]*)#?([^)]*)\)", page.read_text()):
             if not target.startswith("http"):

@@ -167,7 +167,7 @@ def test_symlink_in_the_recordings_folder_makes_the_check_unknown(host):
 
 
 def test_documented_cleanup_command_deletes_exactly_the_recordings_that_the_check_reports(host):
-    manual = (Path(__file__).parents[4] / "docs/release-notes.md").read_text()
+    manual = (Path(__file__).parents[4] / "docs/upgrade-strongbox.md").read_text()
     command = re.search(r"sudo grep -rlzP.*?-print", manual, re.DOTALL)[0].replace("sudo ", "")
     command = command.replace(DEFAULT, f"{host.root}{DEFAULT}")
     host.record(f"{DEFAULT}/1", f"set -eu\n{'#' * 120_000}\n{OLD}")
