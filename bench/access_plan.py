@@ -13,7 +13,7 @@ from bench.declaration import declare
 from bench.figures import options
 from strongbox.inventory.cluster import build_cluster
 from strongbox.roles.access.acl_format import format_access_changes
-from strongbox.roles.access.plan import ObservedAccess, parse_desired_access, plan_access_changes
+from strongbox.roles.access.plan import ObservedAccess, plan_access_changes
 from strongbox.wiring.access import desired_access_state
 
 _OF_EACH = 10
@@ -36,15 +36,14 @@ def main() -> None:
     declared = desired_access_state(build_cluster(hosts))
     checked = time.process_time()
     # The ACLs of all applications but one exist, and so do half as many undeclared ones.
-    sent = parse_desired_access(declared.to_json())
-    there = frozenset(item for item in sent.acls if item.principal != "User:application0")
+    there = frozenset(item for item in declared.acls if item.principal != "User:application0")
     others = frozenset(item._replace(principal=f"User:old{item.principal}") for item in there)
     found = ObservedAccess(acls=there | others)
     for complete in (frozenset[str](), frozenset({"acls"})):
-        changes = plan_access_changes(found, type(sent)(acls=sent.acls, complete=complete))
+        changes = plan_access_changes(found, type(declared)(acls=declared.acls, complete=complete))
         lines = format_access_changes(changes, found)
     planned = time.process_time()
-    print(f"{len(sent.acls)} rights on {len(hosts)} hosts: {checked - began:.1f} s of processor "
+    print(f"{len(declared.acls)} ACLs on {len(hosts)} hosts: {checked - began:.1f} s of processor "
           f"time to check, {planned - checked:.1f} s to plan {len(lines)} changes")  # fmt: skip
 
 

@@ -5,11 +5,10 @@ Runs on hosts, see `engine.bundler`. Brokers are reached on their INTERNAL liste
 
 from __future__ import annotations
 
-import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from strongbox.protocol.connection import load_truststore, make_tls_client_context, open_transport
 from strongbox.protocol.kafka_api import (
@@ -46,15 +45,6 @@ class ServerConnection:
     truststore: str = ""
     password: str = ""
 
-    @classmethod
-    def of(cls, given: ServerConnection | Mapping[str, Any] | str) -> ServerConnection:
-        """Return a connection, also from the JSON text or dict that earlier releases used."""
-        if isinstance(given, ServerConnection):
-            return given
-        values = json.loads(given) if isinstance(given, str) else given
-        stores = (values.get(kind, "") for kind in ("keystore", "truststore", "password"))
-        return cls(tuple(values.get("servers", ())), *stores)
-
     @property
     def uses_tls(self) -> bool:
         return bool(self.keystore)
@@ -65,13 +55,13 @@ class ServerConnection:
 
 
 def make_server_connect_function(
-    question: ServerConnection | Mapping[str, Any],
+    connection: ServerConnection,
 ) -> Callable[[str], AbstractContextManager[Transport]]:
     """Return a function that connects to a ``host:port`` with this host's keystore and truststore.
 
     :raises OSError: if the stores cannot be read.
     """
-    connection, tls_context = ServerConnection.of(question), None
+    tls_context = None
     if connection.uses_tls:
         tls_context = make_tls_client_context(connection.keystore, connection.password)
         load_truststore(tls_context, connection.truststore, connection.password)
@@ -83,15 +73,13 @@ def make_server_connect_function(
     return connect_to
 
 
-def query_any_server(
-    question: ServerConnection | Mapping[str, Any], of: Callable[[Transport], Answer]
-) -> Answer:
+def query_any_server(connection: ServerConnection, of: Callable[[Transport], Answer]) -> Answer:
     """Run the query *of* against each server in turn, and return the first successful result.
 
     :raises OSError: if all fail, with each one's reason.
     """
-    connect_to, problems = make_server_connect_function(question), []
-    for server in ServerConnection.of(question).servers:
+    connect_to, problems = make_server_connect_function(connection), []
+    for server in connection.servers:
         try:
             with connect_to(server) as ask:
                 return of(ask)

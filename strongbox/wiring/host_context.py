@@ -28,6 +28,7 @@ from strongbox.engine.operations import (
 from strongbox.engine.tls_port_spec import Listener
 from strongbox.inventory.cluster import Cluster, DeclaredHost
 from strongbox.operator_io.text import escape_unprintable
+from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.common.deploy import HostPrerequisites
 from strongbox.roles.connect.files import ConnectHost
 from strongbox.roles.connectors.role import ConnectorsHost
@@ -37,7 +38,7 @@ from strongbox.roles.ebs.host_config import EbsHost, VolumeMount
 from strongbox.roles.hardening.files import HardenedHost
 from strongbox.roles.hardening.role import HardeningHostRole
 from strongbox.roles.kafka.layout import BrokerHost
-from strongbox.roles.kafka.shell_commands import build_broker_connection_json
+from strongbox.roles.kafka.shell_commands import build_broker_connection
 from strongbox.roles.redaction.redactor_sources import Redactor
 from strongbox.roles.tls.facts import find_served_cert_mismatch
 from strongbox.roles.tls.keystore_planning import (
@@ -288,9 +289,9 @@ class HostContext:
         return self.cluster_context.workers
 
     @property
-    def broker_admin_connection(self) -> str:
+    def broker_admin_connection(self) -> ServerConnection:
         """The input that a program on this broker needs to query all brokers."""
-        return build_broker_connection_json(self.service_role_input)
+        return build_broker_connection(self.service_role_input)
 
     @property
     def migration_zookeeper_access(self) -> ZookeeperAccess | None:

@@ -16,7 +16,6 @@ from strongbox.compliance.check_types import (
 from strongbox.engine.fact_cache import HostQuery
 from strongbox.engine.operations import once_per_run
 from strongbox.engine.run_options import get_run_options
-from strongbox.protocol.any_server_query import ServerConnection
 from strongbox.roles.access import checks as access
 from strongbox.roles.audit import checks as audit
 from strongbox.roles.audit.evidence import make_logs_probe
@@ -141,7 +140,7 @@ def _for_messages(context: HostContext) -> messages.CheckInput | None:
         settings=context.cluster.message_encryption_settings,
         tmp=context.service_role_input.layout.tmp,
         declared_topics=context.cluster.access_settings.topics,
-        connection=ServerConnection.of(context.broker_admin_connection),
+        connection=context.broker_admin_connection,
     )
 
 

@@ -43,7 +43,7 @@ class CheckInput:
 
     name: str
     checks_cluster: bool
-    connection: str
+    connection: ServerConnection
     is_declared: bool
     get_desired: Callable[[], DesiredAccess]
     get_revocations: Callable[[], RevocationContext]
@@ -88,7 +88,7 @@ def check_revocations(it: CheckInput) -> CheckResult:
 
 def _check_every_broker(it: CheckInput, desired: DesiredAccess, evidence: str) -> CheckResult:
     """Check that the ACLs and quotas that one broker has reported are in force on all."""
-    connection = ServerConnection.of(it.connection)
+    connection = it.connection
     unconfirmed = find_unconfirmed_brokers(inventory.get_host(it.name), connection, desired)
     if len(unconfirmed.silent) == len(connection.servers):
         raise InspectionError(

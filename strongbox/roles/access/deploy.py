@@ -32,8 +32,8 @@ from strongbox.services.broker_confirmation import (
     select_broker_of_run,
 )
 
-#: By broker name. Deploys of earlier releases pass JSON text.
-BrokerConnections = Mapping[str, ServerConnection | str]
+#: By broker name.
+BrokerConnections = Mapping[str, ServerConnection]
 
 
 def apply_declared_access(
@@ -146,14 +146,13 @@ def _get_confirmations_awaiting_acls() -> list[Confirmation]:
 
 
 def _select_broker(connections: BrokerConnections) -> str:
-    return select_broker_of_run(connections, lambda name: ServerConnection.of(connections[name]))
+    return select_broker_of_run(connections, connections.__getitem__)
 
 
 def _select_broker_to_read(connections: BrokerConnections) -> tuple[str, ServerConnection]:
     """Return the best connected broker, whatever --limit says, and its connection."""
-    by_name = {name: ServerConnection.of(item) for name, item in connections.items()}
-    name = rank_brokers(query_hosts_of_run, by_name)[0]
-    return name, by_name[name]
+    name = rank_brokers(query_hosts_of_run, connections)[0]
+    return name, connections[name]
 
 
 def _confirm_access(

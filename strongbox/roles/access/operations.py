@@ -70,11 +70,9 @@ def fetch_usage_log(of: Any, file: str) -> UsageLog | None:
     return log
 
 
-def fetch_access_diff(
-    name: str, question: ServerConnection | str, wanted: DesiredAccess
-) -> AccessDiff:
+def fetch_access_diff(name: str, question: ServerConnection, wanted: DesiredAccess) -> AccessDiff:
     """Have broker *name* compare Kafka's topics, ACLs and quotas with the desired state."""
-    call = host_call(compare_access, ServerConnection.of(question), wanted)
+    call = host_call(compare_access, question, wanted)
     try:
         return call.within(_LIMIT_S).run_on(inventory.get_host(name))
     except HostCallError as error:
@@ -101,7 +99,7 @@ def query_access_listing(of: Any, connection: ServerConnection) -> AccessListing
 
 
 def make_access_change_call(
-    connection: ServerConnection | str,
+    connection: ServerConnection,
     wanted: DesiredAccess,
     holder: str = "",
     lasts_s: float = 0,
@@ -114,7 +112,7 @@ def make_access_change_call(
     :param approved: the texts of the destructive changes that it may make. None allows all.
     """
     limit_s = _LIMIT_S + math.ceil(2 * min(max(lasts_s, 0), _MAX_THROTTLING_S))
-    call = host_call(apply_access, ServerConnection.of(connection), wanted, holder, approved)
+    call = host_call(apply_access, connection, wanted, holder, approved)
     return call.within(limit_s)
 
 
@@ -133,14 +131,14 @@ def find_unconfirmed_brokers(
 
 
 def make_access_confirmation_call(
-    connection: ServerConnection | str, wanted: DesiredAccess, wait_s: int
+    connection: ServerConnection, wanted: DesiredAccess, wait_s: int
 ) -> HostCall[BrokerReport]:
     """Return the call with which a host waits until its own broker has *wanted*."""
-    return host_call(confirm_access, ServerConnection.of(connection), wanted, wait_s)
+    return host_call(confirm_access, connection, wanted, wait_s)
 
 
 def change_access(
-    connection: ServerConnection | str, wanted: DesiredAccess, lasts_s: float = 0
+    connection: ServerConnection, wanted: DesiredAccess, lasts_s: float = 0
 ) -> Commands:
     """Yield the command that applies *wanted*. The deploy steps have every broker confirm it."""
     yield CallCommand(make_access_change_call(connection, wanted, lock_holder_pid(host), lasts_s))
@@ -148,7 +146,7 @@ def change_access(
 
 @operation()
 def sync_topics_acls_quotas(
-    question: ServerConnection | str, wanted: DesiredAccess, declared: Mapping[str, PrincipalAcls]
+    question: ServerConnection, wanted: DesiredAccess, declared: Mapping[str, PrincipalAcls]
 ) -> Commands:
     """Create, change and delete topics, ACLs and quotas until they are as declared.
 
@@ -189,7 +187,7 @@ def _plan_access_of_new_cluster(wanted: DesiredAccess) -> Commands:
 
 
 @operation()
-def add_missing_acls(question: ServerConnection | str, wanted: DesiredAccess) -> Commands:
+def add_missing_acls(question: ServerConnection, wanted: DesiredAccess) -> Commands:
     """Add the ACLs that a service needs before it starts. Removes none."""
     try:
         changes = fetch_access_diff(host.name, question, wanted).pending

@@ -5,7 +5,6 @@ Undeclared topics are never deleted. Pure; runs on hosts too.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from decimal import Decimal, InvalidOperation
@@ -78,30 +77,6 @@ class DesiredAccess:
     delete: frozenset[str] = frozenset()
     untouched: frozenset[str] = frozenset()
     lifted: frozenset[Acl] = frozenset()
-
-    def to_json(self) -> str:
-        return json.dumps(
-            [
-                self.topics,
-                [*self.acls],
-                [*self.quotas.items()],
-                *([*item] for item in (self.complete, self.delete, self.untouched, self.lifted)),
-            ]
-        )
-
-
-def parse_desired_access(text: str) -> DesiredAccess:
-    """Parse the JSON that `DesiredAccess.to_json` produces."""
-    topics, acls, quotas, complete, delete, untouched, lifted = json.loads(text)
-    return DesiredAccess(
-        {name: Topic(*item) for name, item in topics.items()},
-        frozenset(Acl(*item) for item in acls),
-        {tuple(map(tuple, entity)): values for entity, values in quotas},
-        frozenset(complete),
-        frozenset(delete),
-        frozenset(untouched),
-        frozenset(Acl(*item) for item in lifted),
-    )
 
 
 @dataclass(frozen=True)

@@ -88,7 +88,7 @@ class RevocationContext:
 
 
 def find_revocation_drift(
-    name: str, question: ServerConnection | str, of: RevocationContext
+    name: str, question: ServerConnection, of: RevocationContext
 ) -> list[str]:
     """Compare the revocation list with the ACLs that broker *name* reports; return a line per
     difference.
@@ -113,7 +113,7 @@ def find_revocation_drift(
 
 
 def compare_revocations(
-    name: str, question: ServerConnection | str, of: RevocationContext, listed: RevocationList
+    name: str, question: ServerConnection, of: RevocationContext, listed: RevocationList
 ) -> tuple[list[str], list[str]]:
     """Return the listed principals whose DENY ACLs broker *name* lacks, and those that it reports
     as revoked and the list lacks.
@@ -127,7 +127,7 @@ def compare_revocations(
             listed.find_unlisted_revoked_principals(acls, of.declared),
         )
 
-    earlier = get_prefetched(host_call(prefetch_access, ServerConnection.of(question)), name)
+    earlier = get_prefetched(host_call(prefetch_access, question), name)
     if earlier and not any(compare(earlier.acls)):
         return [], []
     return compare(_fetch_acls(name, question))
@@ -139,7 +139,7 @@ def select_operators(principals: Sequence[str]) -> list[str]:
 
 @operation()
 def sync_revocations(
-    question: ServerConnection | str, of: RevocationContext, in_kafka: bool = True
+    question: ServerConnection, of: RevocationContext, in_kafka: bool = True
 ) -> Commands:
     """Add principals that Kafka's DENY ACLs block to the local revocation list, and DENY ACLs for
     listed principals to Kafka. Removes no ACL.
@@ -169,7 +169,7 @@ def sync_revocations(
 
 
 def _compare_or_predict_revocations(
-    connection: ServerConnection | str, context: RevocationContext, listed: RevocationList
+    connection: ServerConnection, context: RevocationContext, listed: RevocationList
 ) -> tuple[list[str], list[str]]:
     """Return `compare_revocations` for the current host.
 
@@ -200,9 +200,9 @@ def _report_revocation_changes(
         report_change(f"remove what cannot be revoked from {listed.path}: line {numbers}")
 
 
-def _fetch_acls(name: str, connection: ServerConnection | str) -> frozenset[Acl]:
+def _fetch_acls(name: str, connection: ServerConnection) -> frozenset[Acl]:
     try:
-        return query_access_listing(inventory.get_host(name), ServerConnection.of(connection)).acls
+        return query_access_listing(inventory.get_host(name), connection).acls
     except HostCallError as error:
         raise OperationError(
             f"{name}: no broker listed its ACLs, so revocations could not be checked: "

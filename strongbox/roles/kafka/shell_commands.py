@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 
 from strongbox.engine.fact_cache import HostQuery, make_probe_query
@@ -35,18 +34,6 @@ QUERY_S = 120
 def build_broker_connection(host: BrokerHost) -> ServerConnection:
     """Return how this broker's host connects to the brokers, its own first."""
     return ServerConnection(tuple(host.bootstrap_servers), **_tls_stores_for_broker_queries(host))
-
-
-def build_broker_connection_json(host: BrokerHost) -> str:
-    """Return the connection as the JSON text that earlier releases used."""
-    return json.dumps(
-        {
-            "broker": host.settings.broker_id,
-            "quorum": list(host.quorum.servers) if host.quorum and host.is_kraft_mode else [],
-            "servers": host.bootstrap_servers,
-            **_tls_stores_for_broker_queries(host),
-        }
-    )
 
 
 def _tls_stores_for_broker_queries(host: BrokerHost) -> dict[str, str]:

@@ -18,7 +18,7 @@ from strongbox.roles.moves.operations import (
 )
 from strongbox.roles.moves.reassignment_assessment import DesiredPlacement
 
-Connections = Mapping[str, ServerConnection | str]
+Connections = Mapping[str, ServerConnection]
 
 
 def check_broker_connectivity(wanted: DesiredPlacement, connections: Connections) -> None:

@@ -40,12 +40,11 @@ _BALANCED = (
 )
 
 
-def make_kafka_request_relay(name: str, question: ServerConnection | str) -> BrokerRelay:
+def make_kafka_request_relay(name: str, connection: ServerConnection) -> BrokerRelay:
     """Return a relay that sends Kafka requests through the named host.
 
-    :param question: how that host connects to the brokers.
+    :param connection: how that host connects to the brokers.
     """
-    connection = ServerConnection.of(question)
 
     def run(frames: dict[str, list[bytes]]) -> list[list[bytes] | str]:
         call = host_call(relay_requests, connection, frames).within(_LIMIT_S)

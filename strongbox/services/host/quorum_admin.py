@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
 
 from strongbox.engine.host.probe_helpers import CallError, is_port_listening
 from strongbox.protocol.any_server_query import (
@@ -66,18 +65,6 @@ class QuorumClient:
     listeners: Sequence[tuple[str, int]] = ()
     brokers: Mapping[int, str] = field(default_factory=dict)
 
-    @classmethod
-    def of(cls, given: QuorumClient | Mapping[str, Any]) -> QuorumClient:
-        """Return a client, also from the dict that earlier releases used."""
-        if isinstance(given, QuorumClient):
-            return given
-        return cls(
-            ServerConnection.of(given),
-            given.get("node", -1),
-            **{key: given[key] for key in ("own", "votes", "listeners") if key in given},
-            brokers={int(node): server for node, server in given.get("brokers", {}).items()},
-        )
-
 
 @dataclass(frozen=True)
 class QuorumReport:
@@ -129,16 +116,14 @@ def fetch_cluster_id_and_leader(ask: Transport) -> tuple[str, str]:
     return response["cluster"], servers.get(response["controller"], "")
 
 
-def query_active_controller(
-    question: QuorumClient | Mapping[str, Any], of: Callable[[Transport], Answer]
-) -> Answer:
+def query_active_controller(client: QuorumClient, of: Callable[[Transport], Answer]) -> Answer:
     """Run the query *of* against the active controller and return its result.
 
     If no declared controller is the active one, they are asked for its address.
 
     :raises OSError: if there is no active controller, or the query fails.
     """
-    connection = QuorumClient.of(question).connection
+    connection = client.connection
     try:
         return query_any_server(connection, of)
     except OSError:
@@ -184,14 +169,13 @@ def observe_quorum(client: QuorumClient) -> QuorumReport:
 
 
 def add_local_controller_as_voter(
-    question: QuorumClient | Mapping[str, Any], known: ObservedQuorum, ask: Transport
+    client: QuorumClient, known: ObservedQuorum, ask: Transport
 ) -> None:
     """Add this host's controller as a voter, replacing an earlier voter with its node ID.
 
     Kafka 4.2 and later do this by themselves. Kafka admits one voter at a time, so a controller
     that comes second must try again.
     """
-    client = QuorumClient.of(question)
     node, name = client.node, client.own.rpartition(":")[0]
     for observer in known.observers:
         if observer.id != node or not known.is_caught_up(observer):
@@ -222,12 +206,12 @@ def upgrade_kraft_version(ask: Transport, only_tries: bool = False) -> None:
 
 
 def find_controllers_before_kafka_4_4(
-    controllers: Collection[int], question: QuorumClient | Mapping[str, Any], ask: Transport
+    controllers: Collection[int], client: QuorumClient, ask: Transport
 ) -> list[int]:
     """Return those of the controllers that are too old to be unregistered. One that is down is
     skipped.
     """
-    connection, too_old = QuorumClient.of(question).connection, []
+    connection, too_old = client.connection, []
     for controller in DESCRIBE_CLUSTER(ask, False, CONTROLLERS)["brokers"]:
         if controller["id"] in controllers:
             with suppress(OSError):
@@ -282,12 +266,11 @@ def retry_quorum_change(act: Callable[[], None]) -> None:
     )
 
 
-def poll_node_caught_up(question: QuorumClient | Mapping[str, Any]) -> bool:
+def poll_node_caught_up(client: QuorumClient) -> bool:
     """Return whether this node has caught up with the quorum; if not, pause briefly first.
 
     A controller that cannot become a voter by itself is added.
     """
-    client = QuorumClient.of(question)
 
     def is_caught_up(ask: Transport) -> bool:
         quorum_state = fetch_quorum(ask)

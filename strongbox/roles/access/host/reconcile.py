@@ -462,7 +462,7 @@ def reconcile_access(
             raise problem
         time.sleep(_BUSY_PAUSE_S if busy_s else _PAUSE_S)
     if busy_s:
-        _wait_for_busy_brokers(ServerConnection.of(question), wanted, busy_s)
+        _wait_for_busy_brokers(question, wanted, busy_s)
 
 
 def _require_approval(

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from strongbox.engine.host.probe_helpers import call_with_timeout, read_file_lines
 from strongbox.protocol.any_server_query import query_any_server
@@ -42,7 +40,7 @@ def probe_controller(
     stores: list[str],
     configuration: str,
     data: str,
-    quorum: QuorumClient | Mapping[str, Any],
+    quorum: QuorumClient,
 ) -> ObservedController:
     """Return the state of this host's controller.
 
@@ -70,10 +68,7 @@ def probe_controller(
     )
 
 
-def _read_dynamic(
-    quorum: QuorumClient | Mapping[str, Any], node: str
-) -> tuple[tuple[DynamicSetting, ...], str]:
-    client = QuorumClient.of(quorum)
+def _read_dynamic(client: QuorumClient, node: str) -> tuple[tuple[DynamicSetting, ...], str]:
     own = client.connection.to(*filter(None, [client.own]))
     try:
         return query_any_server(own, partial(fetch_own_dynamic_settings, node)), ""
@@ -81,13 +76,12 @@ def _read_dynamic(
         return (), str(error) or type(error).__name__
 
 
-def probe_quorum(quorum: QuorumClient | Mapping[str, Any]) -> ObservedQuorum | None:
+def probe_quorum(quorum: QuorumClient) -> ObservedQuorum | None:
     """Return the active controller's view of the quorum; None if no active controller answers."""
     return observe_quorum_in_time(quorum).quorum
 
 
-def observe_quorum_in_time(quorum: QuorumClient | Mapping[str, Any]) -> QuorumReport:
+def observe_quorum_in_time(client: QuorumClient) -> QuorumReport:
     """Query the KRaft quorum, and return an empty report if hanging controllers cause a timeout."""
-    client = QuorumClient.of(quorum)
     report = call_with_timeout(_QUORUM_QUERY_TIMEOUT_S, lambda: observe_quorum(client))
     return report or QuorumReport()

@@ -35,7 +35,6 @@ from strongbox.roles.access.plan import (
     find_replication_factor_mismatches,
     find_revocation_acls,
     find_undeclared_topic_settings,
-    parse_desired_access,
     plan_access_changes,
     revocation_acls,
 )
@@ -152,12 +151,6 @@ def test_plan_deletes_only_topics_marked_for_deletion_and_keeps_super_user_and_r
     assert after.quotas.get(of_super) == found.quotas.get(of_super)
     if "quotas" not in wanted.complete:
         assert found.quotas.keys() <= after.quotas.keys()
-
-
-@given(WANTED)
-@examples(50)
-def test_desired_state_survives_a_json_round_trip(wanted: DesiredAccess) -> None:
-    assert parse_desired_access(wanted.to_json()) == wanted
 
 
 def test_complete_acl_mode_keeps_only_whole_sets_of_revocation_deny_acls() -> None:

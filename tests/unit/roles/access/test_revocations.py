@@ -14,7 +14,6 @@ from strongbox.roles.access.host.super_users import SuperUsers
 from strongbox.roles.access.plan import (
     DesiredAccess,
     ObservedAccess,
-    parse_desired_access,
     plan_access_changes,
     revocation_acls,
 )
@@ -107,7 +106,7 @@ def test_unreadable_revocation_list_raises_an_error(tmp_path):
 
 
 def test_lifting_a_revocation_removes_only_its_deny_acls():
-    lift = parse_desired_access(DesiredAccess(lifted=DENIED).to_json())
+    lift = DesiredAccess(lifted=DENIED)
     found = ObservedAccess(acls=frozenset({*DENIED, ALLOWED, *revocation_acls("User:orders")}))
     assert plan_access_changes(found, lift).old_acls == sorted(DENIED)
 
