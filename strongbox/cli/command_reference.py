@@ -35,7 +35,7 @@ If a run is interrupted, run the same command again to finish it. Both take thes
 | Option | Description |
 |---|---|
 | `--dry` | Show what would change, and change nothing. `strongbox run` also takes `--dry-run`. |
-| `-y` | Do not ask for confirmation. |
+| `-y` | Do not ask. A deploy's destructive changes need their own approval. |
 | `--data KEY=VALUE` | Override a [setting](settings.md) for this run. Can be repeated. |
 
 """

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 # Import first: it monkey-patches the standard library for gevent, which must precede any module
@@ -54,7 +55,7 @@ def revoke_host_certificates(
     """Revoke the certificates of a host or connector, and yield the lines to print.
 
     :param superseded: it is declared, and keeps its current certificates.
-    :param unrecorded: accept a host name in a domain that no declared host has.
+    :param unrecorded: accept a name of which there is no record.
     :param force: go on although the cluster reports servers that the inventory lacks.
     :raises RevokeError: after the change, if a host that is not skipped may still accept them.
     """
@@ -68,13 +69,16 @@ def revoke_host_certificates(
         else:
             target = _find_host(cluster, name, superseded, unrecorded)
         is_listed = bool(_list_held_subjects(cluster, target.name))
-        result = revoke_target(hosts, target, skipped, now, force=force, dry=dry)
-    anchor, warnings = locate_cluster_anchor(cluster), [*result.warnings]
-    if not (superseded or result.is_known or _has_trace(cluster, anchor, target)):
-        warnings.append(
-            f"no record of the name {target.name} was found in this folder or on the brokers: "
-            "check its spelling in the inventory's history, as a misspelt name revokes nothing"
-        )
+        anchor = locate_cluster_anchor(cluster)
+        revoke = partial(revoke_target, hosts, target, skipped, now, force=force)
+        is_certain = superseded or unrecorded or is_listed or _has_trace(cluster, anchor, target)
+        if not (is_certain or revoke(dry=True).is_known):
+            raise RevokeError(
+                f"no record of the name {target.name} was found in this folder or on the brokers, "
+                "and a misspelt name revokes nothing: check it in the inventory's history, and if "
+                f"it is right, add --unrecorded. {UNCHANGED}"
+            )
+        result = revoke(dry=dry)
     if result.failures:
         heading = f"{target.name}'s certificates are revoked (commit {anchor}), but may still work:"
         raise RevokeError(
@@ -84,9 +88,9 @@ def revoke_host_certificates(
     if target.is_removed_host and not (target.shared or is_listed):
         yield (
             "if it was the last Connect worker, also run this, and the same for each connector: "
-            f"strongbox revoke -i INVENTORY --connector {PRINCIPAL}"
+            f"strongbox revoke -i INVENTORY --connector {PRINCIPAL} --unrecorded"
         )
-    warnings += [*result.problems, *list_open_doors(cluster)]
+    warnings = [*result.warnings, *result.problems, *list_open_doors(cluster)]
     yield from (f"warning: {line}" for line in warnings)
     if not is_connector:
         yield _describe_remaining_access(cluster)
@@ -178,7 +182,7 @@ def _find_connector(
 def _has_trace(cluster: Cluster, anchor: Path, target: RevocationTarget) -> bool:
     """Return whether the header backups or a recent report knows the name.
 
-    A real host may have left no trace, so this decides only about a warning.
+    A real host may have left no trace, so ``--unrecorded`` overrides this.
     """
     if (anchor / header_backup_list.FOLDER / target.name).is_dir():
         return True

@@ -23,7 +23,10 @@ from strongbox.cli.setting_rows import SettingRow, list_setting_rows
 from strongbox.inventory.loader import WRONG_FOLDER_HINT
 from strongbox.operator_io.suggested_commands import (
     ARGUMENTS,
+    INVENTORY_VARIABLE,
+    PASSWORD_KEY,
     STARTED_BY_STRONGBOX,
+    TYPED_COMMAND,
     encode_data_value,
     format_flag,
     has_flag,
@@ -36,7 +39,7 @@ from strongbox.runtime.run_diff import FULL_DIFF
 _PASSED_FLAGS = {
     "dry": (["--dry", "--dry-run"], "Show what would change, and change nothing."),
     "diff": (["--diff"], "Show the changes to files, with secrets masked."),
-    "yes": (["-y", "--yes"], "Do not ask for confirmation."),
+    "yes": (["-y", "--yes"], "Do not ask. Destructive changes need their own approval."),
     "json": (["--json"], "Print pyinfra's plan or results, or a verification's report, as JSON."),
 }
 _PASSED_LISTS = {
@@ -44,8 +47,7 @@ _PASSED_LISTS = {
     "exclude": ("HOST,...", "Leave out these hosts or groups. Can be repeated."),
     "data": ("KEY=VALUE", "Override a setting that has no option, for this run. Can be repeated."),
 }
-# pyinfra's own keys for passwords. strongbox's settings hold no secrets.
-_SECRET_KEY = re.compile(r"(ssh(_key)?|_sudo|_su)_password")
+_ARGUMENTS_AS_TYPED = "strongbox.run.arguments"
 # The headings of a deploy's help, each with its options. See `_DeployCommand` for all others.
 _EVERYDAY, _SPECIAL = "Options", "Confirmations and special cases"
 _HEADINGS = {
@@ -58,6 +60,7 @@ _HEADINGS = {
 # so that they can say why. Their `NEEDS` say the same, but importing a deploy is slow.
 _ON_ALL_HOSTS = ("adopt", "migrate-to-kraft", "rotate-certs")
 _REFUSED_BY = {
+    "--common-approve": ("prove", "verify"),
     "--dry": ("prove",),
     "--limit": _ON_ALL_HOSTS,
     "--exclude": _ON_ALL_HOSTS,
@@ -73,6 +76,10 @@ class _DeployCommand(click.Command):
 
     A setting's option is an everyday one if the deploy's description or examples name it.
     """
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        ctx.meta[_ARGUMENTS_AS_TYPED] = [*args]
+        return super().parse_args(ctx, args)
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         listed = {flag: heading for heading, flags in _HEADINGS.items() for flag in flags}
@@ -201,7 +208,7 @@ def _list_overrides(settings: Sequence[SettingRow], values: Mapping[str, Any]) -
         key, equals, _ = item.partition("=")
         if not equals:
             raise click.UsageError("--data needs a value: write --data KEY=VALUE")
-        if _SECRET_KEY.fullmatch(key):
+        if PASSWORD_KEY.fullmatch(key):
             raise CliError(
                 f"--data {key}: other users can read a command's arguments: use an SSH agent, and "
                 "common_sudo_password_file or common_sudo_password_command"
@@ -212,10 +219,22 @@ def _list_overrides(settings: Sequence[SettingRow], values: Mapping[str, Any]) -
         if value is None or value == ():
             continue
         if row.kind == "list":
-            value = [name.strip() for item in value for name in item.split(",") if name.strip()]
+            value = [name.strip() for item in value for name in item.split(",")]
+        if isinstance(value, list | tuple) and not all(str(item).strip() for item in value):
+            raise click.UsageError(
+                f"{format_flag(row.key)} has an empty value: give it one, or leave the option out"
+            )
         if keys & {row.key, *row.former} or (isinstance(value, tuple) and len(value) > 1):
             raise click.UsageError(f"{format_flag(row.key)} is given twice: give it one value")
         yield f"{row.key}={encode_data_value(value[0] if isinstance(value, tuple) else value)}"
+
+
+def _format_typed_command(name: str, inventory: str) -> str:
+    """Return this command, such that it selects the same cluster in another shell."""
+    arguments = click.get_current_context().meta[_ARGUMENTS_AS_TYPED]
+    if os.environ.get(INVENTORY_VARIABLE) == inventory and inventory not in arguments:
+        arguments = ["-i", inventory, *arguments]
+    return shlex.join(["strongbox", "run", name, *arguments])
 
 
 def _run_pyinfra(name: str, settings: Sequence[SettingRow], /, **values: Any) -> None:
@@ -241,6 +260,7 @@ def _run_pyinfra(name: str, settings: Sequence[SettingRow], /, **values: Any) ->
         click.echo(shlex.join([*map("=".join, variables.items()), "pyinfra", *words]))
         return
     variables[STARTED_BY_STRONGBOX] = "1"
+    variables[TYPED_COMMAND] = _format_typed_command(name, inventory)
     # -P: as with pyinfra's own script, files in the folder do not replace installed modules.
     os.execve(
         sys.executable, [sys.executable, "-P", "-m", "pyinfra", *words], os.environ | variables

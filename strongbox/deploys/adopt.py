@@ -77,7 +77,7 @@ def adopt() -> None:
         )
     )
     if may_close and phase in (Phase.KEPT, Phase.CLOSED) and step.before is not phase:
-        warn_of_destructive_change(f"after this run, {phase.meaning}")
+        warn_of_destructive_change(f"after this run, {phase.meaning}", ("adopt_finalise",))
     with step.recorded(phase):
         _run_phase(cluster, phase, is_rollback)
 

@@ -73,7 +73,9 @@ def migrate_to_kraft() -> None:
     )
     timeout_s = max(node.settings.start_timeout_s for node in context.brokers.values())
     if phase is MigrationPhase.FINAL and step.before is not phase:
-        warn_of_destructive_change("this run finalises the migration to KRaft")
+        warn_of_destructive_change(
+            "this run finalises the migration to KRaft", ("migrate_finalise",)
+        )
     with step.recorded(phase):
         if phase < cluster.migration_phase and cluster.migration_phase >= MigrationPhase.HYBRID:
             restart = controller.make_leader_restart_step(context.controllers)

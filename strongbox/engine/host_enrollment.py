@@ -77,7 +77,8 @@ def _select_confirmed(hosts: Iterable[Any]) -> dict[Any, HostPin]:
 def _is_approved() -> bool:
     # A deploy that sets the exit code has no plan: it works while pyinfra would make one.
     has_no_plan = any(deploy.sets_exit_code for deploy in get_run_options().deploys)
-    return has_no_plan or state.is_executing or not state.check_for_changes
+    has_no_plan |= not state.should_check_for_changes()  # type: ignore[no-untyped-call]
+    return has_no_plan or state.is_executing
 
 
 def waive_confirmed_pins(hosts: Sequence[Any], may_change: bool) -> None:

@@ -111,9 +111,11 @@ def read_cached_or_recheck(question: HostQuery[T], what: str, due: Callable[[T],
 
 def should_print_changes() -> bool:
     """Return whether to print the diffs and warnings of changes now: always while pyinfra plans,
-    and during execution only if ``-y`` skipped the preview.
+    and during execution only if the plan was not shown, as with ``-y``.
     """
-    return not state.is_executing or not bool(state.should_check_for_changes())  # type: ignore[no-untyped-call]
+    if not state.is_executing or getattr(state, "strongbox_is_plan_hidden", False):
+        return True
+    return not state.should_check_for_changes()  # type: ignore[no-untyped-call]
 
 
 @dataclass
@@ -151,12 +153,13 @@ def count_changes(changes: int = 0, restarts: int = 0, destructive: int = 0) -> 
         get_change_counts(operation, host.name).add(ChangeCounts(changes, restarts, destructive))
 
 
-def warn_of_destructive_change(what: str) -> None:
+def warn_of_destructive_change(what: str, approved_by: tuple[str, ...] = ()) -> None:
     """Announce and count, once, a destructive effect of the whole run.
 
-    :raises OperationError: during the execution, if the approved plan lacks it.
+    :param approved_by: as in `Change`.
+    :raises OperationError: during the execution, if it is not approved.
     """
-    change = Change(what, is_destructive=True, is_cluster_wide=True)
+    change = Change(what, is_destructive=True, is_cluster_wide=True, approved_by=approved_by)
 
     def warn() -> None:
         record_or_require_approval("", [change])

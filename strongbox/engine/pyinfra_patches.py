@@ -15,7 +15,7 @@ import logging
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cache, wraps
+from functools import cache, partial, wraps
 from importlib import import_module, metadata
 from inspect import Traceback, unwrap
 from traceback import walk_stack, walk_tb
@@ -99,6 +99,23 @@ def _wrap_prompt(wrapper: Wrapper) -> None:
     from pyinfra_cli import cli
 
     cli._do_confirm = wrapper(vars(cli).setdefault("_unwrapped_do_confirm", cli._do_confirm))
+
+
+def call_after_plan(finish_plan: Callable[[], None]) -> None:
+    """Call a function once pyinfra has planned, before it prompts, executes or ends a dry run.
+
+    pyinfra has no such hook, and it is too late for `wrap_connect_and_plan` once a deploy runs.
+    """
+    from pyinfra_cli import cli
+
+    finish_once = cache(finish_plan)
+
+    def call_after_finishing(function: Function, *arguments: Any, **options: Any) -> Any:
+        finish_once()
+        return function(*arguments, **options)
+
+    for name in ("print_meta", "run_ops", "_exit"):
+        setattr(cli, name, partial(call_after_finishing, getattr(cli, name)))
 
 
 def replace_ssh_client(client: type, get_host_key_policy: Function) -> None:

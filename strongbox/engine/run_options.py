@@ -29,7 +29,6 @@ class RunOptions:
     ``after_locking`` is called once, however the deploy begins, and may refuse the run.
     ``inventory`` is its path, which the hosts' greenlets cannot get from click.
     ``is_essential`` holds if it does for all its deploys: see `DeployNeeds`.
-    ``approved_tokens`` are those of ``common_approve``, if that is set.
     """
 
     dry: bool = False
@@ -40,7 +39,6 @@ class RunOptions:
     inventory: str = field(default_factory=_read_inventory_argument)
     is_essential: bool = False
     yes: bool = False
-    approved_tokens: frozenset[str] | None = None
 
 
 def get_run_options() -> RunOptions:
@@ -88,6 +86,20 @@ def is_folder_outdated() -> bool:
 def is_on_command_line(setting: str) -> bool:
     """Return whether a setting was given with ``--data``."""
     return setting in inventory.get_override_data()  # type: ignore[no-untyped-call]
+
+
+def list_option_values(setting: str) -> list[str]:
+    """Return the items of a setting that was given with ``--data``; none if it was not."""
+    value = inventory.get_override_data().get(setting)  # type: ignore[no-untyped-call]
+    return split_option_value(value)
+
+
+def split_option_value(value: object) -> list[str]:
+    """Return the items of a list, or of a text with commas, including the empty ones."""
+    if value is None:
+        return []
+    items = value if isinstance(value, list | tuple) else str(value).split(",")
+    return [str(item).strip() for item in items]
 
 
 def require_on_command_line(setting: str) -> None:

@@ -23,7 +23,7 @@ from pyinfra.api.state import BaseStateCallback
 from strongbox import version
 from strongbox.engine import host_enrollment, pyinfra_patches, ssh_channel
 from strongbox.engine.host_identity import HostIdentityError
-from strongbox.engine.operations import once_per_run
+from strongbox.engine.operations import once_per_run, warn_of_destructive_change
 from strongbox.engine.run_options import SessionError, get_run_options, is_urgent_run
 from strongbox.engine.ssh_frame import FramedCommand, FrameError
 from strongbox.operator_io.text import escape_unprintable
@@ -161,7 +161,7 @@ def _find_unusable_hosts() -> dict[str, str]:
 
     targets = [host for host in state.inventory if state.is_host_in_limit(host)]
     _run_on_all_hosts(check_host, targets)
-    _warn_if_downgraded(targets)
+    report_downgrade(targets)
     return problems
 
 
@@ -171,8 +171,10 @@ def _connect_and_lock_all(exclusive: bool) -> None:
     everyone = sorted(present, key=lambda item: item.name)
     _run_on_all_hosts(_connect, everyone)
     _admit_hosts(everyone, exclusive)
-    _warn_if_downgraded(everyone)
-    get_run_options().after_locking()
+    options = get_run_options()
+    has_plan = not any(deploy.sets_exit_code for deploy in options.deploys)
+    report_downgrade(everyone, is_change=exclusive and has_plan and not options.is_essential)
+    options.after_locking()
     _record_changes(state)
 
 
@@ -204,22 +206,36 @@ def lock_single_host(host: Any, exclusive: bool) -> None:
     """Test sudo on one host, and take its lock if *exclusive*, in a run that has no cluster."""
     _call_translating_ssh_errors(_connect, host)
     once_per_run(f"admit {host.name}, {exclusive}", lambda: _admit_hosts([host], exclusive))
-    _warn_if_downgraded([host])
     once_per_run("version recorder", lambda: _record_changes(host.state))
 
 
-def _warn_if_downgraded(hosts: Sequence[Any]) -> None:
-    """Warn, before any change, if a newer strongbox last changed a host. A downgrade is allowed."""
-    own_version = version.get_running_version()
-    changed = {host.name: getattr(host.connector, "strongbox_version", "") for host in hosts}
-    last = max(changed.values(), key=version.version_sort_key, default="")
-    if () < version.version_sort_key(own_version) < version.version_sort_key(last):
-        names = " ".join(sorted(name for name, by in changed.items() if by == last))
-        logger.warning(
-            f"this is strongbox {own_version}, older than {last}, which last changed {names}: "
-            "install that version or a later one, unless you mean to roll back "
-            "(`strongbox help upgrade-strongbox`)"
-        )
+def _is_changed_by_newer_version(host: Any) -> bool:
+    own = version.version_sort_key(version.get_running_version())
+    return () < own < version.version_sort_key(getattr(host.connector, "strongbox_version", ""))
+
+
+def report_downgrade(hosts: Sequence[Any], is_change: bool = False) -> None:
+    """Tell the operator, before any change, if a newer strongbox last changed a host.
+
+    :param is_change: the run may revert that version's work, which is destructive. Any other run
+        goes on after a warning, and leaves that version on record.
+    """
+    newer = [*filter(_is_changed_by_newer_version, hosts)]
+    if not newer:
+        return
+    changed = {host.name: host.connector.strongbox_version for host in newer}
+    last = max(changed.values(), key=version.version_sort_key)
+    names = " ".join(sorted(name for name, by in changed.items() if by == last))
+    own = version.get_running_version()
+    text = (
+        f"this is strongbox {own}, older than {last}, which last changed {names}: install that "
+        "version or a later one (`strongbox help upgrade-strongbox`)"
+    )
+    once_per_run(text, partial(logger.warning, text))
+    if is_change:
+        warn_of_destructive_change(f"this run downgrades {names} from strongbox {last} to {own}")
+        for host in newer:
+            host.connector.strongbox_is_downgraded = True
 
 
 def hosts_changed_by_operation(of: Any, operation: str) -> list[Any]:
@@ -251,8 +267,15 @@ class _VersionRecorder(BaseStateCallback):
             for host in hosts_changed_by_operation(of, operation)
             if hasattr(host.connector, "strongbox_lock_command")
             and host.connector.strongbox_version != own_version
+            and not _keeps_newer_version(host)
         ]
         _run_on_all_hosts(partial(_record_version, own_version), outdated)
+
+
+def _keeps_newer_version(host: Any) -> bool:
+    """An older version's unlock or renewal must not let its next deploy pass unapproved."""
+    is_downgraded = getattr(host.connector, "strongbox_is_downgraded", False)
+    return _is_changed_by_newer_version(host) and not is_downgraded
 
 
 def _record_version(own_version: str, host: Any) -> None:
@@ -270,7 +293,7 @@ def _record_version(own_version: str, host: Any) -> None:
     if reply != b"recorded":
         logger.warning(
             f"{host.name}: it did not confirm writing {VERSION_FILE}, so an older strongbox may "
-            "not warn of a downgrade: check that file"
+            "not notice a downgrade: check that file"
         )
 
 

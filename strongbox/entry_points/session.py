@@ -32,13 +32,15 @@ from strongbox.engine.operations import (
     require_fact,
 )
 from strongbox.engine.run_options import RunOptions, SessionError, get_run_options
-from strongbox.engine.run_session import lock_single_host, relock_after_reboot
+from strongbox.engine.run_session import lock_single_host, relock_after_reboot, report_downgrade
 from strongbox.entry_points.host.service_probe import has_python
 from strongbox.inventory.cluster import Cluster
 from strongbox.inventory.secret_files import keep_secrets_out_of_git
 from strongbox.operator_io.interrupts import replace_pyinfra_handler
 from strongbox.roles.tls.pki import ca_passphrase
 from strongbox.runtime import confirmation_prompt
+from strongbox.runtime._approval_token import print_token_or_require_approval
+from strongbox.runtime._empty_options import refuse_empty_options
 from strongbox.runtime.command_form import follow_command_line
 from strongbox.runtime.host_selection import match_hosts, validate_selection
 from strongbox.runtime.process_secrets import disable_core_dumps
@@ -63,10 +65,11 @@ def entry_point(name: str) -> Callable[[Callable[P, None]], PyinfraOperation[P]]
     return deploy(name, data_defaults={_MARKER: True})
 
 
-def begin_role(read_only: bool = False) -> None:
+def begin_role(read_only: bool = False, is_essential: bool = False) -> None:
     """Check the run's options and the current host's SSH key, test sudo, and lock the host.
 
     :param read_only: take no lock, as in a dry run.
+    :param is_essential: the role unlocks or renews, which an older strongbox may do unapproved.
     """
     once_per_run("options", _read_run_options)
     target: Any = inventory.get_host(host.name)
@@ -77,6 +80,7 @@ def begin_role(read_only: bool = False) -> None:
     exclusive = not (read_only or get_run_options().dry)
     _prepare_pin(target, _BY_APPLYING if read_only else host_identity.BY_REPEATING)
     once_per_run(f"session of {host.name}, {exclusive}", lambda: _open_session(target, exclusive))
+    report_downgrade([target], is_change=not (read_only or is_essential))
     if not read_only:
         plan_and_recheck("Lock", lambda: _keep_lock(target))
         host_enrollment.plan_enrollment()
@@ -113,9 +117,26 @@ def _read_run_options() -> None:
     validate_selection(inventory, options)
     if "skip_hosts" in inventory.get_override_data():  # type: ignore[no-untyped-call]
         raise SessionError("skip_hosts is for a whole cluster's deploys: use --exclude here")
-    if any(it.data.get("common_approve") is not None for it in inventory):
-        raise SessionError("common_approve is for a whole cluster's deploys: leave it out here")
-    state.strongbox_options = RunOptions(dry=bool(options.get("dry")))  # type: ignore[attr-defined]
+    refuse_empty_options(inventory)
+    state.strongbox_options = RunOptions(  # type: ignore[attr-defined]
+        dry=bool(options.get("dry")),
+        json=bool(options.get("json_output")),
+        yes=bool(options.get("yes")),
+    )
+    if pyinfra.is_cli:
+        _plan_entry_points()
+        pyinfra_patches.call_after_plan(print_token_or_require_approval)
+
+
+def _plan_entry_points() -> None:
+    """Plan the entry points' operations even with ``-y``, to find destructive changes in time."""
+    run = host.state
+
+    def should_check_for_changes() -> bool:
+        data = host.get_deploy_data()  # type: ignore[no-untyped-call]
+        return run.check_for_changes or _MARKER in data
+
+    run.should_check_for_changes = should_check_for_changes  # type: ignore[method-assign]
 
 
 def _parse_command_line() -> dict[str, Any]:

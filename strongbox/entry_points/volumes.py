@@ -61,11 +61,13 @@ def _begin(
     *more_roles: str,
     read_only: bool = False,
     wraps_keys: bool = True,
+    is_essential: bool = False,
     **arguments: Any,
 ) -> tuple[Cluster, dict[str, VolumesHost]]:
     """Return the declared hosts, and the role's input with the current host as its only one.
 
     :param wraps_keys: False for a step that may go on while other hosts are down.
+    :param is_essential: as for `begin_role`.
     """
     roles = ("volumes", "custody", "evidence", *more_roles)
     cluster = load_with_peers(roles, "volumes_layout", volumes_layout=layout, **arguments)
@@ -76,7 +78,7 @@ def _begin(
             "host with --exclude"
         )
     declare_once("volumes", volumes.settings.layout)
-    begin_role(read_only)
+    begin_role(read_only, is_essential)
     if not read_only:
         observe = partial(observe_peers, cluster, layout, needs_all=wraps_keys)
         peers = once_per_run(f"peers with {sorted(layout or ())}, {wraps_keys}", observe)
@@ -172,7 +174,7 @@ def _list_next_steps(volumes: VolumesHost, unit: str | None, is_new: bool) -> It
 @entry_point("Unlock volumes")
 def unlock_volumes(layout: Layout | None = None) -> None:
     """Open and mount existing volumes, as after a reboot. No service is started."""
-    _, hosts = _begin(layout, wraps_keys=False)
+    _, hosts = _begin(layout, wraps_keys=False, is_essential=True)
     steps = ["no service is started: start those that use the volumes"]
     steps *= had_locked_volume_at_planning(host.name, hosts)
     role.unlock_volumes(hosts[host.name])

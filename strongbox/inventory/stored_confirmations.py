@@ -11,6 +11,7 @@ from typing import Any
 # Those that are missing here are checked where they are used.
 _CONFIRMATIONS = (
     "adopt_finalise",
+    "common_approve",
     "ebs_delete_old",
     "migrate_finalise",
     "volumes_erase_confirm",

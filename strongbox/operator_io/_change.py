@@ -16,13 +16,16 @@ _DEPENDS_MARK = " (depends on the run)"
 class Change:
     """A change that a plan announces, and that a run makes.
 
-    :param text: what is done. It identifies a destructive change, so it must name what is lost,
-        and be the same in the plan and in the run.
+    :param text: what is done. With *former*, it identifies a destructive change, so it must name
+        what is lost, and be the same in the plan and in the run.
     :param former: the line with the value that it replaces, if any.
     :param is_destructive: it deletes data, keys or permissions, or cannot be undone.
     :param is_notable: it is repeated above the prompt even if it is not destructive.
     :param is_cluster_wide: it is the same change whichever host makes it.
     :param depends_on_run: only the run can tell whether it is needed, or what it consists of.
+    :param approved_by: the options, of which any one on the command line approves it. Each is
+        ``SETTING=TARGET``, or ``SETTING`` if the change is made only to that option's target.
+    :param is_routine: it belongs to a scheduled key rotation, which needs no approval.
     """
 
     text: str
@@ -31,6 +34,13 @@ class Change:
     is_notable: bool = False
     is_cluster_wide: bool = False
     depends_on_run: bool = False
+    approved_by: tuple[str, ...] = ()
+    is_routine: bool = False
+
+    @property
+    def identity(self) -> str:
+        """What an approval is bound to, so that it lapses if the replaced value changes."""
+        return f"{self.text} (in place of {self.former})" if self.former else self.text
 
     def __str__(self) -> str:
         line = self.text
@@ -51,12 +61,12 @@ def describe_unapproved(changes: Iterable[Change], approved: Collection[str] | N
 
     For a host that reads the state again, and may find more to delete than the run has listed.
 
-    :param approved: the texts of the approved changes. None approves all.
+    :param approved: the identities of the approved changes. None approves all.
     """
     if approved is None:
         return ""
-    texts = set(approved)
+    identities = set(approved)
     for change in changes:
-        if change.is_destructive and change.text not in texts:
-            return f"the approved plan lacks {change.text!r}: review a new plan"
+        if change.is_destructive and change.identity not in identities:
+            return f"the approved plan lacks {change.identity!r}: review a new plan"
     return ""

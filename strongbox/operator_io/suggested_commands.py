@@ -24,6 +24,10 @@ from pathlib import Path
 INVENTORY_VARIABLE = "STRONGBOX_INVENTORY"
 #: Set by a ``strongbox`` command for the pyinfra process that it starts.
 STARTED_BY_STRONGBOX = "STRONGBOX_STARTED_PYINFRA"
+#: Set by ``strongbox run`` for that process: its own command.
+TYPED_COMMAND = "STRONGBOX_TYPED_COMMAND"
+#: pyinfra's own keys for passwords. strongbox's settings hold no secrets.
+PASSWORD_KEY = re.compile(r"(ssh(_key)?|_sudo|_su)_password")
 
 # A word of a command. Punctuation at its end belongs to the sentence.
 _WORD = r"""(?:'[^'\n]*'|"[^"\n]*"|[^\s`'"])+?(?=[.,;:)]*(?:[\s`]|$))"""
@@ -41,47 +45,28 @@ _PLACEHOLDER = re.compile(
 # The options that `strongbox run` and pyinfra share. Each other one is a setting.
 _SHARED_OPTIONS = re.compile(r"--(dry|diff|yes|json|data|limit|exclude)|-y|-v+")
 # The settings that are options of every deploy in `strongbox run`.
-_FLAGS_OF_ALL = ("custody_stale_confirm", "skip_hosts")
-# The other options of each deploy. Those that can make a destructive change have `common_approve`.
+_FLAGS_OF_ALL = ("common_approve", "custody_stale_confirm", "skip_hosts")
+# The other options of each deploy.
 _FLAGS = {
-    "access": ("access_delete_topics", "common_approve"),
+    "access": ("access_delete_topics",),
     "adopt": (
         "adopt_finalise",
         "adopt_quiet_hours",
         "adopt_replace",
         "adopt_rollback",
-        "common_approve",
         "kafka_allow_unsafe_restart",
     ),
-    "connectors": ("common_approve", "connectors_offsets"),
-    "ebs": ("common_approve",),
-    "ebs-reencrypt": ("common_approve", "ebs_delete_old", "kafka_allow_unsafe_restart"),
-    "erase-volumes": (
-        "common_approve",
-        "volumes_decommission",
-        "volumes_erase_confirm",
-        "volumes_header_confirm",
-    ),
+    "connectors": ("connectors_offsets",),
+    "ebs-reencrypt": ("ebs_delete_old", "kafka_allow_unsafe_restart"),
+    "erase-volumes": ("volumes_decommission", "volumes_erase_confirm", "volumes_header_confirm"),
     "heap-dump": ("hardening_heap_dump", "kafka_allow_unsafe_restart"),
-    "migrate-to-kraft": (
-        "common_approve",
-        "kafka_allow_unsafe_restart",
-        "migrate_finalise",
-        "migrate_rollback",
-    ),
-    "move-partitions": (
-        "common_approve",
-        "move_cancel",
-        "move_min_replicas",
-        "move_off",
-        "move_throughput_mib",
-    ),
+    "migrate-to-kraft": ("kafka_allow_unsafe_restart", "migrate_finalise", "migrate_rollback"),
+    "move-partitions": ("move_cancel", "move_min_replicas", "move_off", "move_throughput_mib"),
     "patch-hosts": ("kafka_allow_unsafe_restart", "patch_reboot", "patch_within_days"),
     "prove": ("evidence_prove",),
-    "reencrypt-volumes": ("common_approve", "volumes_reencrypt_confirm"),
+    "reencrypt-volumes": ("volumes_reencrypt_confirm",),
     "restore-header": ("volumes_header_confirm", "volumes_restore"),
     "rotate-certs": (
-        "common_approve",
         "rotate",
         "rotate_again_after_minutes",
         "rotate_ca",
@@ -91,21 +76,14 @@ _FLAGS = {
         "rotate_without",
         "rotate_without_chain",
     ),
-    "rotate-volume-keys": (
-        "common_approve",
-        "volumes_header_confirm",
-        "volumes_keyslot_confirm",
-        "volumes_rotate",
-    ),
+    "rotate-volume-keys": ("volumes_header_confirm", "volumes_keyslot_confirm", "volumes_rotate"),
     "site": (
-        "common_approve",
         "common_identity_confirm",
         "kafka_allow_unsafe_restart",
         "volumes_header_confirm",
         "volumes_wipe_confirm",
     ),
     "unlock": (
-        "common_approve",
         "common_identity_confirm",
         "volumes_header_confirm",
         "volumes_snapshot_confirm",
@@ -130,11 +108,13 @@ def has_flag(deploy: str, key: str) -> bool:
 
     :param deploy: any name but that of one of strongbox's deploys has the options of them all.
     """
-    if key in _FLAGS_OF_ALL:
-        return True
     if deploy.replace("-", "_") in _list_deploy_names():
-        return key in _FLAGS.get(deploy, ())
-    return any(key in flags for flags in _FLAGS.values())
+        return key in (*_FLAGS_OF_ALL, *_FLAGS.get(deploy, ()))
+    return is_option_of_any_deploy(key)
+
+
+def is_option_of_any_deploy(key: str) -> bool:
+    return any(key in flags for flags in (_FLAGS_OF_ALL, *_FLAGS.values()))
 
 
 def format_flag(key: str) -> str:
@@ -192,6 +172,8 @@ class CommandForm:
     :param chdir: pyinfra's option of that name.
     :param deploy: the one that is running, by its name in ``strongbox run``.
     :param keeps_data: ``--data`` stays, as programs read the output.
+    :param words: the whole command, if it runs a deploy.
+    :param has_yes: that command has ``-y``.
     """
 
     inventory: str
@@ -199,6 +181,8 @@ class CommandForm:
     chdir: str = ""
     deploy: str = ""
     keeps_data: bool = False
+    words: tuple[str, ...] = ()
+    has_yes: bool = False
 
     def rewrite(self, text: str) -> str:
         """Return a message with its commands in this form."""
@@ -309,6 +293,10 @@ _forms: list[CommandForm] = []
 def set_command_form(form: CommandForm) -> None:
     """Make `rewrite_commands` use this form for the rest of the process."""
     _forms.append(form)
+
+
+def get_command_form() -> CommandForm | None:
+    return _forms[-1] if _forms else None
 
 
 @contextmanager

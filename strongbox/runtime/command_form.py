@@ -5,6 +5,8 @@ from __future__ import annotations
 import logging
 import os
 import re
+import shlex
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -16,6 +18,7 @@ from pyinfra import logger
 from strongbox.engine.operations import show_diff
 from strongbox.operator_io.suggested_commands import (
     STARTED_BY_STRONGBOX,
+    TYPED_COMMAND,
     CommandForm,
     rewrite_commands,
     set_command_form,
@@ -37,7 +40,12 @@ def follow_command_line(options: Mapping[str, Any]) -> None:
     # Either deploys/NAME.py, or strongbox.deploys.NAME.
     name = re.split(r"[/.]", options["operations"][0].removesuffix(".py"))[-1].replace("_", "-")
     chdir = options.get("chdir") or ""
-    set_command_form(CommandForm(options["inventory"], is_strongbox, chdir, name))
+    typed = os.environ.pop(TYPED_COMMAND, "")
+    words = tuple(shlex.split(typed)) if is_strongbox else ("pyinfra", *sys.argv[1:])
+    has_yes = bool(options.get("yes"))
+    set_command_form(
+        CommandForm(options["inventory"], is_strongbox, chdir, name, words=words, has_yes=has_yes)
+    )
     logger.addFilter(_rewrite)
 
 

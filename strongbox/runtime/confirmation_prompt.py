@@ -40,13 +40,8 @@ def prompt_for_confirmation() -> str:
         raise PyinfraError(str(error)) from None
 
 
-def _bind_to_plan_on_terminal() -> None:
-    """Have the run ask again before a destructive change that its plan lacks."""
-    if sys.stdin.isatty() and not _approval.is_bound():
-        _approval.bind_to_plan(_ask_about_unplanned)
-
-
-def _ask_about_unplanned(changes: Sequence[Change]) -> str:
+def ask_about_unplanned(changes: Sequence[Change]) -> str:
+    """Ask before destructive changes that the plan lacked. Return the reason to stop, if any."""
     _repeat_changes("The plan did not show these changes:", changes)
     try:
         refusal = ask_for_enter("apply them too", needs_yes=True, consequence=_ENDED)
@@ -62,7 +57,8 @@ def _repeat_changes(heading: str, changes: Sequence[Change]) -> None:
         print_message(heading)
     for change in changes:
         colour = "red" if change.is_destructive else "yellow"
-        print_message(f"  {escape_unprintable(str(change))}", colour)
+        for line in filter(None, (change.former, str(change))):
+            print_message(f"  {escape_unprintable(line)}", colour)
 
 
 def read_answer_for_pyinfra() -> str:
@@ -86,7 +82,6 @@ def _ask_for_pyinfra(ask: Callable[[str], bool], message: str) -> bool:
     if state.is_executing:
         with prompting(_ENDED):
             return ask(message)
-    _bind_to_plan_on_terminal()
     if not (sys.stdin.isatty() and _approval.list_notable_changes()):
         with prompting():
             return ask(message)

@@ -18,7 +18,7 @@ from pyinfra import logger
 from pyinfra.api.exceptions import ConnectError, PyinfraError
 from pyinfra.connectors.ssh import SSHConnector
 
-from strongbox.engine import host_identity, pyinfra_patches
+from strongbox.engine import _approval, host_identity, pyinfra_patches
 from strongbox.engine.deploy_needs import DeployNeeds
 from strongbox.engine.next_steps import collect_next_steps, fail_at_end
 from strongbox.engine.pyinfra_patches import Function
@@ -46,6 +46,7 @@ from strongbox.runtime import (
     run_output_lines,
     run_reporter,
 )
+from strongbox.runtime._empty_options import refuse_empty_options
 from strongbox.runtime.command_form import follow_command_line
 from strongbox.runtime.deploy_startup import announce_or_refuse_skipping
 from strongbox.runtime.host_selection import validate_selection
@@ -162,7 +163,8 @@ def _plan_and_report(
         sys.exit(verdict)
     if reporter:
         return reporter.show_plan_and_confirm(can_diff), *rest
-    _approval_token.print_or_check_token()
+    if hasattr(state, "strongbox_cluster"):  # single roles arrange for this themselves
+        _approval_token.print_token_or_require_approval()
     return can_diff, *rest
 
 
@@ -182,6 +184,7 @@ def _print_next_steps(state: Any, steps: Sequence[str]) -> None:
 
 def _exit_for_failures(failures: Sequence[str]) -> None:
     """Print the errors of `fail_at_end`, and fail a run that would exit with 0."""
+    failures = [*failures, *_approval.describe_postponed_changes()]
     if failures:
         print_message(rewrite_commands("\n    ".join(["incomplete:", *failures])), "red")
         ending = sys.exception()
@@ -219,6 +222,7 @@ def _validate_options_and_inventory(state: Any, deploys: Sequence[DeployNeeds]) 
     """
     params = click.get_current_context().params
     _refuse_unusable_options(params, deploys)
+    refuse_empty_options(state.inventory)
     _set_response_to_failed_hosts(state, params, deploys)
     is_essential = _is_essential_run(state.inventory, deploys)
     cluster = _load_valid_cluster(state, params, deploys, is_essential=is_essential)
@@ -381,11 +385,11 @@ def _store_cluster_and_options(
         after_locking=partial(announce_or_refuse_skipping, cluster),
         is_essential=is_essential,
         yes=bool(params.get("yes")),
-        approved_tokens=_read_approved_tokens(cluster),
     )
-    has_plan = not any(deploy.sets_exit_code for deploy in deploys)
-    if has_plan and state.strongbox_options.approved_tokens is not None:
-        state.check_for_changes = True  # -y alone makes no plan
+    is_deploy = deploys_on_command_line.is_deploy_invocation(params["operations"])
+    has_plan = is_deploy and not any(deploy.sets_exit_code for deploy in deploys)
+    if has_plan and not _approval.is_unattended_essential_run():
+        state.check_for_changes = True  # with -y, pyinfra would find no destructive change in time
 
 
 def _deselect_skipped_hosts(state: Any, cluster: Cluster) -> None:
@@ -396,11 +400,6 @@ def _deselect_skipped_hosts(state: Any, cluster: Cluster) -> None:
     ]
     if not state.limit_hosts:
         raise PreflightError("every selected host is skipped: select at least one other")
-
-
-def _read_approved_tokens(cluster: Cluster) -> frozenset[str] | None:
-    tokens = [token for node in cluster.nodes.values() for token in node.common.approve or ()]
-    return frozenset(tokens) if tokens else None
 
 
 def _warn_of_harmful_properties(cluster: Cluster) -> None:

@@ -133,6 +133,9 @@ class RunReporter(BaseStateCallback, logging.Handler):
         # `passed`, and are repeated at the end.
         self.warnings: list[str] = []
         self.passed: list[str] = []
+        # The warnings of a hidden plan are not printed again by its execution.
+        self.printed_warnings: set[str] = set()
+        self.planned_warnings: set[str] = set()
         self.waits = wait_reporter.WaitTracker()
 
     def start_reporting(self) -> None:
@@ -169,6 +172,8 @@ class RunReporter(BaseStateCallback, logging.Handler):
             return
         elif operation and name and not _is_inside_pyinfra_callback():
             self._store_step_line(record, operation, name, text)
+        elif operation and self._may_hide_plan() and not state.is_executing:
+            return  # the execution logs it again
         # A function command can take hours, so print its messages at once, unless they were
         # announced.
         elif (name, run_output_lines.strip_done_marker(text)) not in self.announced:
@@ -193,7 +198,11 @@ class RunReporter(BaseStateCallback, logging.Handler):
         message = run_output_lines.shorten_error(text)
         if name and not message.startswith(f"{name}:"):
             message = f"{name}: {message}"
-        print_message(message, "red" if record.levelno >= logging.ERROR else "yellow")
+        if record.levelno >= logging.ERROR:
+            print_message(message, "red")
+        elif message not in self.planned_warnings:
+            print_message(message, "yellow")
+            self.printed_warnings.add(message)
         if state.is_executing:
             self.warnings.append(message)
 
@@ -226,30 +235,47 @@ class RunReporter(BaseStateCallback, logging.Handler):
 
         :return: whether pyinfra should also show its own plan.
         """
-        dry, as_json = self.options["dry"], self.options["json_output"]
+        dry, as_json, yes = (self.options[key] for key in ("dry", "json_output", "yes"))
         if not state.check_for_changes:
-            if dry:
+            if dry:  # only in a project without a cluster
                 print_message(
                     "-y skips change detection: use --dry without -y to see what would change",
                     "yellow",
                 )
             return can_diff
-        planned = prints.build_plan_json(state)
-        for operation in planned:
-            hosts = operation["hosts_with_change"] + operation["hosts_with_conditional_change"]
-            self._print_step(operation["op_hash"], hosts)
-        has_changes = bool(self.changes or _approval.list_destructive_changes())
-        if not as_json and (dry or has_changes):
-            self._print_summary("would change")
-        _approval_token.print_or_check_token()
-        if not (dry or as_json or self.options["yes"]):
-            self._ask_for_confirmation(has_changes)
+        if self._may_hide_plan() and not _approval.is_plan_refused():
+            self._hide_plan()
+        else:
+            self._print_plan()
+        if hasattr(state, "strongbox_cluster"):
+            _approval_token.print_token_or_require_approval()
+        if not (dry or as_json or yes):
+            self._ask_for_confirmation(self._has_changes())
         self.began, self.changes, self.counts = time.monotonic(), 0, ChangeCounts()
         self.reasons.clear()
         return can_diff and as_json
 
+    def _may_hide_plan(self) -> bool:
+        return bool(self.options.get("yes") and not self.options.get("dry"))
+
+    def _hide_plan(self) -> None:
+        """Leave it to the execution to print each step, once."""
+        state.strongbox_is_plan_hidden = True  # type: ignore[attr-defined]
+        self.details.clear()
+        self.announced.clear()
+        self.planned_warnings = self.printed_warnings.copy()
+
+    def _print_plan(self) -> None:
+        for operation in prints.build_plan_json(state):
+            hosts = operation["hosts_with_change"] + operation["hosts_with_conditional_change"]
+            self._print_step(operation["op_hash"], hosts)
+        if not self.options["json_output"] and (self.options["dry"] or self._has_changes()):
+            self._print_summary("would change")
+
+    def _has_changes(self) -> bool:
+        return bool(self.changes or _approval.list_destructive_changes())
+
     def _ask_for_confirmation(self, has_changes: bool) -> None:
-        confirmation_prompt._bind_to_plan_on_terminal()
         if not has_changes:  # the steps still run, as some only check the cluster
             confirmation_prompt.confirm_at_first_change(
                 lambda: prints.pretty_op_name(state.op_meta[self.running])

@@ -139,7 +139,12 @@ def _observe(quorum: RestoredQuorum) -> tuple[_Logs, _Logs]:
 def _delete_conflicting_copy(quorum: RestoredQuorum, is_voter: bool) -> Commands:
     copy = (quorum.voters if is_voter else quorum.brokers)[host.name]
     text = f"delete {copy.unit}'s copy of the metadata, if it conflicts with the other nodes'"
-    change = Change(text, is_destructive=True, depends_on_run=not state.is_executing)
+    change = Change(
+        text,
+        is_destructive=True,
+        depends_on_run=not state.is_executing,
+        approved_by=("volumes_snapshot_confirm",),
+    )
     if not state.is_executing:  # the volumes may be closed
         report_change(change)
         yield StringCommand("true")  # planning only needs to know that something may change

@@ -1,7 +1,9 @@
-"""A run does only what was approved: by an answer on a terminal, or by a plan's token."""
+"""A run does only what was approved: on a terminal, by a token, or by naming the target."""
 
 import ast
 import re
+import shlex
+import shutil
 import signal
 import sys
 from functools import partial
@@ -24,7 +26,10 @@ from strongbox.operator_io._change import Change
 def delete():
     late = host.data.x_late.split() if state.is_executing else []
     for name in [*host.data.x_planned.split(), *late]:
-        report_change(Change(f"delete {name}", is_destructive=True))
+        report_change(Change(
+            f"delete {name}", host.data.get("x_former", ""), is_destructive=True,
+            approved_by=(f"x_delete={name}",),
+        ))
     yield FunctionCommand(Path(host.data.x_done).touch, (), {})
 """
 DEPLOY = """
@@ -61,6 +66,10 @@ def on_terminal(inventory, ready, tmp_path, done):
 def read_token(result):
     ended(result, 0)
     return re.fullmatch(r"to allow .* --data common_approve=(\w{20})\n", result.stdout)[1]
+
+
+def read_command(result):
+    return shlex.split(re.search("To approve them, run: (.*)", result.stderr)[1])
 
 
 def approve(token):
@@ -134,11 +143,75 @@ def test_every_prompt_discards_early_input():
     assert unguarded == {"confirmation_prompt.py"}  # pyinfra calls it from within `prompting`
 
 
-@pytest.mark.parametrize("words", [(), ("-y",)])
-def test_enter_from_a_pipe_and_y_alone_approve_everything(run, inventory, done, words):
-    inventory.everywhere(x_late="b")
-    ended(run(*words, answer="\n"), 0, "delete b (destructive)", "2 changes, 0 restarts, 2 destr")
+@pytest.mark.parametrize("words", [(), ("-v",), ("-y",), ("-y", "-v"), ("-y", "--json")])
+@pytest.mark.parametrize("answer", ["\n", "yes\n"])
+def test_pipe_and_y_stop_before_any_change_and_print_the_command_that_goes_on(
+    run, ready, tmp_path, done, words, answer
+):
+    deploy, earlier = tmp_path / "deploy.py", tmp_path / "earlier"
+    harmless = f"python.call(function=Path({str(earlier)!r}).touch)"
+    steps = DEPLOY.replace("if host", f"from pyinfra.operations import python\n{harmless}\nif host")
+    deploy.write_text(STEP + steps)
+    stopped = run(*words, answer=answer)
+    ended(stopped, 1, "nothing was changed", "@fake/kafka1: delete a (destructive)")
+    assert not done.exists() and not earlier.exists()
+    ended(forked_run(ready, tmp_path, read_command(stopped)), 0)
+    assert done.exists() and earlier.exists()
+
+
+def test_y_prints_each_change_once(run, inventory):
+    output = ended(run("-y", approve=True), 0, "1 change, 0 restarts, 1 destructive")
+    assert output.count("delete a") == 1
+
+
+def test_printed_command_has_one_token_and_no_password(run):
+    secrets = "--ssh-password", "hunter2", "--key-password=hunter2", "--data=ssh_password=hunter2"
+    stopped = run("-y", *secrets, "--data", "x_note=a b", *approve("a" * 20))
+    assert "hunter2" not in ended(stopped, 1)
+    words = read_command(stopped)
+    assert "x_note=a b" in words
+    assert [it for it in words if "approve" in it] == [f"common_approve={read_token(run('--dry'))}"]
+
+
+def test_strongbox_run_prints_its_own_form_with_the_inventory(inventory, ready, tmp_path, done):
+    (tmp_path / "deploys").mkdir()
+    (tmp_path / "deploy.py").rename(tmp_path / "deploys/own.py")
+    shutil.copy(PROJECT / "config.py", tmp_path)
+    variables = {"STRONGBOX_INVENTORY": inventory.write(tmp_path).name}
+    typed = ["strongbox", "run", "own", "--limit", "@fake/kafka1,@fake/zk1"]
+    stopped = forked_run(ready, tmp_path, typed, variables, "\n", tmp_path)
+    ended(stopped, 1)
+    words = read_command(stopped)
+    assert words[:-1] == [*typed[:3], "-i", "cluster.py", *typed[3:], "-y", "--common-approve"]
+    ended(forked_run(ready, tmp_path, words, cwd=tmp_path), 0)
     assert done.exists()
+
+
+def test_option_approves_only_its_target_and_only_on_the_command_line(run, inventory, done):
+    inventory.everywhere(x_planned="a b", x_delete="a,b")
+    for named in ((), ("--data", "x_delete=a"), ("--data", "x_delete=a,bb")):
+        ended(run("-y", *named), 1, "need their own approval")
+    assert not done.exists()
+    ended(run("-y", "--data", "x_delete=a,b"), 0)
+    assert done.exists()
+
+
+def test_token_in_the_inventory_approves_nothing(run, inventory, done):
+    inventory.everywhere(common_approve=read_token(run("--dry")))
+    ended(run("-y"), 1, "common_approve is ignored", "need their own approval")
+    assert not done.exists()
+
+
+def test_token_lapses_if_the_replaced_value_changes(run, inventory, done):
+    inventory.everywhere(x_former="- 7 days")
+    token = read_token(run("--dry"))
+    inventory.everywhere(x_former="- 30 days")
+    ended(run("-y", *approve(token)), 1, "not the approved ones:\n    - 30 days\n")
+    assert not done.exists()
+
+
+def test_dry_run_with_y_shows_the_plan(run):
+    assert read_token(run("--dry", "-y")) == read_token(run("--dry"))
 
 
 @pytest.mark.parametrize("options", [(), ("-v",), ("--json",)])
@@ -146,7 +219,7 @@ def test_token_approves_only_its_own_plan(run, inventory, done, options):
     token = read_token(run("--dry"))
     inventory.everywhere(x_planned="a b")
     for other in (token, "none"):
-        refusal = "nothing was changed", "kafka1: delete b (destructive)", "review a new plan"
+        refusal = "nothing was changed", "kafka1: delete b (destructive)", "To approve them"
         ended(run("-y", *approve(other), *options), 1, *refusal)
     assert not done.exists()
     ended(run("-y", *approve(f"{token},{read_token(run('--dry'))}"), *options), 0)
@@ -164,12 +237,14 @@ def test_token_is_of_one_cluster_and_not_of_the_order_of_changes(run, inventory)
 
 @pytest.mark.parametrize("planned", ["", "a"])
 def test_run_stops_before_a_destructive_change_that_arises_after_its_plan(
-    run, inventory, done, planned
+    run, ready, tmp_path, inventory, done, planned
 ):
     inventory.everywhere(x_planned=planned, x_late="b")
-    token = read_token(run("--dry")) if planned else "none"
-    ended(run("-y", *approve(token)), 1, "that its plan lacked:\n    @fake/kafka1: delete b")
+    stopped = run("-y", *(approve(read_token(run("--dry"))) if planned else ()))
+    ended(stopped, 1, "that its plan lacked:\n    @fake/kafka1: delete b")
     assert not done.exists()
+    ended(forked_run(ready, tmp_path, read_command(stopped)), 0)
+    assert done.exists()
 
 
 def test_plan_without_destructive_changes_has_no_token_and_runs_with_any(run, inventory, done):
@@ -185,10 +260,21 @@ def test_value_that_is_no_token_is_refused(run, done, token):
     assert not done.exists()
 
 
-def test_single_role_refuses_a_token(ready, tmp_path):
+@pytest.mark.parametrize("words", [(), ("-y",), ("-y", "--json")])
+def test_single_role_follows_the_same_rule(ready, tmp_path, done, words):
+    earlier = tmp_path / "earlier"
     (tmp_path / "role.py").write_text(
+        f"{STEP}\nfrom pyinfra.operations import python\n"
         "from strongbox.entry_points import session\n"
-        "session.entry_point('Role')(session.begin_role)()\n"
+        f"python.call(function=Path({str(earlier)!r}).touch)\n"
+        "session.entry_point('Role')(lambda: (session._read_run_options(), delete()))()\n"
     )
-    words = ["pyinfra", "@fake/a", "role.py", "-y", *approve("none")]
-    ended(forked_run(ready, tmp_path, words, cwd=tmp_path), 1, "is for a whole cluster's deploys")
+    data = [f"--data={it}" for it in ("x_planned=a", "x_late=", f"x_done={done}")]
+    command = ["pyinfra", "@fake/a", "role.py", *data]
+    run = partial(forked_run, ready, tmp_path, cwd=tmp_path, answer="\n")
+    stopped = run([*command, *words])
+    ended(stopped, 1, "@fake/a: delete a (destructive)")
+    assert not done.exists() and not earlier.exists()
+    assert read_command(stopped)[-2:] == [*approve(read_token(run([*command, "--dry"])))]
+    ended(run(read_command(stopped)), 0)
+    assert done.exists()

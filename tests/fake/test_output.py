@@ -110,9 +110,7 @@ def test_dry_run_lists_the_steps_that_would_change_something(inventory, pyinfra,
     differences = stderr_after_header(pyinfra(inventory, deploy, "--dry", "--diff"), deploy)
     assert "\n  /etc/x: content\n  --- /etc/x (now)\n  +++ /etc/x (wanted)\n" in differences
     assert "\n  -old\n  +new\n\nStart [all 6 hosts]\n\n" in differences
-    skipped = pyinfra(inventory, deploy, "--dry", "-y")
-    assert skipped.returncode == 0
-    assert "use --dry without -y to see what would change" in stderr_after_header(skipped, deploy)
+    assert stderr_after_header(pyinfra(inventory, deploy, "--dry", "-y"), deploy) == PLAN
 
 
 @pytest.mark.parametrize(
@@ -149,14 +147,13 @@ from pyinfra import host
 from pyinfra.api.operation import operation
 from strongbox.engine.operations import report_change, warn_of_destructive_change
 from strongbox.engine.run_session import connect_and_lock_hosts
-from strongbox.operator_io.confirmation import DESTRUCTIVE
 
 @operation()
 def users():
     for number in range(100):
         report_change(f"add user{number}")
     if host.name == "@fake/kafka2":
-        report_change(f"remove ann{DESTRUCTIVE}")
+        report_change("remove ann (destructive)")
     yield "true"
 
 connect_and_lock_hosts()
@@ -170,7 +167,8 @@ def test_long_step_hides_no_destructive_change_and_every_run_counts_alike(
     inventory, pyinfra, write, options
 ):
     path = write(BUSY)
-    *lines, last = pyinfra(inventory, path, *options, answer="y\n").stderr.splitlines()
+    result = pyinfra(inventory, path, *options, answer="y\n", approve=True)
+    *lines, last = result.stderr.splitlines()
     assert "something: 602 changes, 0 restarts, 2 destructive" in last
     assert "  [@fake/kafka2] remove ann (destructive)" in lines
     is_cut = "  and 50 more lines, which --diff prints" in lines

@@ -103,7 +103,7 @@ def test_option_values_reach_the_deploy_unchanged_and_confirmation_is_still_aske
 
 
 ADVISE = """
-from pyinfra import host, logger
+from pyinfra import host, logger, state
 from pyinfra.api import operation
 from pyinfra.api.exceptions import OperationError
 from strongbox.engine.next_steps import add_next_step
@@ -111,6 +111,8 @@ from strongbox.engine.operations import show_diff
 
 @operation()
 def advise():
+    if not (state.is_executing or state.strongbox_options.dry):
+        return
     host.log("reason: run deploys/unlock.py")
     show_diff("file", [], ["# deploys/unlock.py opens INVENTORY"])
     logger.warning("topic INVENTORY: run pyinfra INVENTORY deploys/access.py")

@@ -35,8 +35,8 @@ def rotate(inventory, pyinfra, tmp_path):
         recorded = Recorded(inventory, tmp_path / "ca")
         recorded.record()
         variables = recorded.seal_keys()
-        return recorded.authorities.folder, lambda *words: pyinfra(
-            inventory, str(tmp_path / "step.py"), *words, variables=variables
+        return recorded.authorities.folder, lambda *words, **more: pyinfra(
+            inventory, str(tmp_path / "step.py"), *words, variables=variables, **more
         )
 
     return prepare
@@ -53,9 +53,9 @@ def zookeeper_certificates(folder):
 def test_unused_zookeeper_ca_is_retired_and_not_replaced(rotate, data):
     folder, run = rotate(kraft=True)
     ended(run("--dry", *data), 0, "the zookeeper CA is retired", "would change something")
-    ended(run(*data), 1, "use -y to apply")
+    ended(run(*data), 1, "use -y to apply" if data else "need their own approval")
     assert zookeeper_certificates(folder) == ["zookeeper-g1.crt"]
-    ended(run("-y", *data), 0, "CA zookeeper g1 was retired", "changed something")
+    ended(run("-y", *data, approve=not data), 0, "CA zookeeper g1 was retired", "changed something")
     assert zookeeper_certificates(folder) == ["zookeeper-g1.retired.crt"]
     authorities = load_cluster_cas(folder.parent, folder.name)
     assert "zookeeper" not in str([*list_ca_inventory_entries(authorities)])

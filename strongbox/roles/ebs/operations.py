@@ -562,7 +562,8 @@ def delete_replaced_volume(hosts: Hosts, volume: str) -> Commands:
     existing = aws.list_volumes(node.cluster), aws.list_snapshots(node.cluster)
     snapshots = plan_old_volume_deletion(volume, get_ebs_key_arn(aws, node), instances, *existing)
     text = f"delete {volume} and {', '.join(snapshots) or 'no snapshot'}"
-    report_change(Change(text, is_destructive=True, is_cluster_wide=True))
+    option = f"ebs_delete_old={volume}"
+    report_change(Change(text, is_destructive=True, is_cluster_wide=True, approved_by=(option,)))
     yield _as_function_command(
         lambda: reconcile.delete_volume_and_snapshots(aws, volume, snapshots)
     )

@@ -461,6 +461,7 @@ def _list_volume_changes(mount_plan: _MountPlan, will_headers_change: bool) -> l
                     is_destructive=step.destroys_data,
                     is_notable=step.action in (VolumeAction.FORMAT, VolumeAction.LOOK),
                     depends_on_run=step.action in uncertain,
+                    approved_by=("volumes_wipe_confirm",),
                 )
             )
             if step.action is VolumeAction.PIN and not will_headers_change:

@@ -1,6 +1,6 @@
 """Checks the inputs on the operator's machine that operations read only when they execute.
 
-With ``-y``, pyinfra does not plan operations, so they would fail after earlier ones have made
+An unattended unlock or renewal has no plan, so they would fail after earlier ones have made
 changes. Inputs that deploy code reads, such as connector secrets and CA keys, need no check here.
 """
 

@@ -11,6 +11,7 @@ from lab.state import NSPAWN
 from strongbox.roles.migration.plan import MigrationPhase
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster
 from tests.support.cluster.run_results import changed, nothing_lost
+from tests.support.execution.approval import approve_plan
 from tests.support.execution.speed import until
 
 # STRONGBOX_LAB_DRIVER=uml gives the hosts kernels and LUKS volumes.
@@ -41,7 +42,8 @@ def move_phase_with_killed_run(
     started, restarted or stopped a server."""
     with cluster.under_load(phase.name, folder / phase.name, RATE) as report:
         before = cluster.pids()
-        running = cluster.start(MIGRATE, *options)
+        approval = approve_plan(cluster.pyinfra("--dry", *options, deploy=MIGRATE))
+        running = cluster.start(MIGRATE, *options, *approval)
         until(lambda: running.ended() or cluster.pids() != before, "a node that changes")
         print(running.output())
         running.end(signal.SIGKILL)

@@ -4,6 +4,7 @@ import re
 
 #: Ends the command that a run prints when it stops for an approval.
 _PRINTED_TOKENS = re.compile(r"(?m)^ *To approve them, run: .*common[-_]approve[ =]([a-z2-7,]+)$")
+_PLANNED_TOKEN = re.compile(r"(?m)^to allow .*[ =]([a-z2-7]{20})$")
 _MOST_APPROVALS = 5
 
 
@@ -11,6 +12,12 @@ def read_tokens(result):
     """Return the value of ``common_approve`` that a stopped run has asked for, or ""."""
     found = _PRINTED_TOKENS.findall(result.stdout + result.stderr)
     return found[-1] if found and result.returncode else ""
+
+
+def approve_plan(dry_run):
+    """Return the options that approve a dry run's plan, for a run that cannot be repeated."""
+    found = _PLANNED_TOKEN.search(dry_run.stdout)
+    return ("--data", f"common_approve={found[1]}") if found else ()
 
 
 def run_approving(run, *words):

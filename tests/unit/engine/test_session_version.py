@@ -52,9 +52,10 @@ class Host:
         ([], ""),
     ],
 )
-def test_run_with_an_older_version_warns_once_and_names_the_hosts(lasts, names, caplog):
+def test_older_version_warns_once_and_names_the_hosts(lasts, names, caplog, monkeypatch):
+    monkeypatch.setattr(run_session, "once_per_run", lambda _, call: call())
     with caplog.at_level(logging.WARNING, "pyinfra"):
-        run_session._warn_if_downgraded([Host(f"kafka{i}", last) for i, last in enumerate(lasts)])
+        run_session.report_downgrade([Host(f"kafka{i}", last) for i, last in enumerate(lasts)])
     messages = [record.getMessage() for record in caplog.records]
     assert len(messages) == bool(names)
     for line in messages:
@@ -80,7 +81,7 @@ def test_version_is_recorded_once_and_only_on_changed_hosts():
         return Host(name, last, lock)
 
     changes = {
-        locked("changed", LATER): True, locked("idle", LATER): False,
+        locked("changed", ""): True, locked("idle", ""): False, locked("newer", LATER): True,
         locked("failed", ""): None, locked("known", OURS): True,
     }  # fmt: skip
     for _ in range(2):

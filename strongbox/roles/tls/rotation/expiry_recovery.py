@@ -92,7 +92,7 @@ def _check_and_print_recovery_plan(rotation: RotationHosts, serves: Callable[[],
     ]
     click.echo("\n".join(["", *lines]), err=True)
     for name in sorted(expired):
-        warn_of_destructive_change(f"this run replaces CA {name}")
+        warn_of_destructive_change(f"this run replaces CA {name}", ("rotate=recover",))
     _announce_unused_cas(list_unused_ca_generations(rotation))
     preload_ca_private_keys(rotation.first, ca_names - expired)
 

@@ -40,6 +40,9 @@ _ROTATED = {
     "recovery": frozenset({Purpose.RECOVERY}),
     "all": frozenset(Purpose),
 }
+# The values of volumes_rotate for scheduled runs. The others replace recovery keys that are not
+# due, which makes their printed copies useless, so they count only on the command line.
+_SCHEDULED = ("machine", "due")
 
 
 def ensure_recovery_keys_and_backups(keys: VolumesHost, set_up: Mapping[str, VolumeAction]) -> None:
@@ -82,6 +85,7 @@ def rotate_keyslot_keys(hosts: Hosts) -> None:
                     volume=volume,
                     keys=this_host,
                     rotate=selected[volume],
+                    is_routine=this_host.settings.rotate in _SCHEDULED,
                 )
         barrier(name=f"wait for all hosts: keys of {name} are rotated", label=f"keys of {name}")
 
