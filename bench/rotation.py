@@ -125,7 +125,7 @@ def measure(rate: int, seconds: int, controllers: bool) -> dict[str, dict[str, A
             lambda name=name: _rotate("rotate=ca", f"rotate_ca={name}", at_once, expect=1),
         )
         _identities()
-        take(f"CA {name}, the rest", _rotate)
+        take(f"CA {name}, the rest", lambda name=name: _rotate("rotate=ca", f"rotate_ca={name}"))
     return found
 
 

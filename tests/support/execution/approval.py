@@ -5,6 +5,7 @@ import re
 #: Ends the command that a run prints when it stops for an approval.
 _PRINTED_TOKENS = re.compile(r"(?m)^ *To approve them, run: .*common[-_]approve[ =]([a-z2-7,]+)$")
 _PLANNED_TOKEN = re.compile(r"(?m)^to allow .*[ =]([a-z2-7]{20})$")
+_POSTPONED = "the renewal left these changes undone"
 _MOST_APPROVALS = 5
 
 
@@ -23,7 +24,8 @@ def approve_plan(dry_run):
 def run_approving(run, *words):
     """Call ``run(*words)``. If the run stops for an approval, repeat it with the printed token.
 
-    Return the last result. A command that has a token of its own is not repeated.
+    Return the last result, with the output of a renewal that has done all the rest before it. A
+    command that has a token of its own is not repeated.
     """
     result = run(*words)
     if any(re.search("common[-_]approve", str(word)) for word in words):
@@ -31,5 +33,7 @@ def run_approving(run, *words):
     for _ in range(_MOST_APPROVALS):
         if not (tokens := read_tokens(result)):
             break
+        done = result.stderr.partition(_POSTPONED)[0] if _POSTPONED in result.stderr else ""
         result = run(*words, "--data", f"common_approve={tokens}")
+        result.stderr = done + result.stderr
     return result
