@@ -209,7 +209,7 @@ def test_plan_of_a_key_rotation_marks_the_removed_keyslot_and_backups(
     planned = plan_steps(volume, header, rotate=frozenset({Purpose.RECOVERY}))
     monkeypatch.setattr(operations, "make_key_action_command", lambda *_: None)
     with Run(EMPTY):
-        list(operations._log_and_run_key_steps(volume.keys, None, planned, None))
+        list(operations._log_and_run_key_steps(volume.keys, None, planned, None, ()))
     assert [str(it).partition(": ")[2] for it in reported if it.is_destructive] == [
         "remove keyslot 1, after testing the recovery key (destructive)",
         "delete older backups of the header and the recovery key (destructive)",
