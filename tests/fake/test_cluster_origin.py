@@ -38,7 +38,7 @@ def run(recorded, pyinfra, tmp_path):
 
     def run(version, *options, steps=CHANGE):
         (deploy := tmp_path / "deploy.py").write_text(DEPLOY.format(version=version, steps=steps))
-        result = pyinfra(recorded.inventory, str(deploy), *options or ["-y"])
+        result = pyinfra(recorded.inventory, str(deploy), *options or ["-y"], approve=True)
         return result, trust_anchor.list_subjects(tmp_path / "ca-trust" / CLUSTER, "origin")
 
     return run
