@@ -31,8 +31,8 @@ from strongbox.roles.tls.pki.issued_client_certs import skipping_damaged_records
 @click.option(
     "--unrecorded",
     is_flag=True,
-    help="Accept a --serial that is neither recorded nor in use, or a --host in a domain "
-    "that no declared host has.",
+    help="Accept a --serial that is neither recorded nor in use, or a --host or --connector "
+    "of which there is no record.",
 )
 @click.option(
     "--force",
@@ -98,10 +98,9 @@ def revoke(
                 "a certificate's revocation cannot be lifted: declare the host or connector, and "
                 "deploys/site.py issues new ones"
             )
-        if operator or serial or (host and connector) or (connector and unrecorded):
+        if operator or serial or (host and connector):
             raise CliError(
-                "--host and --connector exclude each other, --operator and --serial, and "
-                "--unrecorded is not for a connector: leave one out"
+                "--host and --connector exclude each other, --operator and --serial: leave one out"
             )
         from strongbox.cli.host_revocation import revoke_host_certificates
 

@@ -562,6 +562,6 @@ class CommonSettings(RoleSettings):
     approve: Annotated[Names | None, AfterValidator(_validate_approval)] = Field(
         default=None,
         description="The token that a dry run printed for its destructive changes, or `none`. The "
-        "run stops before any other destructive change, also with -y. For one run: --data "
-        "common_approve=none.",
+        "run makes these, and stops before any other. For one run, never in group_data: --data "
+        "common_approve=TOKEN.",
     )

@@ -92,7 +92,7 @@ def tls_keystores(
         )
     renew = node.rotate.rotate == "leaf" if renew is None else renew
     declare_once("keystores", certificates)
-    begin_role(read_only=check_only)
+    begin_role(read_only=check_only, is_essential=True)
     if check_only:
         is_usable = partial(observe_safe_folder, folder, certificates.owner)
         checks.report_checks(*checks.list_checks(role_checks, certificates, after=is_usable))

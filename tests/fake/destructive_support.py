@@ -76,7 +76,6 @@ _ROTATE = """\
 from strongbox.services.systemd_commands import ServiceState
 loaded = ServiceState(running=True, enabled=True, started_with={"stores": "x"}, stores="x")
 hosts = replace(build_rotation_hosts(cluster), service=lambda _: loaded)
-hosts = replace(hosts, needs_restart_to_load_keystores=lambda _: False)
 """
 _RETIRE_CA = f"""{_ROTATE}
 plan = rotation.plan_cert_rotation(hosts)

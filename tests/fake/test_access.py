@@ -70,7 +70,7 @@ def test_replication_factor_mismatch_fails_the_run_after_other_changes_are_appli
 ):
     answer(inventory, changes=BOTH, replicas=["orders does not have 3 replicas"], absent=["bils"])
     ended(
-        pyinfra(inventory, ACCESS, "-y"), 1,
+        pyinfra(inventory, ACCESS, "-y", approve=True), 1,
         "orders does not have 3 replicas",
         "failed (everything is as declared except replication factors: see above)",
         "access_delete_topics: there is no topic bils",
@@ -269,9 +269,9 @@ def test_incomplete_comparison_from_a_broker_is_refused(inventory, pyinfra):
 
 def test_brokers_duration_estimate_cannot_remove_the_timeout(inventory, pyinfra):
     answer(inventory, changes=BOTH, lasts_s=-1800)
-    ended(pyinfra(inventory, ACCESS, "-y", "-vv"), 0, "t=3600; timeout")
+    ended(pyinfra(inventory, ACCESS, "-y", "-vv", approve=True), 0, "t=3600; timeout")
     answer(inventory, changes=BOTH, lasts_s=1e308)
-    ended(pyinfra(inventory, ACCESS, "-y"), 0)
+    ended(pyinfra(inventory, ACCESS, "-y", approve=True), 0)
 
 
 def test_access_command_fails_and_prints_nothing_if_no_broker_lists_acls(inventory, pyinfra):
@@ -357,10 +357,11 @@ def test_broker_that_keeps_the_previous_acls_fails_the_run_unless_skipped(
     answer(inventory, changes=changes)
     set_replies(inventory, ".confirm_access", kafka2=OUTDATED)
     line, skip = "@fake/kafka2 has not confirmed the topics, ACLs", "skip_hosts=@fake/kafka2"
-    ended(pyinfra(inventory, ACCESS, "-y"), 1, line, skip)
-    ended(pyinfra(inventory, ACCESS, "-y", "--limit", "@fake/kafka1"), 1, line)
+    ended(pyinfra(inventory, ACCESS, "-y", approve=True), 1, line, skip)
+    ended(pyinfra(inventory, ACCESS, "-y", "--limit", "@fake/kafka1", approve=True), 1, line)
     ended(pyinfra(inventory, ACCESS, "--dry"), 0, line)
-    assert "confirmed" not in ended(pyinfra(inventory, ACCESS, "-y", "--data", skip), 0)
+    skipping = pyinfra(inventory, ACCESS, "-y", "--data", skip, approve=True)
+    assert "confirmed" not in ended(skipping, 0)
 
 
 def test_deploy_moves_away_from_isolated_brokers(inventory, pyinfra):
@@ -369,7 +370,7 @@ def test_deploy_moves_away_from_isolated_brokers(inventory, pyinfra):
     answer(inventory)
     one, none = call_replies.answer(1), call_replies.answer(0)
     set_replies(inventory, ".count_lost_peers", kafka1=one, kafka2=one, kafka3=none)
-    ended(pyinfra(inventory, ACCESS, "-y"), 0, "- billing: Read topic orders")
+    ended(pyinfra(inventory, ACCESS, "-y", approve=True), 0, "- billing: Read topic orders")
 
 
 def test_dry_run_that_is_limited_to_an_outdated_broker_names_it(inventory, pyinfra):

@@ -68,15 +68,15 @@ KINDS = {
     "emptied_controller": Kind("stop_and_wipe_controller", "empty its data folder", "-delete"),
     "upgraded_kraft_version": Kind("enable_dynamic_quorum", "kraft.version", "make_quorum_dynamic"),
     "removed_voters": Kind("remove_voters", "remove 91 from the voters", "remove_from_voters"),
-    "retired_ca": Kind("_announce_ca_retirement", "retires CA clients g1", "clients-g1.retired"),
+    "retired_ca": Kind("_announce_retirement", "retires CA clients g1", "clients-g1.retired"),
     "retired_zookeeper_ca": Kind(
-        "_announce_unused_cas", "zookeeper CA is retired", "zookeeper-g1.retired"
+        "_announce_retirement", "zookeeper CA is retired", "zookeeper-g1.retired"
     ),
     "replaced_expired_ca": Kind(
         "_check_and_print_recovery_plan", "replaces CA clients", "clients-g1.retired"
     ),
     "retired_zookeeper_ca_in_recovery": Kind(
-        "_announce_unused_cas", "zookeeper CA is retired", "zookeeper-g1.retired", 2
+        "_announce_retirement", "zookeeper CA is retired", "zookeeper-g1.retired", 2
     ),
     "readmitted_host": Kind("_report_for_site", "admits a host of that name", "do-the-work"),
     "finalised_migration": Kind("migrate_to_kraft", "finalises the migration", "do-the-work"),
@@ -141,4 +141,5 @@ def test_every_function_that_marks_a_change_has_a_row():
     found -= {"report_change", "warn_of_destructive_change"}  # these only pass a change on
     found -= {"sync_connectors"}  # an earlier release's form of deleted_connector
     found -= {"_revoke"}  # see test_revoked_hosts.py
+    found -= {"report_downgrade", "postpone_if_unattended"}  # see test_own_approval.py
     assert found == {kind.function for kind in KINDS.values()}

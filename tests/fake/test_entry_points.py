@@ -44,6 +44,14 @@ KERNEL = KernelState(
 )
 OWN_FOLDER = ObservedFolder(PathKind.DIRECTORY, "kafka")
 HARDEN = "harden_service('kafka', ['/var/lib/kafka'])"
+# A recorded host has one reply, but a plan asks for several lists of paths.
+NO_FILES = """\
+from strongbox.engine import file_plan, operations as _operations
+from strongbox.roles.volumes.boot import operations as _boot
+_absent = file_plan.PathState(file_plan.PathKind.ABSENT)
+_operations.get_path_states = lambda paths, now=False: dict.fromkeys(paths, _absent)
+_boot.get_path_states = _operations.get_path_states
+"""
 KEYSTORES = "tls_keystores('kafka')"
 LAYOUT = {"main": {"device": "/dev/disk/by-id/a", "min_gib": 1, "max_gib": 500}}
 
@@ -125,7 +133,7 @@ def test_only_ca_and_custody_commands_work_without_kafka_groups(project):
         ("harden_service('kafka', ['//etc/.'])", "is a system directory"),
         ("harden_service('kafka', ['/home'])", "is a system directory"),
         ("harden_service('kafka', swap='on')", "hardening_swap"),
-        (f"{HARDEN}\nharden_service('zookeeper')", "declared twice"),
+        (f"{NO_FILES}{HARDEN}\nharden_service('zookeeper')", "declared twice"),
         ("tls_keystores()", "needs the service's group"),
         ("tls_keystores('kafka', stores=['zookeeper'])", "strongbox_keystores"),
         ("tls_keystores('kafka', store_type='jks')", "jks is refused"),
@@ -207,7 +215,7 @@ def test_prompt_takes_the_same_answers_as_that_of_a_cluster(project, typed, code
 def test_missing_systemd_unit_stops_hardening_before_it_writes_files(project):
     del project.hosts["a"]
     project.answer("b", probe_service=[])
-    output = ended(project.call(HARDEN), 1, "there is no unit kafka.service: install it first")
+    output = ended(project.call(NO_FILES + HARDEN), 1, "no unit kafka.service: install it first")
     assert "Hardening: files" not in output
 
 
@@ -228,7 +236,8 @@ def test_unsuitable_disk_is_refused_even_after_another_host_was_accepted(project
     for name, disk in (("a", EMPTY), ("b", replace(EMPTY, size=1 << 20))):
         project.answer(name, probe_volumes=ObservedVolumes({"main": disk}))
     options = ["--parallel", "1"]
-    project.refuses(f"encrypted_volumes({LAYOUT})", "@fake/b: volume 'main'", options=options)
+    code = f"{NO_FILES}encrypted_volumes({LAYOUT})"
+    project.refuses(code, "@fake/b: volume 'main'", options=options)
 
 
 @pytest.mark.parametrize("argument", [None, LAYOUT], ids=["host data", "argument"])

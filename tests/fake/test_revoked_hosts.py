@@ -133,9 +133,10 @@ def test_removed_host_loses_every_certificate_and_the_others_none(cluster, revok
     own = [("kafka1", "/internal"), ("kafka1", "/client"), ("c1", "/controller"), ("w1", "/rest")]
     stolen = [cluster.issue_like(*it, second, common_name=_GONE) for it in own]
     stolen += [cluster.issue_like("w1", it, second) for it in ("/kafka", "/connector-shop")]
-    ended(revoke(f"--host {_GONE} --dry"), 0, "would be revoked: all certificates", "--rotate ca")
+    plan = revoke(f"--host {_GONE} --unrecorded --dry")
+    ended(plan, 0, "would be revoked: all certificates", "--rotate ca")
     assert not cluster.list_entries()
-    _assert_unconfirmed(revoke(f"--host {_GONE.upper()}."))
+    _assert_unconfirmed(revoke(f"--host {_GONE.upper()}. --unrecorded"))
     assert all(map(cluster.is_revoked, stolen))
     assert not any(map(cluster.is_revoked, cluster.leaves.values()))
     assert not cluster.is_revoked(cluster.issue_like(*own[0], 0 * second, common_name=_GONE))
@@ -181,9 +182,10 @@ def test_deleted_connector_is_revoked_once_it_is_unused_or_with_force(cluster, r
     assert cluster.is_revoked(stolen)
 
 
-def test_name_without_a_trace_gets_a_warning(cluster, revoke, tmp_path):
-    def warns(words, **state):
-        return "no record of the name" in ended(revoke(f"{words} --dry", **state), 0)
+def test_name_without_a_trace_is_refused_without_unrecorded(cluster, revoke, tmp_path):
+    def is_refused(words, **state):
+        result = revoke(f"{words} --dry", **state)
+        return "no record of the name" in result.stderr and result.returncode == 1
 
     cluster.inventory.everywhere(evidence_dir=str(tmp_path / "evidence"))
     report = tmp_path / "evidence" / CLUSTER / "2030-01-01T000000Z/report.json"
@@ -193,11 +195,16 @@ def test_name_without_a_trace_gets_a_warning(cluster, revoke, tmp_path):
     closed = replace(
         _use(cluster.issue_like("w1", "-shop", _HOUR, common_name="old"), ""), connections=0
     )
-    assert warns("--host afka4.fake.test")
-    assert warns("--connector odl", kafka1={"uses": [closed]})
-    assert not warns(f"--host {_GONE}")
-    assert not warns("--host kafka5.fake.test")
-    assert not warns("--connector old", kafka1={"uses": [closed]})
+    assert is_refused("--host afka4.fake.test")
+    assert is_refused("--connector odl", kafka1={"uses": [closed]})
+    assert not is_refused(f"--host {_GONE}")
+    assert not is_refused("--host kafka5.fake.test")
+    assert not is_refused("--connector old", kafka1={"uses": [closed]})
+    before = sorted(cluster.anchor.rglob("*"))
+    ended(revoke("--host afka4.fake.test"), 1, "add --unrecorded")
+    assert sorted(cluster.anchor.rglob("*")) == before
+    for words in ("--host afka4.fake.test", "--connector odl"):
+        ended(revoke(f"{words} --unrecorded --dry"), 0, "would be revoked")
 
 
 def test_pin_of_a_removed_host_is_named_unless_it_is_inherited(cluster, revoke):
@@ -206,7 +213,7 @@ def test_pin_of_a_removed_host_is_named_unless_it_is_inherited(cluster, revoke):
     pin.touch()
     assert "no record" not in ended(revoke(f"--host {_GONE} --dry"), 0, f"delete {pin}")
     cluster.inventory.data("kafka3")["volumes_host"] = _GONE
-    assert "still enrolled" not in ended(revoke(f"--host {_GONE} --dry"), 0)
+    assert "still enrolled" not in ended(revoke(f"--host {_GONE} --unrecorded --dry"), 0)
 
 
 _OTHER_VOTER = ObservedQuorum(101, [QuorumReplica(104, "a", 1)], [])
@@ -263,10 +270,11 @@ def test_host_cannot_have_a_missing_or_foreign_certificate_kept(cluster, revoke)
 
 def test_shared_certificates_stay_if_a_worker_is_skipped_or_an_application_has_one(cluster, revoke):
     cluster.inventory.everywhere(connectors={"shop": _CONNECTOR | {"same_as_certificate": True}})
-    output = ended(revoke(f"--host {_GONE} --dry"), 0, "an application shares it", "of CN=connect,")
+    plan = revoke(f"--host {_GONE} --unrecorded --dry")
+    output = ended(plan, 0, "an application shares it", "of CN=connect,")
     assert "of CN=shop" not in output
     ended(revoke("--connector shop --superseded"), 1, "--rotate-ca clients")
-    result = revoke(f"--host {_GONE} --dry --skip-hosts w2", down=["w2"])
+    result = revoke(f"--host {_GONE} --unrecorded --dry --skip-hosts w2", down=["w2"])
     assert "of CN=connect," not in ended(result, 0, f"of CN={_GONE}", "when w2 is back")
 
 
@@ -276,7 +284,7 @@ def test_zookeeper_is_named_and_its_shared_subject_is_refused(inventory, tmp_pat
 
     Recorded(inventory, tmp_path / "ca")
     ended(revoke("brokers", "--unrecorded"), 1, "share a certificate")
-    ended(revoke(_GONE, "--dry", "--force"), 0, "until the zookeeper CA is rotated")
+    ended(revoke(_GONE, "--unrecorded", "--dry", "--force"), 0, "until the zookeeper CA is rotated")
 
 
 def test_run_delivers_the_entries_and_replaces_a_revoked_keystore(inventory, tmp_path, pyinfra):
@@ -320,7 +328,7 @@ steps.revoke_former_certificates(here)
 def site(cluster, pyinfra, tmp_path):
     def run(*options, **by_host):
         cluster.record(**by_host)
-        return ended(pyinfra(cluster.inventory, str(deploy), *(options or ["-y"])), 0)
+        return ended(pyinfra(cluster.inventory, str(deploy), *(options or ["-y"]), approve=True), 0)
 
     deploy = tmp_path / "steps.py"
     deploy.write_text(_STEPS)
@@ -520,7 +528,7 @@ def test_run_revokes_only_the_service_or_connector_that_has_left_a_host(cluster,
 def test_last_worker_loses_the_certificates_that_workers_share(cluster, site, revoke):
     site()
     stolen = _remove_workers(cluster, "w1", "w2")
-    ended(revoke("--host w9.fake.test --dry"), 0, "--connector connect")
+    ended(revoke("--host w9.fake.test --unrecorded --dry"), 0, "--connector connect")
     for name in ("w1", "w2"):
         ended(revoke(f"--host {name}.fake.test"), 1, "are revoked (commit ")
     assert all(map(cluster.is_revoked, stolen))

@@ -194,7 +194,8 @@ def _list_access_changes(
         subject = f"quota of {format_quota_entity(entity)}"
         listed += _list_value_changes(subject, quotas, found.quotas.get(entity, {}), {})
     for name in changes.old_topics:
-        listed.append(Change(f"- topic {name}, with all its messages", is_destructive=True))
+        text, option = f"- topic {name}, with all its messages", f"access_delete_topics={name}"
+        listed.append(Change(text, is_destructive=True, approved_by=(option,)))
     return [replace(change, is_cluster_wide=True) for change in listed]
 
 

@@ -248,6 +248,7 @@ def remove_voters(
             f"remove {', '.join(map(str, to_remove))} from the voters",
             is_destructive=True,
             is_cluster_wide=True,
+            approved_by=() if of_ours else ("adopt_finalise",),
         )
     )
     if not of_ours:

@@ -151,6 +151,7 @@ def unregister_drained_brokers(ask: BrokerRelay, wanted: DesiredPlacement) -> Co
             f"remove {wanted.format_broker_names(wanted.off)} from the cluster",
             is_destructive=True,
             is_cluster_wide=True,
+            approved_by=("adopt_replace" if wanted.old else "move_off",),
         )
     )
     yield FunctionCommand(

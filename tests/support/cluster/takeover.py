@@ -22,6 +22,7 @@ from tests.support.cluster.foreign_clusters import KINDS, Foreign, foreign
 from tests.support.cluster.lab_cluster import INVENTORY, Cluster, Result, Running
 from tests.support.cluster.run_results import failure_output, nothing_lost
 from tests.support.cluster.topologies import lab_beside
+from tests.support.execution.approval import approve_plan
 from tests.support.execution.speed import until
 
 ADOPT, MIGRATE = "deploys/adopt.py", "deploys/migrate_to_kraft.py"
@@ -65,7 +66,8 @@ class Taken:
         return self.ours.python(*command)
 
     def start(self, *options: str) -> Running:
-        return self.ours.start(ADOPT, *options, inventory=str(self.inventory))
+        approval = approve_plan(self.run("--dry", *options))
+        return self.ours.start(ADOPT, *options, *approval, inventory=str(self.inventory))
 
     def killed(self, *options: str, when: Callable[[], object]) -> None:
         """Start a run, and kill it once the condition holds."""

@@ -9,8 +9,10 @@ from pyinfra.api.command import FunctionCommand
 from pyinfra.api.exceptions import OperationError
 from pyinfra.api.operation import operation
 
+from strongbox.engine._approval import postpone_if_unattended
 from strongbox.engine.next_steps import add_next_step
 from strongbox.engine.operations import Commands, warn_of_destructive_change
+from strongbox.engine.run_options import list_option_values
 from strongbox.roles.tls.ca_chain import REQUEST_AND_IMPORT
 from strongbox.roles.tls.facts import fetch_keystores_uncached
 from strongbox.roles.tls.key_services.ca_key_creation import format_key_destroy_instructions
@@ -96,14 +98,24 @@ def replace_expired_cas(load: Load, settings: TlsSettings) -> None:
                 )
 
 
-def _announce_unused_cas(unused: Sequence[CertificateAuthority]) -> None:
-    if unused:
-        warn_of_destructive_change("no host uses ZooKeeper, so the zookeeper CA is retired")
+def _announce_retirement(name: CaName, what: str) -> bool:
+    """Return whether this run retires the CA. An unattended renewal leaves that to an operator."""
+    if postpone_if_unattended(what):
+        return False
+    is_selected = name in (list_option_values("rotate_ca") or [name])
+    warn_of_destructive_change(what, ("rotate=ca",) if is_selected else ())
+    return True
+
+
+def _announce_unused_cas(unused: Sequence[CertificateAuthority]) -> bool:
+    what = "no host uses ZooKeeper, so the zookeeper CA is retired"
+    return bool(unused) and _announce_retirement(CaName.ZOOKEEPER, what)
 
 
 def retire_unused_cas(unused: Sequence[CertificateAuthority], settings: TlsSettings) -> None:
     """Retire CA generations that no host uses, without a successor."""
-    _announce_unused_cas(unused)
+    if not _announce_unused_cas(unused):
+        return
     for item in unused:
         retired = ca_lifecycle.set_rotation_stage(item, RotationStage.RETIRED)
         host.log(f"CA {item.name} g{item.generation} was retired")
@@ -111,9 +123,9 @@ def retire_unused_cas(unused: Sequence[CertificateAuthority], settings: TlsSetti
         _add_key_destruction_step(retired, settings)
 
 
-def _announce_ca_retirement(name: CaName, generation: int) -> None:
-    warn_of_destructive_change(
-        f"this run retires CA {name} g{generation}, and hosts then refuse its certificates"
+def _announce_ca_retirement(name: CaName, generation: int) -> bool:
+    return _announce_retirement(
+        name, f"this run retires CA {name} g{generation}, and hosts then refuse its certificates"
     )
 
 
@@ -145,8 +157,8 @@ def advance_ca_rotation_stages(
         )
     for name, rotation in rotations.items():
         for number, stage in rotation.list_possible_stage_changes():
-            if stage is RotationStage.RETIRED:
-                _announce_ca_retirement(name, number)
+            if stage is RotationStage.RETIRED and not _announce_ca_retirement(name, number):
+                continue
             advanced = ca_lifecycle.set_rotation_stage(
                 load()[0].get_generation(name, number), stage
             )

@@ -8,6 +8,7 @@ traffic is printed at any verbosity.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -122,15 +123,20 @@ def _log_and_run_key_steps(
     keys: VolumesHost,
     steps: Iterable[plan.KeyStep | str],
     act: KeyAction,
+    approved_by: tuple[str, ...] = (),
     lost: Iterable[str] = (),
+    is_routine: bool = False,
 ) -> Commands:
-    """:param lost: the destructive changes that *steps* do not show."""
+    """Report the changes, with *approved_by* and *is_routine* as in `Change`, and make them.
+
+    :param lost: the destructive changes that *steps* do not show.
+    """
     changes = []
     for step in steps:
         removes_key = isinstance(step, plan.KeyStep) and step.change in _REMOVALS
         changes.append(Change(f"{volume.name}: {step}", is_destructive=removes_key))
     changes += [Change(f"{volume.name}: {line}", is_destructive=True) for line in lost]
-    _report_changes(changes)
+    _report_changes([replace(it, approved_by=approved_by, is_routine=is_routine) for it in changes])
     yield make_key_action_command(volume, keys, act)
 
 
@@ -187,11 +193,13 @@ def reconcile_volume_keys(
     keys: VolumesHost,
     rotate: frozenset[Purpose] = frozenset(),
     set_up: VolumeAction | None = None,
+    is_routine: bool = False,
 ) -> Commands:
     """Give a volume the keys and key backups that it lacks, rotate the requested keys, and finish
     interrupted changes.
 
     + set_up: what the run does to the header first: FORMAT, REPAIR, PIN, or LOOK if not yet known
+    + is_routine: a scheduled rotation, which removes the keys that it has replaced without approval
     """
     # At execution time the earlier step has already happened, so only the actual header counts.
     before = None if state.is_executing else set_up
@@ -236,7 +244,11 @@ def reconcile_volume_keys(
     if not steps:
         host.noop("keys and key backups are up to date")
         return
-    yield from _log_and_run_key_steps(volume, keys, steps, act)
+    options = ["volumes_rotate", f"volumes_header_confirm={volume.name}"]
+    options += [f"volumes_keyslot_confirm={volume.name}/{slot}" for slot in goal.kill]
+    if set_up is VolumeAction.FORMAT:  # the wiped disk's key backups go with it
+        options.append("volumes_wipe_confirm")
+    yield from _log_and_run_key_steps(volume, keys, steps, act, (*options,), is_routine=is_routine)
 
 
 def _get_recovery_epoch(observed: ObservedVolumeKeys) -> int:
@@ -274,7 +286,8 @@ def reencrypt_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
         follow = partial(follow_reencryption, target, volume)
         return map(_done, Reencryption(executor, follow=follow).run_to_completion())
 
-    yield from _log_and_run_key_steps(volume, keys, steps, act, lost)
+    option = f"volumes_reencrypt_confirm={volume.name}"
+    yield from _log_and_run_key_steps(volume, keys, steps, act, (option,), lost)
 
 
 @operation()
@@ -306,7 +319,8 @@ def restore_luks_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
     if action is header_restore.HeaderRemedy.RESTORE:
         backup = losses.name_newest_header_backup(volume, keys.key_backup_store)
         lost = [f"for {backup}, discard {losses.describe_replaced_header(disk.header)}"]
-    yield from _log_and_run_key_steps(volume, keys, [action.value], act, lost)
+    option = f"volumes_restore={volume.name}"
+    yield from _log_and_run_key_steps(volume, keys, [action.value], act, (option,), lost)
 
 
 @operation()
@@ -352,7 +366,9 @@ def erase_luks_volume(volume: LuksVolume, keys: VolumesHost) -> Commands:
             f", and delete the key backups{condition}: snapshots of the disk then no longer open "
             "from the folder's current state"
         )
-    yield from _log_and_run_key_steps(volume, keys, [], act, lost=[step])
+    yield from _log_and_run_key_steps(
+        volume, keys, [], act, ("volumes_erase_confirm",), lost=[step]
+    )
 
 
 @operation()

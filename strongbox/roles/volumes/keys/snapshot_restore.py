@@ -100,7 +100,12 @@ def _update_header(volume: LuksVolume, keys: VolumesHost) -> Commands:
         f"older; that discards {losses.describe_replaced_header(found)}"
     )
     lost = [replacement, *losses.list_kept_header_losses(volume, found, store)]
-    _report_changes([Change(f"{volume.name}: {line}", is_destructive=True) for line in lost])
+    _report_changes(
+        [
+            Change(f"{volume.name}: {line}", is_destructive=True, approved_by=(_SETTING,))
+            for line in lost
+        ]
+    )
     yield make_key_action_command(volume, keys, act)
 
 
